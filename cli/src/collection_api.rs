@@ -24,9 +24,10 @@ impl CollectionApi {
         local: bool,
         access: AccessMode,
     ) -> Result<Self, Fault> {
-        let access = match collection.iter().any(CollectionArg::is_external) {
-            true => AccessMode::OfCluster,
-            false => access,
+        let access = if collection.iter().any(CollectionArg::is_external) {
+            AccessMode::OfCluster
+        } else {
+            access
         };
         if !local && !context.is_without_cluster(access).await {
             return context.client().map(Self::Cluster);

@@ -2,7 +2,7 @@
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::ffi::OsString;
 
 use crate::args::{Cli, StartArgs};
@@ -35,6 +35,6 @@ pub(crate) fn read(arguments: &[OsString]) -> Result<Cli, Exit> {
     file.complete(arguments, is_given).map_err(|errors| {
         let lines = errors.iter().map(|error| error.in_file(&path));
         let lines: Vec<String> = lines.collect();
-        refuse(Fault::new(ErrorCode::InvalidArgument, lines.join("\n")))
+        refuse(Fault::invalid(lines.join("\n")))
     })
 }

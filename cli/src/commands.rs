@@ -29,7 +29,7 @@ mod verify;
 
 use holdfast_client::{Zone, v1};
 use holdfast_collection::{Reference, Scheme};
-use holdfast_types::{AsOf, ErrorCode, Fault, SourceKind, TableName};
+use holdfast_types::{AsOf, Fault, SourceKind, TableName};
 
 use crate::args::{Command, MemberAddress, RawAddress, TargetArgs};
 use crate::context::Context;
@@ -169,13 +169,10 @@ fn kind_of(declared: Option<&str>, members: &[MemberAddress]) -> Result<SourceKi
     let differs = |member: &&MemberAddress| member.server.kind.descriptor().address != syntax;
     match members.iter().find(differs) {
         None => Ok(kind),
-        Some(other) => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "the source is of kind {kind}, but member {} has an address of kind {}",
-                other.name, other.server.kind
-            ),
-        )
+        Some(other) => Err(Fault::invalid(format!(
+            "the source is of kind {kind}, but member {} has an address of kind {}",
+            other.name, other.server.kind
+        ))
         .hint("all members of a source must be of the same kind")),
     }
 }
@@ -193,19 +190,20 @@ fn only<T>(
     let found: Vec<T> = (all.into_iter())
         .filter(|one| name_of(one) == name)
         .collect();
-    match found.is_empty() {
-        false => Ok(found),
-        true => Err(Fault::new(
-            ErrorCode::NotFound,
-            format!("there is no {what} {}", name.escape_debug()),
+    if found.is_empty() {
+        Err(
+            Fault::not_found(format!("there is no {what} {}", name.escape_debug()))
+                .hint(format!("list them with `holdfast {what} list`")),
         )
-        .hint(format!("list them with `holdfast {what} list`"))),
+    } else {
+        Ok(found)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     #[test]
     fn tables_are_named_as_pg_dump_does() {

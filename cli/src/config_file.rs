@@ -104,9 +104,10 @@ impl ConfigFile {
         let broken = broken.into_iter().map(|error| {
             let place = TextPosition::of(text, error.span().map_or(0, |span| span.start));
             let line = text.lines().nth(place.line - 1).unwrap_or_default();
-            let hint = match line.contains(CURLY) {
-                true => ": write straight quotation marks",
-                false => "",
+            let hint = if line.contains(CURLY) {
+                ": write straight quotation marks"
+            } else {
+                ""
             };
             ConfigError {
                 place: Some(place),
@@ -202,9 +203,12 @@ impl ConfigFile {
             [one, ..] => std::slice::from_ref(one),
             [] => &[],
         };
-        let name = |flag: &String| match self.settings.iter().any(|it| it.key == *flag) {
-            true => flag.clone(),
-            false => format!("--{flag}"),
+        let name = |flag: &String| {
+            if self.settings.iter().any(|it| it.key == *flag) {
+                flag.clone()
+            } else {
+                format!("--{flag}")
+            }
         };
         let others: Vec<String> = others.iter().map(name).collect();
         setting.error(format_args!("cannot be used with {}", others.join(" and ")))

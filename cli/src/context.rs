@@ -181,12 +181,13 @@ mod tests {
     impl Net for Machine {
         async fn connect(&self, address: &str) -> io::Result<Connection> {
             assert_eq!(address, DEFAULT_COORDINATOR);
-            match self.has_coordinator {
-                true => Ok(Connection::new(
+            if self.has_coordinator {
+                Ok(Connection::new(
                     Box::new(tokio::io::empty()),
                     address.to_owned(),
-                )),
-                false => Err(io::ErrorKind::ConnectionRefused.into()),
+                ))
+            } else {
+                Err(io::ErrorKind::ConnectionRefused.into())
             }
         }
 

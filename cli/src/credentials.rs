@@ -6,7 +6,7 @@
 use holdfast_client::{ClientOptions, Credentials, GrpcClient, TOKEN_PREFIX};
 use holdfast_env::{Env, PlaintextPolicy, decode_text, is_loopback};
 use holdfast_node::{Tls, TlsOptions, authority_of};
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 
 use crate::args::CredentialArgs;
 use crate::profile::Profile;
@@ -30,10 +30,6 @@ pub(crate) struct Connector {
 /// Returns a variable of the environment, unless it is empty.
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
-}
-
-fn invalid(message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
 }
 
 impl CredentialArgs {
@@ -72,7 +68,7 @@ impl CredentialArgs {
         if let Some(token) = token {
             let text = token.expose().trim();
             if !text.starts_with(TOKEN_PREFIX) || !text.bytes().all(|it| it.is_ascii_graphic()) {
-                return Err(invalid(format!(
+                return Err(Fault::invalid(format!(
                     "this is not a token: tokens begin with {TOKEN_PREFIX}"
                 ))
                 .hint(
@@ -94,7 +90,7 @@ impl CredentialArgs {
         let Some(file) = variable("HOLDFAST_PASSWORD_FILE") else {
             let missing = certificate.map(|path| format!(": there is no {path}"));
             let missing: String = missing.collect();
-            return Err(invalid(format!(
+            return Err(Fault::invalid(format!(
                 "user {user} needs a password or a certificate{missing}"
             ))
             .hint("run `holdfast login`, set HOLDFAST_PASSWORD_FILE, or give --certs-dir"));
@@ -232,7 +228,7 @@ impl Connector {
             let message = format!(
                 "credentials are sent to {address} only if its certificate can be verified"
             );
-            return Err(invalid(message).hint(
+            return Err(Fault::invalid(message).hint(
                 "give the cluster's certificate authority with --ca-file or HOLDFAST_CA_FILE",
             ));
         }

@@ -11,7 +11,7 @@ mod thread_node;
 mod world;
 
 use holdfast_node::{LogFormat, init_logging};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::path::Path;
 
 use crate::args::DemoArgs;
@@ -62,10 +62,10 @@ async fn told(context: &Context, arguments: &DemoArgs, directory: &Path) -> Resu
 
 /// Builds the error for a failed operation on this machine.
 fn broken(what: &str, error: &dyn std::fmt::Display) -> Fault {
-    Fault::new(ErrorCode::Unavailable, format!("cannot {what}: {error}"))
+    Fault::unavailable(format!("cannot {what}: {error}"))
 }
 
 /// Builds the error for a violated expectation.
 fn wrong(what: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::Internal, what)
+    Fault::internal(what)
 }

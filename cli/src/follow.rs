@@ -4,7 +4,7 @@ use futures::StreamExt;
 use holdfast_client::ControlApi;
 use holdfast_client::v1::Job;
 use holdfast_proto::wire_to_fault;
-use holdfast_types::{ErrorCode, Fault, JobState, NEXT_STEP};
+use holdfast_types::{Fault, JobState, NEXT_STEP};
 
 use crate::context::Context;
 use crate::exit::Exit;
@@ -61,10 +61,7 @@ pub(crate) async fn follow(
     }
     progress.finish();
     last.map(Some).ok_or_else(|| {
-        Fault::new(
-            ErrorCode::Unavailable,
-            format!("the watch of job {job} ended without an answer"),
-        )
+        Fault::unavailable(format!("the watch of job {job} ended without an answer"))
     })
 }
 

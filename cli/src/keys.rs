@@ -1,7 +1,7 @@
 //! Converts key arguments on the command line to the keys of a request.
 
 use holdfast_client::v1;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use crate::args::{KeyArgs, NewKeyArgs, RawAddress};
 use crate::context::Context;
@@ -74,25 +74,17 @@ async fn read_uris(
 fn ask(is_new: bool) -> Result<String, Fault> {
     let prompt = |text: &str| {
         rpassword::prompt_password(text).map_err(|error| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("cannot prompt for the passphrase: {error}"),
+            Fault::invalid(format!("cannot prompt for the passphrase: {error}")).hint(
+                "without a terminal, give it with --passphrase-file or in HOLDFAST_PASSPHRASE",
             )
-            .hint("without a terminal, give it with --passphrase-file or in HOLDFAST_PASSPHRASE")
         })
     };
     let passphrase = prompt("Passphrase: ")?;
     if passphrase.is_empty() {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            "the passphrase is empty",
-        ));
+        return Err(Fault::invalid("the passphrase is empty"));
     }
     if is_new && prompt("Passphrase, again: ")? != passphrase {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            "the two passphrases differ",
-        ));
+        return Err(Fault::invalid("the two passphrases differ"));
     }
     Ok(passphrase)
 }

@@ -315,7 +315,7 @@ impl LocalCluster {
             let free = free.map_err(|error| {
                 let what =
                     format!("cannot determine the free space in the state directory: {error}");
-                Fault::new(ErrorCode::Unavailable, what)
+                Fault::unavailable(what)
             })?;
             if free > roles::RESERVE_ALONE {
                 return Ok(());
@@ -393,8 +393,7 @@ async fn until(
     let deadline = env.clock.monotonic() + CLUSTER_STARTUP_TIMEOUT;
     while !is_so().await? {
         if env.clock.monotonic() > deadline {
-            return Err(Fault::new(
-                ErrorCode::Unavailable,
+            return Err(Fault::unavailable(
                 "the cluster inside this process did not come up",
             ));
         }

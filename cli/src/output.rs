@@ -79,9 +79,10 @@ impl Output {
     }
 
     fn warning_text(self, text: &str) -> String {
-        match self.json {
-            true => serde_json::to_string(&WarningDocument { warning: text }).unwrap_or_default(),
-            false => printable_lines(text),
+        if self.json {
+            serde_json::to_string(&WarningDocument { warning: text }).unwrap_or_default()
+        } else {
+            printable_lines(text)
         }
     }
 
@@ -139,7 +140,6 @@ fn line_err(text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_types::ErrorCode;
 
     #[test]
     fn warnings_reach_scripts_too() {
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn errors_say_what_to_do() {
-        let fault = Fault::new(ErrorCode::NotFound, "job 7 does not exist").hint("list them");
+        let fault = Fault::not_found("job 7 does not exist").hint("list them");
         assert_eq!(
             Output::new(false).error_text(&fault),
             "error: job 7 does not exist\nhint: list them"
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn no_text_controls_the_terminal() {
-        let fault = Fault::new(ErrorCode::NotFound, "no table \u{1b}[31m\u{202e}a\r").hint("b\tc");
+        let fault = Fault::not_found("no table \u{1b}[31m\u{202e}a\r").hint("b\tc");
         assert_eq!(
             Output::new(false).error_text(&fault),
             "error: no table \\u{1b}[31m\\u{202e}a\\r\nhint: b\tc"

@@ -1,6 +1,6 @@
 //! Reads passwords: a new user's from the specified input, and a role's from the terminal.
 
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 
 use crate::context::Context;
 use crate::text_file::read_line;
@@ -18,31 +18,28 @@ pub(crate) async fn read(context: &Context, file: Option<&str>) -> Result<String
     Ok(password)
 }
 
-fn invalid(message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
-}
-
 /// Asks for the password of a role, given as `ROLE@HOST:PORT/DATABASE`.
 pub(crate) fn ask_for(role: &str) -> Result<Secret, Fault> {
     let typed = rpassword::prompt_password(format!("Password for {role}: "));
     typed
         .map(Secret::new)
-        .map_err(|error| invalid(format!("cannot prompt for the password: {error}")))
+        .map_err(|error| Fault::invalid(format!("cannot prompt for the password: {error}")))
 }
 
 fn ask() -> Result<String, Fault> {
     let prompt = |text: &str| {
         rpassword::prompt_password(text).map_err(|error| {
-            invalid(format!("cannot prompt for the password: {error}"))
+            Fault::invalid(format!("cannot prompt for the password: {error}"))
                 .hint("without a terminal, give it with --password-file, or with --password-file - on standard input")
         })
     };
     let password = prompt("Password: ")?;
     if password.is_empty() {
-        return Err(invalid("the password is empty"));
+        return Err(Fault::invalid("the password is empty"));
     }
-    match prompt("Password, again: ")? == password {
-        true => Ok(password),
-        false => Err(invalid("the two passwords differ")),
+    if prompt("Password, again: ")? == password {
+        Ok(password)
+    } else {
+        Err(Fault::invalid("the two passwords differ"))
     }
 }

@@ -43,7 +43,7 @@ impl Profile {
     pub(crate) fn read(path: &str) -> Result<Option<Self>, Fault> {
         let unusable = |reason: &str| {
             let message = format!("cannot use the profile {path}: {reason}");
-            Fault::new(ErrorCode::InvalidArgument, message).hint("remove it, and log in again")
+            Fault::invalid(message).hint("remove it, and log in again")
         };
         let read = holdfast_env::read_at_most(path, crate::text_file::MAX_TEXT_FILE_BYTES);
         let read = read.and_then(|bytes| Ok((bytes, std::fs::metadata(path)?)));
@@ -70,8 +70,7 @@ impl Profile {
     pub(crate) async fn write(&self, env: &Env, path: &str) -> Result<(), Fault> {
         let failed = |reason: String| {
             let message = format!("cannot write the profile {path}: {reason}");
-            Fault::new(ErrorCode::Unavailable, message)
-                .hint("name another file in HOLDFAST_PROFILE")
+            Fault::unavailable(message).hint("name another file in HOLDFAST_PROFILE")
         };
         if let Some(directory) = Path::new(path).parent().and_then(Path::to_str) {
             roles::make_directory(env, directory).await?;

@@ -22,7 +22,7 @@ use holdfast_mvcc::{MvccStore, ServeHandle, serve};
 use holdfast_node::{ClusterKey, Tls};
 use holdfast_notify::NetworkTransport;
 use holdfast_sql::{SqlOptions, SqlServer};
-use holdfast_types::{ErrorCode, Fault, Locality, Millis, NodeId, WorkerId};
+use holdfast_types::{Fault, Locality, Millis, NodeId, WorkerId};
 use holdfast_worker::{Worker, WorkerConfig, WorkerHandle};
 use serde::{Deserialize, Serialize};
 use sources::Sources;
@@ -220,12 +220,7 @@ pub(crate) async fn make_directory(env: &Env, path: &str) -> Result<(), Fault> {
     let (disk, directory) = (Arc::clone(&env.disk), path.to_owned());
     env.blocking(move || disk.create_dir_all(&directory))
         .await
-        .map_err(|error| {
-            Fault::new(
-                ErrorCode::Unavailable,
-                format!("cannot make directory {path}: {error}"),
-            )
-        })
+        .map_err(|error| Fault::unavailable(format!("cannot make directory {path}: {error}")))
 }
 
 /// Starts a coordinator.

@@ -133,11 +133,6 @@ impl ServerAddress {
     }
 }
 
-/// Builds an error. The message must never repeat the typed address, which may contain a password.
-fn invalid(message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
-}
-
 /// Returns whether `text` has the form of a PostgreSQL address: `postgres://…` or `host=… user=…`.
 pub(crate) fn is_server_address(text: &str) -> bool {
     let text = text.trim_start();
@@ -162,7 +157,7 @@ pub(crate) fn resolve(
 ) -> Result<ServerList, Fault> {
     let address = address.trim();
     if address.is_empty() {
-        return Err(invalid("the address of the server is empty").hint(
+        return Err(Fault::invalid("the address of the server is empty").hint(
             "perhaps a variable in the command is not set; write postgres:// for the server that PGHOST or PGSERVICE names",
         ));
     }
@@ -186,21 +181,23 @@ pub(crate) fn resolve(
     parts.add_variables(environment);
     let has_host = parts.get("host").or(parts.get("hostaddr")).is_some();
     if !has_host && ends_in_role(address) {
-        return Err(invalid("the address has no host after the @").hint(
+        return Err(Fault::invalid("the address has no host after the @").hint(
             "perhaps a variable in the command is not set; write localhost for the server on this machine",
         ));
     }
     let key = parts.get("sslkey");
     if key.is_some_and(|key| key.contains("PRIVATE KEY")) {
-        return Err(
-            invalid("the address contains a private key, but addresses are displayed")
-                .hint("set sslkey to a file that exists on every worker"),
-        );
+        return Err(Fault::invalid(
+            "the address contains a private key, but addresses are displayed",
+        )
+        .hint("set sslkey to a file that exists on every worker"));
     }
     if parts.get("user").is_none() {
         let user = environment.user().ok_or_else(|| {
-            invalid("the address names no role, and the operating system has no name for this user")
-                .hint("write postgres://ROLE@HOST/DATABASE")
+            Fault::invalid(
+                "the address names no role, and the operating system has no name for this user",
+            )
+            .hint("write postgres://ROLE@HOST/DATABASE")
         })?;
         parts.set("user", user, Origin::Default);
     }
@@ -379,7 +376,7 @@ impl AddressParts {
         };
         let fits = |length: usize| length == 0 || length == count;
         if !fits(hosts.len()) || !fits(ports.len()) && ports.len() != 1 {
-            return Err(invalid(
+            return Err(Fault::invalid(
                 "the address lists several servers, but its numbers of hosts, host addresses and ports differ",
             ));
         }
@@ -423,9 +420,10 @@ impl AddressParts {
         let password = password.cloned().or_else(|| {
             let file = file?;
             let role = self.get("user").unwrap_or_default();
-            let usual = match environment::is_usual(&host) {
-                true => "localhost",
-                false => host.as_str(),
+            let usual = if environment::is_usual(&host) {
+                "localhost"
+            } else {
+                host.as_str()
             };
             let found = file.find(PasswordKey {
                 hosts: &[host.as_str(), usual],

@@ -52,19 +52,19 @@ async fn identity(env: &Env, dsn: &Dsn, session: &Session) -> Option<Digest> {
     let sql = "SELECT system_identifier FROM pg_catalog.pg_control_system()";
     let system: i64 = session.query_one(sql, &[]).await.ok()?.try_get(0).ok()?;
     let is_here = is_here(&dsn.host);
-    let machine = match is_here {
-        false => String::new(),
-        true => {
-            let disk = Arc::clone(&env.disk);
-            let name = env.blocking(move || disk.read(HOST_NAME)).await.ok()?;
-            let name = String::from_utf8(name).ok()?.trim().to_owned();
-            (!name.is_empty()).then_some(name)?
-        }
+    let machine = if is_here {
+        let disk = Arc::clone(&env.disk);
+        let name = env.blocking(move || disk.read(HOST_NAME)).await.ok()?;
+        let name = String::from_utf8(name).ok()?.trim().to_owned();
+        (!name.is_empty()).then_some(name)?
+    } else {
+        String::new()
     };
-    let place = match is_here {
+    let place = if is_here {
         // A local server is the same however it is reached.
-        true => dsn.port.to_string(),
-        false => dsn.address(),
+        dsn.port.to_string()
+    } else {
+        dsn.address()
     };
     let text = format!("{system}\n{place}\n{machine}");
     Some(Digest::of(text.as_bytes()))

@@ -17,9 +17,10 @@ const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 /// names the content in errors.
 pub(crate) async fn read_line(env: &Env, file: &str, what: &str) -> Result<String, Fault> {
     let line = first_line(file, read_bytes(env, file, what).await?)?;
-    match line.is_empty() {
-        true => Err(missing(what, file)),
-        false => Ok(line),
+    if line.is_empty() {
+        Err(missing(what, file))
+    } else {
+        Ok(line)
     }
 }
 
@@ -28,14 +29,16 @@ pub(crate) async fn read_line(env: &Env, file: &str, what: &str) -> Result<Strin
 /// A mark alone is then rejected.
 pub(crate) async fn read_passphrase(env: &Env, file: &str, is_new: bool) -> Result<String, Fault> {
     let bytes = read_bytes(env, file, "passphrase").await?;
-    let mark = match without_mark(&bytes).len() < bytes.len() {
-        true => "\u{feff}",
-        false => "",
+    let mark = if without_mark(&bytes).len() < bytes.len() {
+        "\u{feff}"
+    } else {
+        ""
     };
     let line = first_line(file, bytes)?;
-    match line.is_empty() && (is_new || mark.is_empty()) {
-        true => Err(missing("passphrase", file)),
-        false => Ok(format!("{mark}{line}")),
+    if line.is_empty() && (is_new || mark.is_empty()) {
+        Err(missing("passphrase", file))
+    } else {
+        Ok(format!("{mark}{line}"))
     }
 }
 
@@ -51,8 +54,10 @@ pub(crate) async fn read_uri(env: &Env, file: &str) -> Result<String, Fault> {
     let mut uris = read_uris(env, file).await?;
     match (uris.pop(), uris.len()) {
         (Some(uri), 0) => Ok(uri),
-        (None, _) => Err(invalid(format!("there is no URI in the file {file}"))),
-        (Some(_), more) => Err(invalid(format!(
+        (None, _) => Err(Fault::invalid(format!(
+            "there is no URI in the file {file}"
+        ))),
+        (Some(_), more) => Err(Fault::invalid(format!(
             "there are {} URIs in the file {file}, and one is needed",
             more + 1
         ))),
@@ -76,7 +81,7 @@ async fn read_bytes(env: &Env, file: &str, what: &str) -> Result<Vec<u8>, Fault>
         .take(MAX_TEXT_FILE_BYTES)
         .read_until(b'\n', &mut line);
     read.map_err(|error| {
-        invalid(format!(
+        Fault::invalid(format!(
             "the {what} cannot be read from standard input: {error}"
         ))
     })?;
@@ -85,11 +90,12 @@ async fn read_bytes(env: &Env, file: &str, what: &str) -> Result<Vec<u8>, Fault>
 
 async fn read_small_file(env: &Env, file: &str) -> Result<Vec<u8>, Fault> {
     let bytes = read_file(env, file.to_owned()).await?;
-    match bytes.len() as u64 > MAX_TEXT_FILE_BYTES {
-        true => Err(invalid(format!(
+    if bytes.len() as u64 > MAX_TEXT_FILE_BYTES {
+        Err(Fault::invalid(format!(
             "the file {file} is longer than {MAX_TEXT_FILE_BYTES} bytes"
-        ))),
-        false => Ok(bytes),
+        )))
+    } else {
+        Ok(bytes)
     }
 }
 
@@ -123,11 +129,7 @@ fn place(file: &str) -> String {
 
 fn missing(what: &str, file: &str) -> Fault {
     let place = place(file);
-    invalid(format!("there is no {what} in the first line of {place}"))
-}
-
-fn invalid(message: String) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
+    Fault::invalid(format!("there is no {what} in the first line of {place}"))
 }
 
 /// Reads a small file.

@@ -37,10 +37,11 @@ pub(crate) fn refuse(error: &clap::Error) -> ! {
     let plain = error.to_string();
     let shown = without_words(&plain, &typed());
     // A closed pipe is not an error.
-    let _ = match shown == plain {
+    let _ = if shown == plain {
         // With colours.
-        true => error.print(),
-        false => write!(stderr().lock(), "{shown}"),
+        error.print()
+    } else {
+        write!(stderr().lock(), "{shown}")
     };
     std::process::exit(error.exit_code())
 }
@@ -83,9 +84,10 @@ pub(crate) fn without_secrets(word: &str) -> String {
     {
         let count = settings.len();
         settings.retain(|name, _| !SECRETS.contains(&name.as_str()));
-        return match settings.len() == count {
-            true => word.to_owned(),
-            false => connection_string::url(&settings),
+        return if settings.len() == count {
+            word.to_owned()
+        } else {
+            connection_string::url(&settings)
         };
     }
     // An unparsable word may have secrets anywhere.

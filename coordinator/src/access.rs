@@ -21,8 +21,9 @@ pub(crate) mod switch;
 mod throttle;
 
 use holdfast_env::LogLimit;
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 
 pub use audit::AuditSink;
@@ -89,5 +90,5 @@ pub(crate) fn start(core: &Arc<Core>) {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

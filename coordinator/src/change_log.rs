@@ -91,15 +91,21 @@ fn describe(action: &Action) -> Option<String> {
             };
             format!("restore test of schedule {schedule} {done}")
         }
-        Action::PutConnection { connection, alter } => match alter {
-            true => format!("connection {} changed", connection.name),
-            false => format!("connection {} created", connection.name),
-        },
+        Action::PutConnection { connection, alter } => {
+            if *alter {
+                format!("connection {} changed", connection.name)
+            } else {
+                format!("connection {} created", connection.name)
+            }
+        }
         Action::DropConnection { connection } => format!("connection {connection} dropped"),
-        Action::PutUser { user, alter } => match alter {
-            true => format!("password of user {} changed", user.name),
-            false => format!("user {} created", user.name),
-        },
+        Action::PutUser { user, alter } => {
+            if *alter {
+                format!("password of user {} changed", user.name)
+            } else {
+                format!("user {} created", user.name)
+            }
+        }
         Action::DropUser { user } => format!("user {user} dropped"),
         Action::Access(change) => match change {
             AccessChange::Grant(user, grant) => format!("user {user} granted {grant}"),

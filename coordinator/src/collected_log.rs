@@ -28,7 +28,7 @@ pub(crate) async fn runs_after(
             }
             listings.push(async move {
                 let log = store.log(&layer.path, index, database).await?;
-                list_run(&log, layer, (&member.name, database, name), start, until).await
+                list_run(&log, layer, &member.name, database, name, start, until).await
             });
         }
     }
@@ -38,11 +38,13 @@ pub(crate) async fn runs_after(
 async fn list_run(
     log: &DatabaseLog,
     layer: &Manifest,
-    (member, database, name): (&MemberName, RelationId, &str),
+    member: &MemberName,
+    database: RelationId,
+    name: &str,
     start: u64,
     until: Option<Timestamp>,
 ) -> Result<DatabaseRun, Fault> {
-    let run_of = |listed| DatabaseRun::new(member.clone(), (database, name), start, listed);
+    let run_of = |listed| DatabaseRun::new(member.clone(), database, name, start, listed);
     let mut run = run_of(log.list_from(start, until).await?);
     if let Some(later) = run.unreachable_until() {
         // A listing that races with the follower can miss a segment and see the next one.

@@ -4,7 +4,7 @@ use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context};
 use holdfast_collection::StoreProvider;
 use holdfast_env::Env;
 use holdfast_keys::KeyService;
-use holdfast_types::{ErrorCode, Fault, Opaque, Party};
+use holdfast_types::{Fault, Opaque, Party};
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
@@ -90,13 +90,10 @@ pub(crate) async fn bounded_by<T>(
 ) -> Result<T, Fault> {
     match tokio::time::timeout(limit, call).await {
         Ok(result) => result,
-        Err(_) => Err(Fault::new(
-            ErrorCode::Unavailable,
-            format!(
-                "{what}: the store did not answer within {} s",
-                limit.as_secs_f64()
-            ),
-        )
+        Err(_) => Err(Fault::unavailable(format!(
+            "{what}: the store did not answer within {} s",
+            limit.as_secs_f64()
+        ))
         .hint("check that the store can be reached from the coordinators")
         .blame(Party::Store(0))),
     }

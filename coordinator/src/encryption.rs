@@ -8,7 +8,7 @@ use holdfast_format::{DataKey, Envelope, KeyInfo};
 use holdfast_keys::KeyRing;
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
-use holdfast_types::{ChainKey, ErrorCode, Fault, LayerPath, ScheduleKeys, Secret, full_subdir};
+use holdfast_types::{ChainKey, Fault, LayerPath, ScheduleKeys, Secret, full_subdir};
 use prost::Message;
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -23,9 +23,7 @@ pub(crate) fn read_ring(given: Option<v1::EncryptionKeys>) -> Result<KeyRing, Fa
     let given = given.unwrap_or_default();
     if given.schedule != 0 {
         let message = "a schedule's keys can only restore or show a backup";
-        return Err(
-            Fault::new(ErrorCode::InvalidArgument, message).hint("give a passphrase or a KMS key")
-        );
+        return Err(Fault::invalid(message).hint("give a passphrase or a KMS key"));
     }
     let kms: Vec<Secret> = given.kms.into_iter().map(Secret::new).collect();
     KeyRing::read(Some(Secret::new(given.passphrase)), &kms, &given.kdf)
@@ -34,13 +32,10 @@ pub(crate) fn read_ring(given: Option<v1::EncryptionKeys>) -> Result<KeyRing, Fa
 async fn in_time<T>(asking: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
     match tokio::time::timeout(KEY_REQUEST_TIMEOUT, asking).await {
         Ok(answer) => answer,
-        Err(_) => Err(Fault::new(
-            ErrorCode::Unavailable,
-            format!(
-                "the key management services did not answer within {} s",
-                KEY_REQUEST_TIMEOUT.as_secs()
-            ),
-        )
+        Err(_) => Err(Fault::unavailable(format!(
+            "the key management services did not answer within {} s",
+            KEY_REQUEST_TIMEOUT.as_secs()
+        ))
         .hint("check that the coordinators can reach them")),
     }
 }
@@ -94,10 +89,9 @@ pub(crate) async fn open_chain(
                 key: None,
             })
         } else {
-            Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("the chain {full} is not encrypted, and a key was given"),
-            )
+            Err(Fault::precondition(format!(
+                "the chain {full} is not encrypted, and a key was given"
+            ))
             .hint("leave the key out, or take a full backup to start a new, encrypted chain"))
         };
     };
@@ -120,11 +114,8 @@ pub(crate) async fn open_keys(
     let what = format!("looking for the keys of {full} in {}", store.uri());
     let info = core.bounded(&what, store.key_info(full)).await?;
     let info = info.ok_or_else(|| {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("the chain {full} is not encrypted"),
-        )
-        .hint("take a full backup to start a new, encrypted chain")
+        Fault::precondition(format!("the chain {full} is not encrypted"))
+            .hint("take a full backup to start a new, encrypted chain")
     })?;
     let key = in_time(core.keys.open(&info, given)).await?;
     let sealed = store.with_envelope(Envelope::Sealed(key.clone()));
@@ -166,11 +157,8 @@ pub(crate) fn of_schedule(
     let bytes = cluster_key.open_schedule_keys(&keys.sealed)?;
     v1::EncryptionKeys::decode(bytes.as_slice()).map_err(|_| {
         // Omit the decoding error, because the bytes are secret.
-        Fault::new(
-            ErrorCode::Corrupted,
-            "the keys of a schedule are not readable",
-        )
-        .hint("give the schedule its keys again with `holdfast schedule alter`")
+        Fault::corrupted("the keys of a schedule are not readable")
+            .hint("give the schedule its keys again with `holdfast schedule alter`")
     })
 }
 

@@ -54,13 +54,13 @@ pub(crate) fn task_grant(
             .map(to_json)
             .unwrap_or_default(),
             settles: *settles,
-            planned: match settles {
-                true => job
-                    .planned_with(task.id)
+            planned: if *settles {
+                job.planned_with(task.id)
                     .iter()
                     .map(planned_to_wire)
-                    .collect(),
-                false => Vec::new(),
+                    .collect()
+            } else {
+                Vec::new()
             },
         }),
         TaskKind::Finish => {

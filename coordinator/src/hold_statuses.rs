@@ -3,8 +3,8 @@
 
 use holdfast_proto::v1;
 use holdfast_types::{HoldId, MemberName, SourceName};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The last reported status of a hold on a member.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(crate) struct HoldStatuses {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl HoldStatuses {
@@ -48,9 +48,10 @@ impl HoldStatuses {
         let of_hold = all.entry(hold).or_default();
         let known = of_hold.entry(member.clone()).or_default();
         known.statuses = said.collect();
-        known.misses = match is_expected && known.statuses.is_empty() {
-            true => known.misses.saturating_add(1),
-            false => 0,
+        known.misses = if is_expected && known.statuses.is_empty() {
+            known.misses.saturating_add(1)
+        } else {
+            0
         };
         known.misses
     }
@@ -78,7 +79,8 @@ impl HoldStatuses {
     /// Records a member's slots that belong to no hold of this cluster.
     pub(crate) fn note_foreign(
         &self,
-        (source, member): (SourceName, MemberName),
+        source: SourceName,
+        member: MemberName,
         seen: Vec<v1::HoldStanding>,
     ) {
         let slots = seen.into_iter().map(|slot| v1::ForeignSlot {

@@ -8,8 +8,9 @@ use holdfast_proto::{CheckReport, HoldAnswer, v1};
 use holdfast_types::{
     HoldId, Incarnation, JobId, Locality, MemberName, Opaque, Position, WorkerId,
 };
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -144,7 +145,7 @@ impl LeaderTerm {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// A guard that ensures that a job's layer is not committed and swept at the same time.
@@ -176,16 +177,15 @@ impl CurrentTerm {
     pub(crate) fn present(&self) -> Option<TermHandle> {
         self.0
             .read()
-            .unwrap_or_else(PoisonError::into_inner)
             .clone()
             .filter(|present| !present.term.over.is_cancelled())
     }
 
     pub(crate) fn set(&self, present: TermHandle) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(present);
+        *self.0.write() = Some(present);
     }
 
     pub(crate) fn clear(&self) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.write() = None;
     }
 }

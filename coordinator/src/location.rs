@@ -8,7 +8,7 @@
 use holdfast_collection::{CollectionStore, CollectionUri, Location, Reference};
 use holdfast_ledger::Ledger;
 use holdfast_node::ClusterKey;
-use holdfast_types::{CollectionAccess, ConnectionName, ErrorCode, Fault, JobSpec};
+use holdfast_types::{CollectionAccess, ConnectionName, Fault, JobSpec};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -73,16 +73,15 @@ impl Collection {
         };
         let (read, connections) = core.replica.read(read)?;
         let location = order(read.iter().map(|(_, uri)| uri.clone()).collect())?;
-        let sealed = match connections.is_empty() {
-            true => location.expose(),
-            false => {
-                let text_of = |store: &CollectionUri| {
-                    let found = read.iter().find(|(_, uri)| uri == store);
-                    found.map_or_else(|| store.expose(), |(text, _)| text.clone())
-                };
-                let lines: Vec<String> = location.stores().iter().map(text_of).collect();
-                Some(lines.join("\n"))
-            }
+        let sealed = if connections.is_empty() {
+            location.expose()
+        } else {
+            let text_of = |store: &CollectionUri| {
+                let found = read.iter().find(|(_, uri)| uri == store);
+                found.map_or_else(|| store.expose(), |(text, _)| text.clone())
+            };
+            let lines: Vec<String> = location.stores().iter().map(text_of).collect();
+            Some(lines.join("\n"))
         };
         Ok(Self {
             location,
@@ -130,11 +129,8 @@ fn resolve(
     };
     let name = &external.connection;
     let record = ledger.connection(name).ok_or_else(|| {
-        Fault::new(
-            ErrorCode::NotFound,
-            format!("there is no connection {name}"),
-        )
-        .hint("list the connections with `holdfast connection show`")
+        Fault::not_found(format!("there is no connection {name}"))
+            .hint("list the connections with `holdfast connection show`")
     })?;
     let opened = key.open_secret(name.as_str(), &record.sealed)?;
     external.resolve(&opened)
@@ -154,10 +150,7 @@ pub(crate) fn written(
     let mut lines = opened.lines().map(str::to_owned);
     match lines.next() {
         Some(first) => Ok((first, lines.collect())),
-        None => Err(Fault::new(
-            ErrorCode::Corrupted,
-            format!("no URI is stored for {address}"),
-        )),
+        None => Err(Fault::corrupted(format!("no URI is stored for {address}"))),
     }
 }
 

@@ -10,8 +10,8 @@ use holdfast_format::{
 use holdfast_ledger::Job;
 use holdfast_node::ClusterKey;
 use holdfast_types::{
-    BackupSpec, ClusterId, DatabaseName, ErrorCode, Fault, KeyRange, Lsn, MemberName, ParentLayer,
-    Position, PositionKind, Relation, SourceKind, Target, Window,
+    BackupSpec, ClusterId, DatabaseName, Fault, KeyRange, Lsn, MemberName, ParentLayer, Position,
+    PositionKind, Relation, SourceKind, Target, Window,
 };
 use std::collections::BTreeSet;
 
@@ -37,13 +37,10 @@ pub(crate) fn write_part(
     for entry in sealed {
         writer.push(&ManifestEntry {
             member: u16::try_from(entry.member).map_err(|_| {
-                Fault::new(
-                    ErrorCode::Internal,
-                    format!(
-                        "member number {} is too large for a file list",
-                        entry.member
-                    ),
-                )
+                Fault::internal(format!(
+                    "member number {} is too large for a file list",
+                    entry.member
+                ))
             })?,
             relation: entry.relation,
             range: KeyRange {
@@ -152,7 +149,7 @@ pub(crate) fn nothing_held(manifest: &Manifest) -> Option<Fault> {
     let mut missing = members().flat_map(|member| manifest.missing_on(member));
     let (name, why) = missing.next().filter(|_| !is_held)?;
     let message = format!("none of the requested objects could be read: {name}: {why}");
-    Some(Fault::new(ErrorCode::FailedPrecondition, message))
+    Some(Fault::precondition(message))
 }
 
 /// Returns the parent layer if its manifest is needed to find where the members start. This applies
@@ -191,9 +188,12 @@ fn held(
         let held = before.relation(relation.id);
         held.is_some_and(|held| held.relation.dropped_at.is_none())
     };
-    let is_new = |relation: &Relation| match kind.is_logged() {
-        true => before.is_none_or(|before| !was_there(before, relation)),
-        false => start.is_none_or(|start| relation.created_at > start),
+    let is_new = |relation: &Relation| {
+        if kind.is_logged() {
+            before.is_none_or(|before| !was_there(before, relation))
+        } else {
+            start.is_none_or(|start| relation.created_at > start)
+        }
     };
     let mut held: Vec<LayerRelation> = relations
         .iter()

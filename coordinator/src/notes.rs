@@ -2,8 +2,8 @@
 //! volatile, and a new leader starts without any.
 
 use holdfast_types::{Fault, JobId, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The window over which a rate is computed.
@@ -46,7 +46,7 @@ pub(crate) struct Notes(Mutex<BTreeMap<JobId, JobNotes>>);
 
 impl Notes {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, JobNotes>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds a sample.
@@ -127,7 +127,6 @@ impl Notes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_types::ErrorCode;
 
     fn sample(seconds: u64, bytes: u64) -> Sample {
         Sample {
@@ -166,7 +165,7 @@ mod tests {
     fn troubles_are_shown_until_they_are_settled() {
         let notes = Notes::default();
         let job = JobId(1);
-        let fault = |text| Fault::new(ErrorCode::Unavailable, text);
+        let fault = |text| Fault::unavailable(text);
         let fails = |second: u64, text| {
             let now = Timestamp::from_millis(second * 1000);
             notes.record_error(job, "writing the manifest", now, fault(text));

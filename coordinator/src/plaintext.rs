@@ -54,9 +54,12 @@ pub(crate) async fn end_after_upgrade(core: Arc<Core>) {
     }
     core.config.plaintext.refuse();
     let (disk, path) = (Arc::clone(&core.env.disk), marker(&core.config));
-    let writing = core.env.blocking(move || match disk.exists(&path)? {
-        true => Ok(()),
-        false => disk.write_atomically(&path, b""),
+    let writing = core.env.blocking(move || {
+        if disk.exists(&path)? {
+            Ok(())
+        } else {
+            disk.write_atomically(&path, b"")
+        }
     });
     if let Err(error) = writing.await {
         tracing::warn!(%error, "cannot record that the cluster requires TLS");

@@ -4,7 +4,7 @@ use holdfast_collection::CollectionStore;
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{Ledger, ScheduleRecord};
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault, ScheduleId};
+use holdfast_types::{Fault, ScheduleId};
 
 use crate::core::Core;
 use crate::encryption::{OpenChain, open_chain, read_ring};
@@ -29,7 +29,7 @@ impl ReadKeys {
         }
         if !given.passphrase.is_empty() || !given.kms.is_empty() {
             let message = "a schedule's keys cannot be combined with a passphrase or KMS key";
-            return Err(Fault::new(ErrorCode::InvalidArgument, message).hint("give one of them"));
+            return Err(Fault::invalid(message).hint("give one of them"));
         }
         Ok(Self::Schedule(ScheduleId(given.schedule)))
     }
@@ -49,7 +49,7 @@ impl ReadKeys {
         let (schedule, partner) = core.replica.read(|ledger| pair(ledger, id))?;
         let template = &schedule.template;
         let refused = |message| {
-            Fault::new(ErrorCode::FailedPrecondition, message).hint(
+            Fault::precondition(message).hint(
                 "a schedule's keys open only its source's backups in its collection: give a passphrase or KMS key",
             )
         };
@@ -86,7 +86,7 @@ fn pair(
     id: ScheduleId,
 ) -> Result<(ScheduleRecord, Option<ScheduleRecord>), Fault> {
     let schedule = ledger.schedule(id).ok_or_else(|| {
-        Fault::new(ErrorCode::NotFound, format!("there is no schedule {id}"))
+        Fault::not_found(format!("there is no schedule {id}"))
             .hint("list the schedules with `holdfast schedule list`")
     })?;
     let partner = schedule.partner.and_then(|id| ledger.schedule(id));

@@ -5,9 +5,9 @@ use holdfast_env::Env;
 use holdfast_ledger::{Action, Command, Ledger, Outcome};
 use holdfast_raft::{Leadership, Member, RaftNode, RaftStatus};
 use holdfast_types::{ErrorCode, Fault, NodeId, Timestamp};
+use parking_lot::Mutex;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -101,10 +101,7 @@ impl Replica {
         if outcome.is_ok() {
             let took = self.env.clock.monotonic().saturating_sub(began);
             let took = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-            self.latency
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .saturating_record(took);
+            self.latency.lock().saturating_record(took);
         }
         if command.call.is_some() && outcome.as_ref().is_ok_and(Outcome::took_effect) {
             call::note_recorded();
@@ -116,7 +113,7 @@ impl Replica {
 
     /// Records which coordinator runs an earlier release, and the command level that it supports.
     pub(crate) fn note_older(&self, older: Option<(NodeId, u32)>) {
-        *self.older.lock().unwrap_or_else(PoisonError::into_inner) = older;
+        *self.older.lock() = older;
     }
 
     /// Returns whether every coordinator is known to decode the tagged encoding.
@@ -126,7 +123,7 @@ impl Replica {
 
     /// Returns a coordinator that has reported an earlier release.
     pub(crate) fn older(&self) -> Option<NodeId> {
-        let older = self.older.lock().unwrap_or_else(PoisonError::into_inner);
+        let older = self.older.lock();
         older.map(|(node, _)| node)
     }
 
@@ -172,14 +169,14 @@ impl Replica {
     pub(crate) async fn linearizable(&self) -> Result<(), Fault> {
         let asked = Some(self.env.clock.monotonic());
         self.node.linearizable(|_| ()).await?;
-        let mut as_of = (self.current_as_of.lock()).unwrap_or_else(PoisonError::into_inner);
+        let mut as_of = self.current_as_of.lock();
         *as_of = asked.max(*as_of);
         Ok(())
     }
 
     /// Whether this node's state shows everything that was acknowledged more than `age` ago.
     pub(crate) fn was_current_within(&self, age: Duration) -> bool {
-        let as_of = *(self.current_as_of.lock()).unwrap_or_else(PoisonError::into_inner);
+        let as_of = *(self.current_as_of.lock());
         as_of.is_some_and(|as_of| self.env.clock.monotonic().saturating_sub(as_of) <= age)
     }
 
@@ -197,7 +194,7 @@ impl Replica {
         drop(tokio::time::timeout(UPGRADE_PATIENCE, raised).await);
         self.is_upgraded().then_some(()).ok_or_else(|| {
             let message = "not every coordinator has confirmed that it supports this change";
-            Fault::new(ErrorCode::FailedPrecondition, message).hint(
+            Fault::precondition(message).hint(
                 "check with `holdfast status` that all coordinators are up and run this release",
             )
         })
@@ -262,7 +259,7 @@ impl Replica {
 
     /// Returns the latency of this node's proposals so far.
     pub(crate) fn latency(&self) -> ProposeLatency {
-        let latency = self.latency.lock().unwrap_or_else(PoisonError::into_inner);
+        let latency = self.latency.lock();
         let at = |quantile| Duration::from_micros(latency.value_at_quantile(quantile));
         ProposeLatency {
             count: latency.len(),
@@ -280,14 +277,10 @@ pub(crate) fn own_term(leadership: &Leadership) -> Option<u64> {
 fn runs_earlier_release(node: NodeId) -> Fault {
     let message =
         format!("coordinator {node} runs an earlier release, which does not support this change");
-    Fault::new(ErrorCode::FailedPrecondition, message)
-        .hint("finish the upgrade first: coordinators, then workers")
+    Fault::precondition(message).hint("finish the upgrade first: coordinators, then workers")
 }
 
 /// Builds the error for a command with the wrong kind of outcome, which is a defect.
 pub(crate) fn unexpected(outcome: &Outcome) -> Fault {
-    Fault::new(
-        ErrorCode::Internal,
-        format!("a command has an unexpected outcome: {outcome:?}"),
-    )
+    Fault::internal(format!("a command has an unexpected outcome: {outcome:?}"))
 }

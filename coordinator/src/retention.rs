@@ -121,7 +121,7 @@ async fn carry_out(
             Err(fault) => return Err(fault),
         }
     }
-    Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "no expiry was started")))
+    Err(refusal.unwrap_or_else(|| Fault::internal("no expiry was started")))
 }
 
 /// A chain as it is stored in the collection.
@@ -155,11 +155,7 @@ struct LedgerChains {
 
 fn known(ledger: &Ledger, address: &str) -> Result<LedgerChains, Fault> {
     let cluster = ledger.cluster().ok_or_else(|| {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            "the cluster is not initialised",
-        )
-        .hint("run `holdfast init` once")
+        Fault::precondition("the cluster is not initialised").hint("run `holdfast init` once")
     })?;
     let used = ledger.chains_in_use(address).into_iter();
     let mut held: BTreeMap<String, (SourceName, Target, u16)> = BTreeMap::new();
@@ -269,9 +265,10 @@ struct ChainHead {
 /// Returns a chain's lineage. Only chains of one lineage are compared. The lineage of a server that
 /// is backed up without a cluster omits the cluster, because each backup has its own.
 fn lineage_of(cluster: ClusterId, source: &SourceName, target: &Target) -> String {
-    match source.is_of_server() {
-        true => format!("{source} {}", target.normal()),
-        false => format!("{cluster} {source} {}", target.normal()),
+    if source.is_of_server() {
+        format!("{source} {}", target.normal())
+    } else {
+        format!("{cluster} {source} {}", target.normal())
     }
 }
 

@@ -70,11 +70,8 @@ impl Coordinator {
         plaintext::recall(&config, &env).await;
         let required_before = access::switch::recall(&config, &env).await;
         let listener = env.net.listen(&config.listen).await.map_err(|error| {
-            Fault::new(
-                ErrorCode::Unavailable,
-                format!("cannot listen on {}: {error}", config.listen),
-            )
-            .hint("is another process using the port?")
+            Fault::unavailable(format!("cannot listen on {}: {error}", config.listen))
+                .hint("is another process using the port?")
         })?;
         let address = listener.local_address();
         if config.raft.advertised_address.is_empty() {
@@ -261,19 +258,16 @@ impl CoordinatorHandle {
             match &*participation.borrow_and_update() {
                 Participation::Running => {}
                 Participation::Removed => {
-                    return Fault::new(
-                        ErrorCode::FailedPrecondition,
-                        format!(
-                            "node {} was removed from its cluster",
-                            self.core.config.raft.node
-                        ),
-                    )
+                    return Fault::precondition(format!(
+                        "node {} was removed from its cluster",
+                        self.core.config.raft.node
+                    ))
                     .hint("its data directory can be deleted");
                 }
                 Participation::Stopped(fault) => return fault.clone(),
             }
             if participation.changed().await.is_err() {
-                return Fault::new(ErrorCode::Unavailable, "raft has stopped");
+                return Fault::unavailable("raft has stopped");
             }
         }
     }

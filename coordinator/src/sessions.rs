@@ -7,8 +7,8 @@
 
 use holdfast_proto::v1;
 use holdfast_types::{Epoch, Incarnation, TaskId, WorkerId};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -67,7 +67,7 @@ pub(crate) struct Sessions(Mutex<Workers>);
 
 impl Sessions {
     fn lock(&self) -> MutexGuard<'_, Workers> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Registers a worker's stream, and closes any older one of the same worker. The token is

@@ -5,8 +5,8 @@ use holdfast_ledger::{Job, Ledger};
 use holdfast_node::ClusterKey;
 use holdfast_proto::to_json;
 use holdfast_types::{Fault, JobId, MemberRecord, SealedBytes, Timestamp};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use crate::location::for_worker;
 
@@ -43,7 +43,7 @@ impl SpecCache {
         let members = source.map_or(&[][..], |source| &source.members);
         let data_key = job.spec().encryption().map(|it| it.sealed.clone());
         let seals = (key.id(), job.spec().access().sealed.clone(), data_key);
-        let mut specs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut specs = self.0.lock();
         if let Some((spec, (connections, reached, sealed))) = specs.get(&job.id())
             && *connections == changed
             && reached == members

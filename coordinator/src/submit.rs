@@ -13,8 +13,7 @@ mod verify;
 use holdfast_ledger::{Action, Ledger, Outcome, Setting};
 use holdfast_proto::v1;
 use holdfast_types::{
-    ErrorCode, Fault, HoldId, JobId, JobKind, JobOptions, JobSpec, Locality, RequestKey,
-    SourceName, Timestamp,
+    Fault, HoldId, JobId, JobKind, JobOptions, JobSpec, Locality, RequestKey, SourceName, Timestamp,
 };
 
 use crate::api::path_of;
@@ -46,19 +45,19 @@ fn request_key(text: &str) -> Result<Option<RequestKey>, Fault> {
 /// Parses a client's idempotency key. Refuses the keys that are reserved for scheduled runs.
 pub(crate) fn own_key(text: &str) -> Result<Option<RequestKey>, Fault> {
     let key = request_key(text)?;
-    match key.as_ref().is_some_and(RequestKey::is_of_a_run) {
-        false => Ok(key),
-        true => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("request key {text} has a form that is reserved for scheduled runs"),
-        )
-        .hint("choose a key with another prefix")),
+    if key.as_ref().is_some_and(RequestKey::is_of_a_run) {
+        Err(Fault::invalid(format!(
+            "request key {text} has a form that is reserved for scheduled runs"
+        ))
+        .hint("choose a key with another prefix"))
+    } else {
+        Ok(key)
     }
 }
 
 fn execution_locality(text: &str) -> Result<Locality, Fault> {
     text.parse::<Locality>()
-        .map_err(|error| Fault::new(ErrorCode::InvalidArgument, error.to_string()))
+        .map_err(|error| Fault::invalid(error.to_string()))
 }
 
 /// Parses the job options that all kinds of sources have in common.
@@ -152,7 +151,7 @@ pub(crate) async fn propose(
             other => return Err(crate::replica::unexpected(&other)),
         }
     }
-    Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "cannot generate a job id")))
+    Err(refusal.unwrap_or_else(|| Fault::internal("cannot generate a job id")))
 }
 
 fn path_of_job(core: &Core, job: JobId) -> String {

@@ -3,8 +3,8 @@
 
 use holdfast_ledger::Settings;
 use holdfast_types::{JobId, WorkerId};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::plan::WorkerFailures;
@@ -27,7 +27,7 @@ struct WorkerBackoff {
 
 impl WorkerBackoffs {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<JobMember, BTreeMap<WorkerId, WorkerBackoff>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records the failure of a worker's task. Concurrent tasks that fail with it count as one

@@ -4,7 +4,7 @@ pub(crate) mod member_checks;
 pub(crate) mod outstanding;
 
 use holdfast_proto::{CheckOrder, CheckWhat, v1};
-use holdfast_types::{ErrorCode, Fault, Incarnation, MemberRecord, SourceKind, WorkerId};
+use holdfast_types::{Fault, Incarnation, MemberRecord, SourceKind, WorkerId};
 use std::time::Duration;
 
 use self::outstanding::Question;
@@ -62,16 +62,13 @@ async fn wait(
 }
 
 fn gone(worker: &WorkerId) -> Fault {
-    Fault::new(
-        ErrorCode::Unavailable,
-        format!("worker {worker} disconnected before it answered"),
-    )
-    .hint("try again in a moment")
+    Fault::unavailable(format!("worker {worker} disconnected before it answered"))
+        .hint("try again in a moment")
 }
 
 /// Builds the error for a cluster without any connected worker.
 pub(crate) fn no_worker() -> Fault {
-    Fault::new(ErrorCode::Unavailable, "no worker is connected").hint(
+    Fault::unavailable("no worker is connected").hint(
         "start one: `holdfast start --role worker --worker-id NAME --join HOST:PORT --key-file FILE`",
     )
 }
@@ -81,9 +78,7 @@ fn nobody(member: &MemberRecord) -> Fault {
     if place.is_empty() {
         return no_worker();
     }
-    Fault::new(
-        ErrorCode::Unavailable,
-        format!(
+    Fault::unavailable(format!(
             "no worker is connected for member {}, which is in {place}",
             member.name
         ),

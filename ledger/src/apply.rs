@@ -29,7 +29,7 @@ mod workers;
 
 use std::collections::BTreeSet;
 
-use holdfast_types::{ErrorCode, Fault, HoldId, JobId, Timestamp};
+use holdfast_types::{Fault, HoldId, JobId, Timestamp};
 
 use crate::access::Principal;
 use crate::command::{Action, Command};
@@ -74,10 +74,9 @@ impl<'a> Apply<'a> {
                 actions
                     .iter()
                     .map(|action| match action {
-                        Action::Batch(_) => Outcome::Refused(Fault::new(
-                            ErrorCode::InvalidArgument,
-                            "a batch cannot hold a batch",
-                        )),
+                        Action::Batch(_) => {
+                            Outcome::Refused(Fault::invalid("a batch cannot hold a batch"))
+                        }
                         action => self.perform_one(action),
                     })
                     .collect(),
@@ -235,6 +234,5 @@ impl<'a> Apply<'a> {
 }
 
 fn unknown_job(id: JobId) -> Fault {
-    Fault::new(ErrorCode::NotFound, format!("there is no job {id}"))
-        .hint("list the jobs with: holdfast job list")
+    Fault::not_found(format!("there is no job {id}")).hint("list the jobs with: holdfast job list")
 }

@@ -9,7 +9,7 @@
 
 use std::cell::Cell;
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use postcard::ser_flavors::Size;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -29,16 +29,17 @@ const UPGRADE: &str = "run the newest release on every coordinator";
 /// Encodes a command.
 #[must_use]
 pub fn encode_command(command: &Command) -> Vec<u8> {
-    match version_1::has_variant(&command.action) {
-        true => encode(command),
-        false => encode_tagged(command),
+    if version_1::has_variant(&command.action) {
+        encode(command)
+    } else {
+        encode_tagged(command)
     }
 }
 
 /// Decodes a command.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] for bytes that are not a command, [`ErrorCode::Unsupported`] for a
+/// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) for bytes that are not a command, [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) for a
 /// newer version's.
 pub fn decode_command(bytes: &[u8]) -> Result<Command, Fault> {
     decode("command", bytes)
@@ -53,7 +54,7 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 /// Decodes an outcome.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] for bytes that are not an outcome, [`ErrorCode::Unsupported`] for a
+/// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) for bytes that are not an outcome, [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) for a
 /// newer version's.
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, Fault> {
     decode("outcome", bytes)
@@ -101,7 +102,7 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(
         newer => {
             let message =
                 format!("the {what} has version {newer}, and this build reads up to {TAGGED}");
-            return Err(Fault::new(ErrorCode::Unsupported, message).hint(UPGRADE));
+            return Err(Fault::unsupported(message).hint(UPGRADE));
         }
     };
     value.map_err(|error| error.context(format_args!("the {what} cannot be read")))
@@ -129,7 +130,7 @@ fn decode_tagged<T: Serialize + DeserializeOwned>(payload: &[u8]) -> Result<T, F
     // Serde skips unknown fields silently. If it did, the value encodes to fewer bytes.
     if encode_tagged(&value).len() < size_of_val(&TAGGED) + payload.len() {
         let message = "it has a field that this build does not know";
-        return Err(Fault::new(ErrorCode::Unsupported, message).hint(UPGRADE));
+        return Err(Fault::unsupported(message).hint(UPGRADE));
     }
     Ok(value)
 }
@@ -142,7 +143,7 @@ fn check_end(rest: &[u8]) -> Result<(), Fault> {
 }
 
 fn corrupted(what: String) -> Fault {
-    Fault::new(ErrorCode::Corrupted, what)
+    Fault::corrupted(what)
 }
 
 thread_local! {
@@ -170,6 +171,7 @@ pub(crate) fn flat_batch<'de, D: Deserializer<'de>>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
     use holdfast_types::added;
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]

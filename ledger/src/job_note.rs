@@ -48,8 +48,9 @@ pub(crate) fn remember(
     if notes.contains(&note) {
         return;
     }
-    match notes.len() < max_notes {
-        true => notes.push(note),
-        false => *are_more = true,
+    if notes.len() < max_notes {
+        notes.push(note)
+    } else {
+        *are_more = true
     }
 }

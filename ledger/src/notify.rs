@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_types::{
-    ChannelKind, ChannelName, ErrorCode, Fault, Notification, SealedBytes, SourceName, Timestamp,
+    ChannelKind, ChannelName, Fault, Notification, SealedBytes, SourceName, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -158,5 +158,5 @@ impl Ledger {
 #[must_use]
 pub fn unknown_channel(name: &ChannelName) -> Fault {
     let message = format!("there is no notification channel {name}");
-    Fault::new(ErrorCode::NotFound, message).hint("list the channels with `holdfast notify list`")
+    Fault::not_found(message).hint("list the channels with `holdfast notify list`")
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
 
-use holdfast_types::{ErrorCode, Fault, Millis};
+use holdfast_types::{Fault, Millis};
 use serde::{Deserialize, Serialize};
 
 /// A setting. Append variants at the end only: their order is part of the encoding.
@@ -115,18 +115,15 @@ impl Setting {
     /// Looks up a setting by name.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`], listing the valid names.
+    /// [`ErrorCode::NotFound`](holdfast_types::ErrorCode::NotFound), listing the valid names.
     pub fn from_name(name: &str) -> Result<Self, Fault> {
         Self::ALL
             .into_iter()
             .find(|setting| setting.name() == name)
             .ok_or_else(|| {
                 let names: Vec<_> = Self::ALL.into_iter().map(Self::name).collect();
-                Fault::new(
-                    ErrorCode::NotFound,
-                    format!("there is no setting \"{}\"", name.escape_debug()),
-                )
-                .hint(format!("the settings are {}", names.join(", ")))
+                Fault::not_found(format!("there is no setting \"{}\"", name.escape_debug()))
+                    .hint(format!("the settings are {}", names.join(", ")))
             })
     }
 }
@@ -187,10 +184,9 @@ impl Settings {
         let setting = Setting::from_name(name)?;
         let range = setting.range();
         if !range.contains(&value) {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("{value} is out of range for the setting {setting}"),
-            )
+            return Err(Fault::invalid(format!(
+                "{value} is out of range for the setting {setting}"
+            ))
             .hint(format!(
                 "its range is {} to {}, and its default is {}",
                 range.start(),

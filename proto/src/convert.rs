@@ -17,8 +17,7 @@ pub use report::{LeaseReport, LeaseReportBody};
 
 use bytes::Bytes;
 use holdfast_types::{
-    ByteCount, ClusterId, Digest, ErrorCode, Fault, ObjectRef, PlannedSpan, RelationId, RowCount,
-    SealedBytes,
+    ByteCount, ClusterId, Digest, Fault, ObjectRef, PlannedSpan, RelationId, RowCount, SealedBytes,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -134,10 +133,7 @@ pub fn from_json<T: DeserializeOwned>(bytes: &[u8], field: &str) -> Result<T, Fa
 }
 
 fn malformed(field: &str, what: &str) -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("malformed message: {field} {what}"),
-    )
+    Fault::invalid(format!("malformed message: {field} {what}"))
 }
 
 #[cfg(test)]
@@ -286,10 +282,10 @@ mod tests {
             },
             LeaseReportBody::Released,
             LeaseReportBody::Failed {
-                fault: Fault::new(ErrorCode::Corrupted, "object x is damaged").hint("restore it"),
+                fault: Fault::corrupted("object x is damaged").hint("restore it"),
             },
             LeaseReportBody::Failed {
-                fault: Fault::new(ErrorCode::Unavailable, "away").blame(Party::Store(3)),
+                fault: Fault::unavailable("away").blame(Party::Store(3)),
             },
         ];
         for body in bodies {

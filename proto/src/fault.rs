@@ -175,9 +175,10 @@ fn status_message(text: &str) -> String {
         length <= MAX_STATUS_LENGTH
     };
     let kept: String = text.chars().take_while(fits).collect();
-    match kept.len() < text.len() {
-        true => format!("{kept}…"),
-        false => kept,
+    if kept.len() < text.len() {
+        format!("{kept}…")
+    } else {
+        kept
     }
 }
 
@@ -212,7 +213,7 @@ mod tests {
     fn endless_messages_are_cut_between_characters() {
         for letter in ["a", "%", "ä", "表", "🐘"] {
             let text = letter.repeat(100_000);
-            let status = fault_to_status(&Fault::new(ErrorCode::Internal, &text).hint(&text));
+            let status = fault_to_status(&Fault::internal(&text).hint(&text));
             let back = status_to_fault(&status, CallKind::Repeatable);
             let (kept, note) = back.message.split_once('…').expect("cut");
             assert!(kept.len() > 3000 && text.starts_with(kept));

@@ -1,6 +1,6 @@
 //! A node's configuration, and the limits that apply to every node.
 
-use holdfast_types::{ClusterId, ErrorCode, Fault, NodeId};
+use holdfast_types::{ClusterId, Fault, NodeId};
 use std::time::Duration;
 
 use crate::key_check::KeyCheck;
@@ -68,7 +68,7 @@ pub struct RaftConfig {
     /// no snapshot.
     pub kept_entries: u64,
     /// The maximum number of proposals in flight on this node. More are refused with
-    /// [`ErrorCode::ResourceExhausted`].
+    /// [`ErrorCode::ResourceExhausted`](holdfast_types::ErrorCode::ResourceExhausted).
     pub max_in_flight: usize,
     /// The free bytes below which the node hands over leadership, or refuses new work if no other
     /// node can lead. It still follows and votes.
@@ -140,9 +140,7 @@ impl RaftConfig {
             ..openraft::Config::default()
         };
         config.validate().map_err(|error| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the raft timing of node {} is invalid: {error}", self.node),
+            Fault::invalid(format!("the raft timing of node {} is invalid: {error}", self.node),
             )
             .hint("the heartbeat must be shorter than election_min, and election_min shorter than election_max")
         })

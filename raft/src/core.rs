@@ -179,7 +179,7 @@ impl Core {
     async fn propose_there(&self, node: NodeId, address: &str, batch: &[Bytes]) -> Attempt {
         let request = ForwardRequest::Propose(batch.to_vec());
         let timeout = self.config.request_timeout;
-        match self.forward((node, address), &request, timeout).await {
+        match self.forward(node, address, &request, timeout).await {
             Ok(ForwardReply::Outcomes(outcomes)) if outcomes.len() == batch.len() => {
                 Attempt::Done(outcomes)
             }
@@ -207,7 +207,7 @@ impl Core {
                     Some((node, address)) => {
                         let timeout = self.config.request_timeout;
                         let request = ForwardRequest::ReadIndex;
-                        match self.forward((node, &address), &request, timeout).await {
+                        match self.forward(node, &address, &request, timeout).await {
                             Ok(ForwardReply::Index(index)) => Ok(index),
                             Ok(_) => Err(self.no_leader()),
                             Err(error) => Err(error.into_fault()),
@@ -245,7 +245,8 @@ impl Core {
     /// Sends a request to the leader.
     pub(crate) async fn forward(
         &self,
-        (node, address): (NodeId, &str),
+        node: NodeId,
+        address: &str,
         request: &ForwardRequest,
         timeout: Duration,
     ) -> Result<ForwardReply, CallError> {
@@ -333,15 +334,14 @@ impl Core {
     pub(crate) fn stopped(&self) -> Fault {
         match &*self.participation.borrow() {
             Participation::Stopped(fault) => fault.clone(),
-            Participation::Removed => Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("node {} was removed from its cluster", self.config.node),
-            )
+            Participation::Removed => Fault::precondition(format!(
+                "node {} was removed from its cluster",
+                self.config.node
+            ))
             .hint("stop it; to bring it back, give it an empty data directory and a new id"),
-            Participation::Running => Fault::new(
-                ErrorCode::Unavailable,
-                format!("node {} is shutting down", self.config.node),
-            ),
+            Participation::Running => {
+                Fault::unavailable(format!("node {} is shutting down", self.config.node))
+            }
         }
     }
 
@@ -373,15 +373,14 @@ impl Core {
         }
         match fatal {
             Fatal::Stopped => self.stopped(),
-            Fatal::Panicked => Fault::new(
-                ErrorCode::Internal,
-                format!("raft on node {} has failed", self.config.node),
-            )
-            .hint("start the node again, and report the panic in its log"),
-            Fatal::StorageError(error) => Fault::new(
-                ErrorCode::Unavailable,
-                format!("raft storage of node {}: {error}", self.config.node),
-            )
+            Fatal::Panicked => {
+                Fault::internal(format!("raft on node {} has failed", self.config.node))
+                    .hint("start the node again, and report the panic in its log")
+            }
+            Fatal::StorageError(error) => Fault::unavailable(format!(
+                "raft storage of node {}: {error}",
+                self.config.node
+            ))
             .hint("check this node's disk, then restart the node"),
         }
     }

@@ -73,9 +73,10 @@ async fn check_free_space(core: &Core) {
     if is_cramped == room.cramped_since().is_some() {
         return;
     }
-    let since = match is_cramped {
-        true => core.env.clock.now().as_micros(),
-        false => 0,
+    let since = if is_cramped {
+        core.env.clock.now().as_micros()
+    } else {
+        0
     };
     room.cramped_since.store(since, Ordering::Relaxed);
     if is_cramped {

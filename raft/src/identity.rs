@@ -9,8 +9,9 @@
 
 use holdfast_env::Env;
 use holdfast_types::{ClusterId, ErrorCode, Fault, NodeId};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use crate::config::RaftConfig;
 use crate::key_check::KeyCheck;
@@ -188,7 +189,7 @@ impl Identity {
     }
 
     fn binding(&self) -> ClusterBinding {
-        *self.binding.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.binding.lock()
     }
 
     /// Returns the value that shows other nodes that it has their key.
@@ -234,15 +235,15 @@ impl Identity {
             joining: binding.joining,
             key_check: binding.cluster.and_then(|_| self.key_check.to_hex()),
         };
-        let text = serde_json::to_vec_pretty(&file)
-            .map_err(|error| Fault::new(ErrorCode::Internal, error.to_string()))?;
+        let text =
+            serde_json::to_vec_pretty(&file).map_err(|error| Fault::internal(error.to_string()))?;
         let path = self.path.clone();
         let disk = Arc::clone(&self.env.disk);
         self.env
             .blocking(move || disk.write_atomically(&path, &text))
             .await
             .map_err(|error| crate::log_engine::storage_fault(&self.path, &error))?;
-        *self.binding.lock().unwrap_or_else(PoisonError::into_inner) = binding;
+        *self.binding.lock() = binding;
         Ok(())
     }
 }
@@ -268,19 +269,16 @@ async fn read(env: &Env, data_dir: &str, path: &str) -> Result<StoredIdentity, F
         return Ok(None);
     };
     let damaged = |how: String| {
-        Fault::new(ErrorCode::Corrupted, format!("{path} is damaged: {how}"))
+        Fault::corrupted(format!("{path} is damaged: {how}"))
             .hint("replace this node with a new one that has an empty data directory and a new id")
     };
     let file: IdentityFile =
         serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
     if file.version != VERSION {
-        return Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
-                "{path} has version {}, and this release reads only version {VERSION}",
-                file.version
-            ),
-        )
+        return Err(Fault::unsupported(format!(
+            "{path} has version {}, and this release reads only version {VERSION}",
+            file.version
+        ))
         .hint("start this node with the newer release that wrote it"));
     }
     let cluster = file

@@ -1,6 +1,6 @@
 //! Derives leadership and this node's participation from openraft's metrics.
 
-use holdfast_types::{ErrorCode, Fault, NodeId};
+use holdfast_types::{Fault, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Raft, ServerState};
 use std::sync::Arc;
@@ -160,20 +160,18 @@ impl Watcher {
         });
         let fault = match (self.watched.writer.failure(), &metrics.running_state) {
             (Some(fault), _) => fault.clone(),
-            (None, Err(openraft::errors::Fatal::StorageError(error))) => Fault::new(
-                ErrorCode::Corrupted,
-                format!("raft storage of node {}: {error}", self.node),
-            )
+            (None, Err(openraft::errors::Fatal::StorageError(error))) => Fault::corrupted(format!(
+                "raft storage of node {}: {error}",
+                self.node
+            ))
             .hint("replace this node with a new one that has an empty data directory and a new id"),
-            (None, Err(openraft::errors::Fatal::Panicked)) => Fault::new(
-                ErrorCode::Internal,
-                format!("raft on node {} has failed", self.node),
-            )
-            .hint("start the node again, and report the panic in its log"),
-            (None, Err(openraft::errors::Fatal::Stopped) | Ok(())) => Fault::new(
-                ErrorCode::Unavailable,
-                format!("node {} was shut down", self.node),
-            ),
+            (None, Err(openraft::errors::Fatal::Panicked)) => {
+                Fault::internal(format!("raft on node {} has failed", self.node))
+                    .hint("start the node again, and report the panic in its log")
+            }
+            (None, Err(openraft::errors::Fatal::Stopped) | Ok(())) => {
+                Fault::unavailable(format!("node {} was shut down", self.node))
+            }
         };
         self.participation
             .send_replace(Participation::Stopped(fault));

@@ -3,10 +3,10 @@
 
 use holdfast_env::{Disk, RedbFile};
 use holdfast_types::{Digest, ErrorCode, Fault};
+use parking_lot::RwLock;
 use redb::{Builder, Database, ReadableDatabase, ReadableTable, TableDefinition};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{PoisonError, RwLock};
 
 use crate::record;
 use crate::type_config::{Entry, LogId, Vote};
@@ -92,11 +92,10 @@ impl Engine {
         cache: usize,
     ) -> Result<(Self, StoredLog), Fault> {
         let file = disk.open(path).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("{path} is in use by another process"),
-            )
-            .hint("stop the other node, or give this one a data directory of its own"),
+            io::ErrorKind::WouldBlock => {
+                Fault::precondition(format!("{path} is in use by another process"))
+                    .hint("stop the other node, or give this one a data directory of its own")
+            }
             _ => storage_fault(path, &error),
         })?;
         // A truncated or foreign file can trip an assertion in the storage engine. Treat that as
@@ -189,11 +188,7 @@ impl Engine {
 
     /// Closes the file. All later operations fail.
     pub(crate) fn close(&self) {
-        let database = self
-            .database
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let database = self.database.write().take();
         if let Some(database) = database
             && let Err(error) = database.close()
         {
@@ -259,7 +254,7 @@ impl Engine {
     }
 
     fn with(&self, work: impl FnOnce(&Database) -> Result<(), redb::Error>) -> io::Result<()> {
-        let database = self.database.read().unwrap_or_else(PoisonError::into_inner);
+        let database = self.database.read();
         let database = database.as_ref().ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::NotConnected,
@@ -312,11 +307,11 @@ pub(crate) fn storage_fault(path: &str, error: &io::Error) -> Fault {
                 .hint("free space on this node's disk and start it again; nothing is damaged")
         }
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
-            Fault::new(ErrorCode::Corrupted, text).hint(
+            Fault::corrupted(text).hint(
                 "the damaged data was never used; replace this node with a new one that has an empty data directory and a new id",
             )
         }
-        _ => Fault::new(ErrorCode::Unavailable, text)
+        _ => Fault::unavailable(text)
             .hint("check this node's disk, then restart the node"),
     }
 }

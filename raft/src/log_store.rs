@@ -22,10 +22,11 @@ use holdfast_env::Env;
 use holdfast_types::Fault;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use crate::config::MAX_APPEND_SIZE;
 use crate::log_engine::{Engine, LogWrite, SnapshotPointer, encode_entry, missing};
@@ -111,7 +112,7 @@ impl LogReader {
     }
 
     fn tail(&self) -> MutexGuard<'_, Tail> {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tail.lock()
     }
 
     /// Reads the log's entries in `[start, end)`, at most `limit` bytes unless the first entry

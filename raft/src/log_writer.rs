@@ -2,8 +2,9 @@
 
 use holdfast_env::Env;
 use openraft::storage::IOFlushed;
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::log_engine::{Engine, LogWrite, storage_fault};
@@ -204,10 +205,7 @@ impl Task {
             }
         };
         if result.is_ok() && group.sequence > 0 {
-            self.tail
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .flushed(group.sequence);
+            self.tail.lock().flushed(group.sequence);
         }
         for waiter in group.waiters {
             let answer = result

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use holdfast_ledger::LogPosition;
 use holdfast_types::{Digest, Fault};
+use parking_lot::RwLock;
 use std::fmt::{self, Debug};
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use crate::type_config::{Entry, LogId, SnapshotMeta, StoredMembership, position_of};
 use openraft::{BasicNode, EntryPayload, Membership};
@@ -117,7 +118,7 @@ impl<S: StateMachine> SharedMachine<S> {
     /// Reads the state under its lock. After a panic in `apply`, Raft has stopped and this shows
     /// the state as it was left.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&AppliedState<S>) -> T) -> T {
-        read(&self.applied.read().unwrap_or_else(PoisonError::into_inner))
+        read(&self.applied.read())
     }
 }
 
@@ -149,7 +150,7 @@ impl<S: StateMachine> Machine for SharedMachine<S> {
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         };
         let position = position_of(&entry.log_id);
-        let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
+        let mut applied = self.applied.write();
         applied.header.last = Some(entry.log_id);
         if let EntryPayload::Membership(membership) = entry.payload {
             applied.header.change_members(entry.log_id, membership);
@@ -181,8 +182,7 @@ impl<S: StateMachine> Machine for SharedMachine<S> {
 
     fn install(&self, header: SnapshotHeader, state: &[u8]) -> Result<(), Fault> {
         let machine = S::read_snapshot(state)?;
-        *self.applied.write().unwrap_or_else(PoisonError::into_inner) =
-            AppliedState { header, machine };
+        *self.applied.write() = AppliedState { header, machine };
         Ok(())
     }
 

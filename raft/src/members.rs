@@ -56,13 +56,10 @@ impl Core {
     ) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
             if members.get(&self.config.node) != Some(&self.config.advertised_address) {
-                return Err(Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!(
-                        "node {} at {} is not among the members of the new cluster",
-                        self.config.node, self.config.advertised_address
-                    ),
-                )
+                return Err(Fault::invalid(format!(
+                    "node {} at {} is not among the members of the new cluster",
+                    self.config.node, self.config.advertised_address
+                ))
                 .hint("name every member with the address it advertises"));
             }
             self.identity.check(cluster, self.config.node.0)?;
@@ -85,7 +82,7 @@ impl Core {
                 // contacted this node meanwhile.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
                 Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
-                    Err(Fault::new(ErrorCode::InvalidArgument, error.to_string()))
+                    Err(Fault::invalid(error.to_string()))
                 }
                 Err(RaftError::Fatal(fatal)) => Err(self.fatal(&fatal)),
             }
@@ -128,7 +125,7 @@ impl Core {
                 return here.await;
             };
             let limit = self.config.membership_timeout;
-            match self.forward((node, &address), &request, limit).await {
+            match self.forward(node, &address, &request, limit).await {
                 Ok(ForwardReply::Done) => Ok(()),
                 Ok(_) => Err(self.no_leader()),
                 Err(error) => Err(error.into_fault()),
@@ -301,7 +298,7 @@ impl Core {
             return Ok(());
         }
         let timeout = self.config.request_timeout;
-        self.forward((NodeId(node), address), &ForwardRequest::Hello, timeout)
+        self.forward(NodeId(node), address, &ForwardRequest::Hello, timeout)
             .await
             .map_err(|error| {
                 let fault = error.into_fault();
@@ -325,11 +322,7 @@ impl Core {
     async fn wait_until_it_would_vote(&self, node: u64, address: &str) -> Result<(), Fault> {
         let timeout = self.config.request_timeout;
         loop {
-            let asked = self.forward(
-                (NodeId(node), address),
-                &ForwardRequest::HasCaughtUp,
-                timeout,
-            );
+            let asked = self.forward(NodeId(node), address, &ForwardRequest::HasCaughtUp, timeout);
             match asked.await {
                 Ok(_) => return Ok(()),
                 Err(error) => {
@@ -354,11 +347,8 @@ impl Core {
             .iter()
             .map(|member| member.node.to_string())
             .collect();
-        Fault::new(
-            ErrorCode::NotFound,
-            format!("node {node} is not a member of this cluster"),
-        )
-        .hint(format!("its members are {}", known.join(", ")))
+        Fault::not_found(format!("node {node} is not a member of this cluster"))
+            .hint(format!("its members are {}", known.join(", ")))
     }
 
     fn change_fault(&self, error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Fault {
@@ -373,22 +363,15 @@ impl Core {
             RaftError::APIError(ClientWriteError::ChangeMembershipError(
                 ChangeMembershipError::InProgress(_)
                 | ChangeMembershipError::UncommittedLeaderLog(_),
-            )) => Fault::new(
-                ErrorCode::Unavailable,
-                "another membership change is in progress",
-            )
-            .hint("repeat the command in a moment"),
+            )) => Fault::unavailable("another membership change is in progress")
+                .hint("repeat the command in a moment"),
             RaftError::APIError(ClientWriteError::ChangeMembershipError(
                 ChangeMembershipError::EmptyMembership(_),
-            )) => Fault::new(
-                ErrorCode::FailedPrecondition,
-                "the last coordinator of a cluster cannot be removed",
-            )
-            .hint("add another one first, or stop the node"),
-            RaftError::APIError(other) => Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("the membership change is not possible: {other}"),
-            ),
+            )) => Fault::precondition("the last coordinator of a cluster cannot be removed")
+                .hint("add another one first, or stop the node"),
+            RaftError::APIError(other) => {
+                Fault::precondition(format!("the membership change is not possible: {other}"))
+            }
         }
     }
 
@@ -412,11 +395,10 @@ impl Core {
         match tokio::time::timeout(self.config.election_max, moved).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(self.stopped()),
-            Err(_) => Err(Fault::new(
-                ErrorCode::Unavailable,
-                format!("node {to} has not taken over as leader"),
-            )
-            .hint("check that it is running and has caught up, then repeat the command")),
+            Err(_) => Err(
+                Fault::unavailable(format!("node {to} has not taken over as leader"))
+                    .hint("check that it is running and has caught up, then repeat the command"),
+            ),
         }
     }
 }
@@ -431,9 +413,7 @@ fn no_majority_without(node: u64, mut silent: Vec<Member>) -> Fault {
         [one] => (one.clone(), "does"),
         several => (several.join(" and "), "do"),
     };
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!(
+    Fault::precondition(format!(
             "cannot remove node {node}: {names} {verb} not vote at the moment, so no majority would remain"
         ),
     )

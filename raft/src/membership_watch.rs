@@ -36,9 +36,14 @@ async fn ask(core: &Core) {
     }
     for (node, at) in members.nodes().filter(|(node, _)| **node != own) {
         let timeout = core.config.election_max;
-        let to = (NodeId(*node), at.addr.as_str());
-        if let Err(CallError::Refused(fault)) =
-            core.forward(to, &ForwardRequest::Hello, timeout).await
+        if let Err(CallError::Refused(fault)) = core
+            .forward(
+                NodeId(*node),
+                at.addr.as_str(),
+                &ForwardRequest::Hello,
+                timeout,
+            )
+            .await
             && fault.code == ErrorCode::NotFound
         {
             core.peer_report.send_replace(Participation::Removed);

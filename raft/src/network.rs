@@ -92,7 +92,9 @@ pub(crate) struct PeerNetwork {
 impl PeerNetwork {
     async fn call<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
         &self,
-        (kind, call, action): (ChannelKind, Call, RPCTypes),
+        kind: ChannelKind,
+        call: Call,
+        action: RPCTypes,
         payload: &Q,
         timeout: Duration,
     ) -> Result<A, RPCError<TypeConfig>> {
@@ -159,8 +161,14 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 option.soft_ttl()
             }
         };
-        let call = (self.kind, Call::Append, RPCTypes::AppendEntries);
-        self.call(call, &request, timeout).await
+        self.call(
+            self.kind,
+            Call::Append,
+            RPCTypes::AppendEntries,
+            &request,
+            timeout,
+        )
+        .await
     }
 
     async fn vote(
@@ -168,8 +176,14 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let call = (ChannelKind::Control, Call::Vote, RPCTypes::Vote);
-        self.call(call, &request, option.soft_ttl()).await
+        self.call(
+            ChannelKind::Control,
+            Call::Vote,
+            RPCTypes::Vote,
+            &request,
+            option.soft_ttl(),
+        )
+        .await
     }
 
     async fn pre_vote(
@@ -177,8 +191,14 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let call = (ChannelKind::Control, Call::PreVote, RPCTypes::Vote);
-        self.call(call, &request, option.soft_ttl()).await
+        self.call(
+            ChannelKind::Control,
+            Call::PreVote,
+            RPCTypes::Vote,
+            &request,
+            option.soft_ttl(),
+        )
+        .await
     }
 
     async fn transfer_leader(
@@ -186,12 +206,14 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let call = (
+        self.call(
             ChannelKind::Control,
             Call::TransferLeader,
             RPCTypes::TransferLeader,
-        );
-        self.call(call, &request, option.soft_ttl()).await
+            &request,
+            option.soft_ttl(),
+        )
+        .await
     }
 
     async fn full_snapshot(
@@ -293,10 +315,9 @@ impl PeerNetwork {
                 .chunk(&self.network.env, offset)
                 .await
                 .map_err(|error| {
-                    CallError::NotSent(Fault::new(
-                        ErrorCode::Unavailable,
-                        format!("cannot read the snapshot to send: {error}"),
-                    ))
+                    CallError::NotSent(Fault::unavailable(format!(
+                        "cannot read the snapshot to send: {error}"
+                    )))
                 })?;
             offset += data.len() as u64;
             next = v1::SnapshotChunk {

@@ -7,9 +7,10 @@
 //! accepts nothing. It asks for the confirmation only after every election in which its earlier
 //! vote could count has ended.
 
-use holdfast_types::{ErrorCode, Fault, NodeId};
+use holdfast_types::{Fault, NodeId};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::core::Core;
 use crate::type_config::{LogId, Vote};
@@ -26,10 +27,7 @@ pub(crate) struct ConfirmedLeader {
 impl ConfirmedLeader {
     /// Returns the index that this node must reach, if the leader with this vote is confirmed.
     fn target(&self, vote: &Vote) -> Option<u64> {
-        let confirmed = self
-            .confirmed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let confirmed = self.confirmed.lock();
         confirmed
             .as_ref()
             .filter(|(known, _)| known == vote)
@@ -37,10 +35,7 @@ impl ConfirmedLeader {
     }
 
     fn confirm(&self, vote: Vote, index: u64) {
-        let mut confirmed = self
-            .confirmed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut confirmed = self.confirmed.lock();
         *confirmed = Some((vote, index));
     }
 }
@@ -89,7 +84,7 @@ impl Core {
             let (core, address) = (Arc::clone(self), address.to_owned());
             drop(tokio::spawn(async move {
                 let timeout = core.config.request_timeout;
-                let asked = core.forward((from, &address), &ForwardRequest::Confirm, timeout);
+                let asked = core.forward(from, &address, &ForwardRequest::Confirm, timeout);
                 match asked.await {
                     Ok(ForwardReply::Index(index)) => core.leader.confirm(vote, index),
                     Ok(_) => {}
@@ -101,13 +96,10 @@ impl Core {
                 core.leader.is_asking.store(false, Ordering::Release);
             }));
         }
-        Fault::new(
-            ErrorCode::Unavailable,
-            format!(
-                "node {} has not yet confirmed with the other nodes that node {from} is the leader",
-                self.config.node
-            ),
-        )
+        Fault::unavailable(format!(
+            "node {} has not yet confirmed with the other nodes that node {from} is the leader",
+            self.config.node
+        ))
     }
 
     /// Confirms to a newcomer that this node leads, and returns the index that it must reach.

@@ -5,10 +5,11 @@ use holdfast_proto::v1;
 use holdfast_proto::v1::raft_transport_client::RaftTransportClient;
 use holdfast_proto::{CallKind, ChannelOptions, channel, status_to_fault};
 use holdfast_types::{ClusterId, ErrorCode, Fault};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -113,10 +114,10 @@ impl Peers {
     /// Returns this node's cluster, or fails if it has none.
     pub(crate) fn cluster(&self) -> Result<ClusterId, Fault> {
         self.identity.cluster().ok_or_else(|| {
-            Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("node {} belongs to no cluster yet", self.identity.node()),
-            )
+            Fault::precondition(format!(
+                "node {} belongs to no cluster yet",
+                self.identity.node()
+            ))
             .hint("run `holdfast init` once, or add this node to a cluster")
         })
     }
@@ -127,7 +128,7 @@ impl Peers {
         address: &str,
         kind: ChannelKind,
     ) -> Result<RaftTransportClient<Channel>, Fault> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         let key = (address.to_owned(), kind);
         let channel = match channels.get(&key) {
             Some(channel) => channel.clone(),
@@ -137,10 +138,10 @@ impl Peers {
                 }
                 let made =
                     channel(Arc::clone(&self.net), address, self.options).map_err(|error| {
-                        Fault::new(
-                            ErrorCode::InvalidArgument,
-                            format!("\"{}\" is not an address: {error}", address.escape_debug()),
-                        )
+                        Fault::invalid(format!(
+                            "\"{}\" is not an address: {error}",
+                            address.escape_debug()
+                        ))
                         .hint("an address is host:port")
                     })?;
                 channels.insert(key, made.clone());

@@ -147,11 +147,11 @@ impl RaftService {
     /// Refuses a removed node, which would otherwise keep requesting votes.
     fn refuse_retired(&self, node: u64) -> Result<(), Fault> {
         if self.core.machine.is_retired(node) {
-            Err(Fault::new(
-                ErrorCode::NotFound,
-                format!("node {node} was removed from the cluster"),
+            Err(
+                Fault::not_found(format!("node {node} was removed from the cluster")).hint(
+                    "stop it; to bring it back, give it an empty data directory and a new id",
+                ),
             )
-            .hint("stop it; to bring it back, give it an empty data directory and a new id"))
         } else {
             Ok(())
         }
@@ -200,9 +200,7 @@ impl RaftService {
         if self.core.identity.is_settled() {
             return Ok(());
         }
-        Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("node {} has not caught up with its cluster yet", self.core.config.node),
+        Err(Fault::precondition(format!("node {} has not caught up with its cluster yet", self.core.config.node),
         )
         .hint("it votes once a leader has sent it the missing entries; if it lost its disk, replace it with a new node that has a new id"))
     }
@@ -328,12 +326,7 @@ async fn next_chunk(
     chunks: &mut Streaming<v1::SnapshotChunk>,
     timeout: Duration,
 ) -> Result<v1::SnapshotChunk, Fault> {
-    let cut_off = |why: String| {
-        Fault::new(
-            ErrorCode::Unavailable,
-            format!("a snapshot was cut off: {why}"),
-        )
-    };
+    let cut_off = |why: String| Fault::unavailable(format!("a snapshot was cut off: {why}"));
     match tokio::time::timeout(timeout, chunks.message()).await {
         Ok(Ok(Some(chunk))) => Ok(chunk),
         Ok(Ok(None)) => Err(cut_off("the stream ended".to_owned())),
@@ -343,10 +336,7 @@ async fn next_chunk(
 }
 
 fn spoiled(from: u64, how: &str) -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("a snapshot from node {from} {how}"),
-    )
+    Fault::invalid(format!("a snapshot from node {from} {how}"))
 }
 
 fn check_forwarded(commands: &[bytes::Bytes]) -> Result<(), Fault> {

@@ -14,10 +14,11 @@
 
 use holdfast_env::{BlockFile, Env};
 use holdfast_types::{Digest, Hasher};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::config::SNAPSHOT_CHUNK_SIZE;
 use crate::log_engine::{LogWrite, SnapshotPointer};
@@ -60,7 +61,7 @@ impl Drop for DraftFile {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// The snapshots in one node's directory.

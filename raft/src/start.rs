@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use openraft::Raft;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
@@ -175,13 +175,10 @@ async fn restore(
 }
 
 fn start_fault(config: &RaftConfig, fatal: &openraft::errors::Fatal<TypeConfig>) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!(
-            "raft of node {} cannot start from {}: {fatal}",
-            config.node, config.data_dir
-        ),
-    )
+    Fault::corrupted(format!(
+        "raft of node {} cannot start from {}: {fatal}",
+        config.node, config.data_dir
+    ))
     .hint("replace this node with a new one that has an empty data directory and a new id")
 }
 

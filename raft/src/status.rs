@@ -87,8 +87,15 @@ impl Core {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<NodeReport, Fault>> {
         Box::pin(async move {
-            let to = (member.node, member.address.as_str());
-            match self.forward(to, &ForwardRequest::Report, timeout).await {
+            match self
+                .forward(
+                    member.node,
+                    member.address.as_str(),
+                    &ForwardRequest::Report,
+                    timeout,
+                )
+                .await
+            {
                 Ok(ForwardReply::Report(report)) => Ok(report),
                 Ok(_) => Ok(NodeReport::default()),
                 // An earlier release cannot decode the request, but its refusal shows that it is

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_proto::v1;
-use holdfast_types::{ClusterId, Digest, ErrorCode, Fault};
+use holdfast_types::{ClusterId, Digest, Fault};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -103,41 +103,27 @@ impl NodeReport {
 pub(crate) fn encode<T: Serialize>(payload: &T) -> Result<Bytes, Fault> {
     postcard::to_allocvec(payload)
         .map(Bytes::from)
-        .map_err(|error| {
-            Fault::new(
-                ErrorCode::Internal,
-                format!("cannot encode a raft message: {error}"),
-            )
-        })
+        .map_err(|error| Fault::internal(format!("cannot encode a raft message: {error}")))
 }
 
 /// Decodes a payload of the given wire version.
 pub(crate) fn decode<T: DeserializeOwned>(version: u32, payload: &[u8]) -> Result<T, Fault> {
     if version != WIRE_VERSION {
-        return Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!("a raft message has version {version}, and this node supports only version {WIRE_VERSION}"),
+        return Err(Fault::unsupported(format!("a raft message has version {version}, and this node supports only version {WIRE_VERSION}"),
         )
         .hint("keep all coordinators at most one release apart"));
     }
-    postcard::from_bytes(payload).map_err(|error| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("a raft message cannot be decoded: {error}"),
-        )
-    })
+    postcard::from_bytes(payload)
+        .map_err(|error| Fault::invalid(format!("a raft message cannot be decoded: {error}")))
 }
 
 /// Parses a cluster id.
 pub(crate) fn cluster_of(bytes: &[u8]) -> Result<ClusterId, Fault> {
     bytes.try_into().map(ClusterId).map_err(|_| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "a raft message has a cluster id of {} bytes instead of 16",
-                bytes.len()
-            ),
-        )
+        Fault::invalid(format!(
+            "a raft message has a cluster id of {} bytes instead of 16",
+            bytes.len()
+        ))
     })
 }
 

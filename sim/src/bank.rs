@@ -96,7 +96,7 @@ impl Teller {
         address: &str,
     ) -> Result<Self, Fault> {
         let channel = channel(Arc::clone(&env.net), address, ChannelOptions::default())
-            .map_err(|error| Fault::new(ErrorCode::InvalidArgument, error.to_string()))?;
+            .map_err(|error| Fault::invalid(error.to_string()))?;
         Ok(Self {
             client: MvccMemberClient::new(channel),
             env,
@@ -213,10 +213,7 @@ impl Teller {
         let found = answer.row.as_ref().and_then(|row| balance(&row.value));
         match (found, answer.at) {
             (Some(balance), Some(at)) => Ok((balance, at)),
-            _ => Err(Fault::new(
-                ErrorCode::Internal,
-                format!("account {number} is missing"),
-            )),
+            _ => Err(Fault::internal(format!("account {number} is missing"))),
         }
     }
 

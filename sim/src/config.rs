@@ -232,9 +232,10 @@ impl Config {
 
     /// Returns the localities that have their own store.
     pub(crate) fn tiers(&self) -> &[&'static str] {
-        match self.local_stores {
-            true => &self.regions[1..],
-            false => &[],
+        if self.local_stores {
+            &self.regions[1..]
+        } else {
+            &[]
         }
     }
 
@@ -251,9 +252,10 @@ impl Config {
                 )
             })
             .collect();
-        match others.is_empty() {
-            true => (collection.to_owned(), others),
-            false => (whose(collection, "default"), others),
+        if others.is_empty() {
+            (collection.to_owned(), others)
+        } else {
+            (whose(collection, "default"), others)
         }
     }
 
@@ -452,26 +454,28 @@ impl fmt::Display for Config {
             self.regions.join(" "),
             self.members.join(" "),
             self.operators,
-            match self.log_source {
-                true if self.more_tables => "two sources with more tables",
-                true => "two sources",
-                false => "one source",
+            if !self.log_source {
+                "one source"
+            } else if self.more_tables {
+                "two sources with more tables"
+            } else {
+                "two sources"
             },
-            match self.follows {
-                true => " and followers",
-                false => "",
+            if self.follows { " and followers" } else { "" },
+            if self.local_stores {
+                "a store in each locality"
+            } else {
+                "one store"
             },
-            match self.local_stores {
-                true => "a store in each locality",
-                false => "one store",
+            if self.schedules {
+                format!("schedules from {:?} after the minute", self.started)
+            } else {
+                "no schedules".to_owned()
             },
-            match self.schedules {
-                true => format!("schedules from {:?} after the minute", self.started),
-                false => "no schedules".to_owned(),
-            },
-            match self.compactions {
-                true => "compactions",
-                false => "no compactions",
+            if self.compactions {
+                "compactions"
+            } else {
+                "no compactions"
             },
             self.tick,
             self.min_latency,

@@ -481,9 +481,10 @@ impl FaultInjector {
                 let is_down = self.config.follows && wrong > 0.25;
                 self.store_until = Some(self.until(now));
                 acts.push(FaultAction::Store(StoreFaults {
-                    reject: match is_down {
-                        true => 1.0,
-                        false => part(faults.store_rejections),
+                    reject: if is_down {
+                        1.0
+                    } else {
+                        part(faults.store_rejections)
                     },
                     lose_answer: part(faults.store_lost_answers),
                     cut_read: part(faults.store_cut_reads),

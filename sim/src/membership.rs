@@ -83,10 +83,7 @@ impl MembershipOperator {
             let request = v1::AddMemberRequest {
                 node: *next,
                 address: coordinator_address(*next),
-                replace: match self.rng.random_bool(0.6) {
-                    true => any,
-                    false => 0,
-                },
+                replace: if self.rng.random_bool(0.6) { any } else { 0 },
             };
             let mark = match request.replace {
                 0 => "coordinators added",

@@ -51,9 +51,10 @@ impl Operator {
                 .count();
             let script = self.config.scenario;
             let merges = script == Some(Scenario::Compaction);
-            let dice = match self.config.pauses_only && unfinished > 0 {
-                true => 99,
-                false => rng.random_range(0..100),
+            let dice = if self.config.pauses_only && unfinished > 0 {
+                99
+            } else {
+                rng.random_range(0..100)
             };
             if merges && unfinished > 0 && dice < 90 {
                 // A chain cannot be compacted while a job writes to it.
@@ -145,9 +146,10 @@ impl Operator {
             name: "recovery_point".to_owned(),
             values: vec![RECOVERY_POINT.to_owned()],
         };
-        let (source, into) = match is_log {
-            true => (LOG_SOURCE, LOG_COLLECTION),
-            false => (SOURCE, COLLECTION),
+        let (source, into) = if is_log {
+            (LOG_SOURCE, LOG_COLLECTION)
+        } else {
+            (SOURCE, COLLECTION)
         };
         let (into, more_into) = self.config.stores_to_write(into);
         let request = v1::SubmitBackupRequest {

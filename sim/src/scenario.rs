@@ -96,9 +96,10 @@ impl Scenario {
         let mut config = Config {
             scenario: Some(self),
             // Keep the duration of a long run.
-            chaos: match config.chaos > at(60) {
-                true => config.chaos,
-                false => at(30),
+            chaos: if config.chaos > at(60) {
+                config.chaos
+            } else {
+                at(30)
             },
             faults: Faults::NONE,
             operators: 2,

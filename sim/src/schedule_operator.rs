@@ -195,9 +195,10 @@ fn is_later(backup: &str, than: Timestamp) -> bool {
 
 /// Returns the time allowed for all schedules to produce fresh backups.
 pub(crate) fn wait(config: &Config) -> Duration {
-    match config.schedules {
-        true => FRESH,
-        false => Duration::ZERO,
+    if config.schedules {
+        FRESH
+    } else {
+        Duration::ZERO
     }
 }
 

@@ -116,9 +116,10 @@ impl Script {
         };
         let seed = self.env.entropy.next_u64();
         let schedule_operator = async {
-            match self.config.schedules {
-                true => self.schedule_operator(seed).work().await,
-                false => Ok(()),
+            if self.config.schedules {
+                self.schedule_operator(seed).work().await
+            } else {
+                Ok(())
             }
         };
         tokio::try_join!(

@@ -5,8 +5,9 @@
 use holdfast_ledger::invariants::{Violation, Witness};
 use holdfast_ledger::{Action, Command, Job, Ledger, LogPosition, Outcome, Report, ReportOutcome};
 use holdfast_types::{JobSpec, JobState};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use crate::latencies::Latencies;
 use crate::outcome::Failure;
@@ -55,7 +56,7 @@ impl StepChecker {
         outcome: &Outcome,
         after: &Ledger,
     ) {
-        let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.0.lock();
         if position.index <= shared.index {
             return;
         }
@@ -84,7 +85,7 @@ impl StepChecker {
 
     /// Returns the first violation, if any.
     pub(crate) fn violation(&self) -> Option<Failure> {
-        let shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = self.0.lock();
         let violation = shared.violation.as_ref()?;
         let (id, sentence) = (violation.id.as_str(), violation.id.sentence());
         let seen = format!("at index {}: {}", shared.index, violation.what);
@@ -93,24 +94,24 @@ impl StepChecker {
 
     /// Returns the number of submitted scheduled runs.
     pub(crate) fn runs_submitted(&self) -> u64 {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).runs
+        self.0.lock().runs
     }
 
     /// Returns the delays between a checkpoint's objects becoming durable and its commit.
     pub(crate) fn latencies(&self) -> Latencies {
-        let shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = self.0.lock();
         shared.latencies.clone()
     }
 
     /// Reads the committed reports of followers.
     pub(crate) fn promises<T>(&self, read: impl FnOnce(&LogPromises) -> T) -> T {
-        let shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = self.0.lock();
         read(&shared.promises)
     }
 
     /// Returns the number of checked commands.
     pub(crate) fn judged(&self) -> u64 {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).judged
+        self.0.lock().judged
     }
 }
 

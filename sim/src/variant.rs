@@ -92,10 +92,7 @@ impl Variant {
             None => shaped,
         };
         Config {
-            spares: match shaped.faults.membership {
-                true => SPARES,
-                false => 0,
-            },
+            spares: if shaped.faults.membership { SPARES } else { 0 },
             ..shaped
         }
     }

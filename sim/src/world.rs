@@ -180,9 +180,10 @@ impl World<'_> {
             hosts.insert(coordinator(node), host);
         }
         for region in config.regions.iter().copied() {
-            let sources = match config.members.contains(&region) {
-                true => &[SOURCE, SPARE][..],
-                false => &[],
+            let sources = if config.members.contains(&region) {
+                &[SOURCE, SPARE][..]
+            } else {
+                &[]
             };
             for source in sources.iter().copied() {
                 let host = Host::new(
@@ -413,9 +414,10 @@ impl World<'_> {
             manifests.collect()
         })?;
         let gap = manifests.symmetric_difference(&layers).next()?;
-        Some(match manifests.contains(gap) {
-            true => format!("{gap} exists, but the ledger does not list the layer"),
-            false => format!("the ledger lists the layer of {gap}, which does not exist"),
+        Some(if manifests.contains(gap) {
+            format!("{gap} exists, but the ledger does not list the layer")
+        } else {
+            format!("the ledger lists the layer of {gap}, which does not exist")
         })
     }
 

@@ -264,9 +264,10 @@ fn files_below(directory: &std::path::Path) -> Vec<String> {
     };
     for entry in entries {
         let path = entry.expect("an entry").path();
-        match path.is_dir() {
-            true => found.extend(files_below(&path)),
-            false => found.push(path.display().to_string()),
+        if path.is_dir() {
+            found.extend(files_below(&path))
+        } else {
+            found.push(path.display().to_string())
         }
     }
     found

@@ -2,7 +2,7 @@
 
 use holdfast_env::PlaintextPolicy;
 use holdfast_node::ClusterKey;
-use holdfast_types::{ClusterId, ErrorCode, Fault, Locality, WorkerId};
+use holdfast_types::{ClusterId, Fault, Locality, WorkerId};
 
 use crate::bounds::SPOOL_BYTES;
 
@@ -56,7 +56,7 @@ impl WorkerConfig {
     /// # Errors
     /// `InvalidArgument`, naming the setting.
     pub fn check(&self) -> Result<(), Fault> {
-        let invalid = |text: String| Err(Fault::new(ErrorCode::InvalidArgument, text));
+        let invalid = |text: String| Err(Fault::invalid(text));
         if self.slots == 0 || self.slots > MAX_SLOTS {
             return invalid(format!(
                 "a worker must have 1 to {MAX_SLOTS} slots, not {}",

@@ -5,9 +5,10 @@ use holdfast_env::Env;
 use holdfast_proto::Lease;
 use holdfast_source::SourceFactory;
 use holdfast_types::{Epoch, Fault, Incarnation, TaskId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -87,7 +88,7 @@ impl BegunLeases {
     /// Records a lease. Returns `false` if work has already started under it, or under a later
     /// lease of the same task.
     pub(crate) fn begin(&self, lease: Lease) -> bool {
-        let mut begun = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut begun = self.0.lock();
         if begun
             .get(&lease.task)
             .is_some_and(|epoch| *epoch >= lease.epoch)
@@ -118,6 +119,6 @@ mod tests {
         for job in 0..2 * REMEMBERED_TASKS as u64 {
             begun.begin(Lease::new(job, 0, 1));
         }
-        assert_eq!(begun.0.lock().expect("the lock").len(), REMEMBERED_TASKS);
+        assert_eq!(begun.0.lock().len(), REMEMBERED_TASKS);
     }
 }

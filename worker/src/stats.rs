@@ -1,6 +1,7 @@
 //! A worker's counters since its start.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 
 /// A worker's counters since its start. They are only for metrics and tests.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -36,7 +37,7 @@ pub(crate) struct Stats(Arc<Mutex<WorkerStats>>);
 
 impl Stats {
     pub(crate) fn update(&self) -> MutexGuard<'_, WorkerStats> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn snapshot(&self) -> WorkerStats {

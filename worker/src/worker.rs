@@ -4,7 +4,7 @@ use holdfast_collection::StoreProvider;
 use holdfast_env::Env;
 use holdfast_node::{Backoff, Supervised, supervise};
 use holdfast_source::SourceFactory;
-use holdfast_types::{ErrorCode, Fault, Incarnation};
+use holdfast_types::{Fault, Incarnation};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -103,12 +103,7 @@ impl WorkerHandle {
             Err(_) => None,
         };
         // The sender lives in `core`, which this handle holds, so it cannot be gone.
-        outcome.unwrap_or_else(|| {
-            Err(Fault::new(
-                ErrorCode::Internal,
-                "the worker stopped unexpectedly",
-            ))
-        })
+        outcome.unwrap_or_else(|| Err(Fault::internal("the worker stopped unexpectedly")))
     }
 
     /// Returns the worker's counters since its start.

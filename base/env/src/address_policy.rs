@@ -1,6 +1,6 @@
 //! The network addresses that stores and key management services may have.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
@@ -37,10 +37,10 @@ impl FromStr for AddressRange {
     fn from_str(text: &str) -> Result<Self, Fault> {
         let single = text.parse::<IpAddr>().map(IpNet::from);
         single.or_else(|_| text.parse()).map(Self).map_err(|_| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("\"{}\" is not an IP address or range", text.escape_debug()),
-            )
+            Fault::invalid(format!(
+                "\"{}\" is not an IP address or range",
+                text.escape_debug()
+            ))
             .hint("write 169.254.10.1 or 169.254.10.0/24")
         })
     }
@@ -91,10 +91,9 @@ impl AddressPolicy {
         if !is_in(&self.refused) || is_in(&self.allowed) {
             return Ok(());
         }
-        Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("the endpoint leads to {address}, a link-local or cloud metadata address"),
-        )
+        Err(Fault::precondition(format!(
+            "the endpoint leads to {address}, a link-local or cloud metadata address"
+        ))
         .hint(format!(
             "if the service really runs there, start every process with \
              --external-io-allow-address {address}"

@@ -1,6 +1,6 @@
 //! Keeps strangers from filling the log.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 
 /// The shortest time between two log lines of one kind.
@@ -14,7 +14,7 @@ impl LogLimit {
     /// Counts an event at `now`, a monotonic time. If the event is to be logged, returns the
     /// number of events since the last line, including this one.
     pub fn count(&self, now: Duration) -> Option<u64> {
-        let (logged, events) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (logged, events) = &mut *self.0.lock();
         *events += 1;
         if logged.is_some_and(|logged| now.saturating_sub(logged) < INTERVAL) {
             return None;

@@ -1,9 +1,10 @@
 //! The local paths that a request may name.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
+use parking_lot::RwLock;
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use crate::Disk;
 
@@ -61,15 +62,15 @@ impl PathPolicy {
 
     /// Confines paths whenever `condition` holds. Every check evaluates it again.
     pub fn confine_while(&self, condition: impl Fn() -> bool + Send + Sync + 'static) {
-        let slot = self.condition.write();
-        *slot.unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(condition));
+        let mut slot = self.condition.write();
+        *slot = Some(Arc::new(condition));
     }
 
     /// Whether paths are confined now.
     #[must_use]
     pub fn is_confined(&self) -> bool {
         let slot = self.condition.read();
-        let condition = slot.unwrap_or_else(PoisonError::into_inner).clone();
+        let condition = slot.clone();
         condition.is_some_and(|condition| condition())
     }
 
@@ -104,13 +105,10 @@ impl PathPolicy {
             roots.any(|root| Path::new(resolved).starts_with(root))
         };
         disk.resolve(path).ok().filter(is_allowed).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "{} is outside the {what} that this process allows",
-                    path.escape_debug()
-                ),
-            )
+            Fault::precondition(format!(
+                "{} is outside the {what} that this process allows",
+                path.escape_debug()
+            ))
             .hint(format!(
                 "the cluster requires authentication, so an admin must allow local paths: start \
                  every process that needs this one with {} {value}",

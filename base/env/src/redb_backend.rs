@@ -1,9 +1,10 @@
 //! Adapts a [`BlockFile`] to redb, so that redb runs on any [`crate::Disk`], real or simulated.
 
+use parking_lot::RwLock;
 use redb::StorageBackend;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use crate::BlockFile;
 
@@ -22,7 +23,7 @@ impl RedbFile {
     }
 
     fn file(&self) -> io::Result<Arc<dyn BlockFile>> {
-        let file = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let file = self.0.read();
         file.clone()
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the database is closed"))
     }
@@ -56,7 +57,7 @@ impl StorageBackend for RedbFile {
     }
 
     fn close(&self) -> io::Result<()> {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.write() = None;
         Ok(())
     }
 }

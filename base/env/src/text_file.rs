@@ -1,6 +1,6 @@
 //! Decoding of small user-written files: keys, passwords, addresses, settings, certificates.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 /// The byte-order mark that some editors put before UTF-8.
 const MARK: &[u8] = b"\xef\xbb\xbf";
@@ -47,12 +47,13 @@ fn unmarked(name: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>, Fault> {
 
 fn not_utf_8(name: &str, more: &str) -> Fault {
     let what = format!("{name} is not UTF-8{more}");
-    Fault::new(ErrorCode::InvalidArgument, what).hint("save it as UTF-8")
+    Fault::invalid(what).hint("save it as UTF-8")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     #[test]
     fn utf_8_is_read_with_and_without_a_mark() {

@@ -12,7 +12,7 @@
 
 use async_trait::async_trait;
 use holdfast_env::{AddressPolicy, Entropy, Env, is_loopback_host};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
@@ -67,7 +67,7 @@ impl GuardedConnector {
         let client = builder.and_then(|it| if is_local { it.no_proxy() } else { it }.build());
         let client = client.map_err(|error| {
             let message = format!("the HTTP client cannot be created: {error}");
-            Fault::new(ErrorCode::FailedPrecondition, message)
+            Fault::precondition(message)
                 .hint("check the certificate authorities of the system, and the given ones")
         })?;
         Ok(client.post(url.clone()))
@@ -177,7 +177,7 @@ pub async fn allowed_addresses(
         .await
         .map_err(|error| {
             let message = format!("{host} cannot be resolved: {error}");
-            Fault::new(ErrorCode::Unavailable, message)
+            Fault::unavailable(message)
         })?;
     keep_allowed(policy, found.collect())
 }

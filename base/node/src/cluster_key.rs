@@ -10,7 +10,8 @@
 
 use holdfast_env::{Disk, Entropy};
 use holdfast_types::{ErrorCode, Fault, KeyId, ScramVerifier, SealPurpose, SealedBytes, UserName};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use parking_lot::{RwLock, RwLockReadGuard};
+use std::sync::Arc;
 use std::{fmt, io};
 use zeroize::Zeroizing;
 
@@ -87,10 +88,7 @@ impl ClusterKey {
         path: &str,
     ) -> Result<Self, Fault> {
         let failed = |error: io::Error| {
-            Fault::new(
-                ErrorCode::Unavailable,
-                format!("cannot write the cluster key file {path}: {error}"),
-            )
+            Fault::unavailable(format!("cannot write the cluster key file {path}: {error}"))
         };
         if !disk.exists(path).map_err(failed)? {
             disk.write_atomically(path, Key::random(entropy).digits().as_bytes())
@@ -105,7 +103,7 @@ impl ClusterKey {
     /// The file is unusable or belongs to another cluster. The keys stay as they were.
     pub(crate) fn reload(&self, disk: &dyn Disk) -> Result<bool, Fault> {
         let file = KeyFile::read(disk, &self.origin)?;
-        let mut keys = self.keys.write().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.write();
         if file.check_value() != keys.file.check_value() || file.tag() != keys.file.tag() {
             let message = format!("{} now holds the key of another cluster", self.origin);
             return Err(Fault::new(ErrorCode::WrongCluster, message).hint(
@@ -120,7 +118,7 @@ impl ClusterKey {
     }
 
     fn keys(&self) -> RwLockReadGuard<'_, Keys> {
-        self.keys.read().unwrap_or_else(PoisonError::into_inner)
+        self.keys.read()
     }
 
     /// Returns the path of the key file, for messages; empty if the key did not come from a file.
@@ -234,7 +232,7 @@ impl ClusterKey {
             path => format!("the key file {path}"),
         };
         let message = format!("{file} lacks the cluster key that sealed {what}");
-        Fault::new(ErrorCode::Unavailable, message).hint(format!(
+        Fault::unavailable(message).hint(format!(
             "copy the newest key file to every machine, see `holdfast cluster-key status`; if \
              that key is lost, {otherwise}"
         ))
@@ -261,9 +259,10 @@ impl ClusterKey {
     /// Seals a key value used as a span bound. The empty key is the open end and stays empty.
     #[must_use]
     pub fn seal_bound(&self, key: &[u8]) -> SealedBytes {
-        match key.is_empty() {
-            true => SealedBytes::open_end(),
-            false => self.seal(&SealPurpose::Bound, key),
+        if key.is_empty() {
+            SealedBytes::open_end()
+        } else {
+            self.seal(&SealPurpose::Bound, key)
         }
     }
 

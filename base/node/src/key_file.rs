@@ -13,7 +13,7 @@
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, Nonce, UnboundKey};
 use holdfast_env::{Disk, Entropy, without_mark};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::fmt::{self, Write};
 use std::io;
 use std::sync::Arc;
@@ -164,12 +164,12 @@ impl KeyFile {
                 io::ErrorKind::PermissionDenied => "only its owner can read it: give it to the user that runs this process, with `chown`",
                 _ => "copy the key file of another node, or make one for a new cluster with `holdfast init --key-file`",
             };
-            Fault::new(ErrorCode::NotFound, format!("cannot read the cluster key file {path}: {error}")).hint(hint)
+            Fault::not_found(format!("cannot read the cluster key file {path}: {error}")).hint(hint)
         })?;
         let text = Zeroizing::new(String::from_utf8_lossy(without_mark(&bytes)).into_owned());
         Self::parse(&text).map_err(|reason| {
             let message = format!("{path} is not a cluster key file: {reason}");
-            Fault::new(ErrorCode::InvalidArgument, message)
+            Fault::invalid(message)
         })
     }
 
@@ -344,8 +344,7 @@ impl KeyFile {
 
 fn out_of_order(reason: &str, command: &str) -> Fault {
     let message = format!("the key file {reason}");
-    Fault::new(ErrorCode::FailedPrecondition, message)
-        .hint(format!("run `holdfast cluster-key {command}`"))
+    Fault::precondition(message).hint(format!("run `holdfast cluster-key {command}`"))
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -57,15 +57,16 @@ fn quieted(filter: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use parking_lot::Mutex;
     use std::io::{self, Write};
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
     #[derive(Clone, Default)]
     struct Lines(Arc<Mutex<Vec<u8>>>);
 
     impl Write for Lines {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().expect("not poisoned").write(bytes)
+            self.0.lock().write(bytes)
         }
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
@@ -87,7 +88,7 @@ mod tests {
             tracing::warn!(target: "holdfast_raft::start", "the disk is nearly full");
             tracing::debug!(target: "holdfast_raft::start", "detail");
         });
-        let bytes = lines.0.lock().expect("not poisoned").clone();
+        let bytes = lines.0.lock().clone();
         String::from_utf8(bytes).expect("text")
     }
 

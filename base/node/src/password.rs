@@ -2,7 +2,7 @@
 
 use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
 use holdfast_env::Entropy;
-use holdfast_types::{ErrorCode, Fault, ScramVerifier};
+use holdfast_types::{Fault, ScramVerifier};
 use std::borrow::Cow;
 use std::num::NonZeroU32;
 use zeroize::Zeroizing;
@@ -20,7 +20,7 @@ const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(ScramVerifier::MIN
 /// # Errors
 /// The password is empty, too long, or the hash of an older mechanism.
 pub fn verifier_of(password: &str, entropy: &dyn Entropy) -> Result<ScramVerifier, Fault> {
-    let refuse = |why: &str| Fault::new(ErrorCode::InvalidArgument, why);
+    let refuse = |why: &str| Fault::invalid(why);
     if ScramVerifier::is_claimed_by(password) {
         return password.parse();
     }
@@ -100,6 +100,7 @@ fn bytes(digest: &[u8]) -> [u8; 32] {
 mod tests {
     use super::*;
     use holdfast_env::SystemEntropy;
+    use holdfast_types::ErrorCode;
 
     #[test]
     fn passwords_are_hashed_as_postgresql_does() {

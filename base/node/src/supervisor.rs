@@ -7,8 +7,9 @@
 
 use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Context, Handler, Message};
+use parking_lot::RwLock;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -68,11 +69,7 @@ impl<A: Actor<Context = Context<A>>> Supervised<A> {
         M::Result: Send,
         A::Context: ToEnvelope<A, M>,
     {
-        self.0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .try_send(message)
-            .map_err(|_| Busy)
+        self.0.read().try_send(message).map_err(|_| Busy)
     }
 
     /// Sends a message and waits for the response.
@@ -87,19 +84,13 @@ impl<A: Actor<Context = Context<A>>> Supervised<A> {
         M::Result: Send,
         A::Context: ToEnvelope<A, M>,
     {
-        let request = self
-            .0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .send(message);
+        let request = self.0.read().send(message);
         request.await.map_err(|_| Busy)
     }
 }
 
 fn connected<A: Actor>(slot: &RwLock<Addr<A>>) -> bool {
-    slot.read()
-        .unwrap_or_else(PoisonError::into_inner)
-        .connected()
+    slot.read().connected()
 }
 
 /// Starts an actor from a factory, and restarts it whenever it stops or panics. Restarts end when
@@ -150,7 +141,7 @@ where
             calm = Duration::ZERO;
             let Some(slot) = weak.upgrade() else { return };
             let fresh = factory().start();
-            *slot.write().unwrap_or_else(PoisonError::into_inner) = fresh;
+            *slot.write() = fresh;
         }
     });
     supervised

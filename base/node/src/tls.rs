@@ -24,9 +24,10 @@ pub use own_authority::{NewCertificate, OwnAuthority};
 
 use holdfast_env::{Env, Net, PlaintextPolicy};
 use holdfast_types::{Fault, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::ClusterKey;
@@ -180,7 +181,7 @@ impl Tls {
 
 impl TlsState {
     fn lock(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 
     fn replace(&self, current: &mut Current, files: CertificateFiles) -> Result<(), Fault> {

@@ -40,8 +40,9 @@ where
     T: Deserialize<'de> + Default,
     D: Deserializer<'de>,
 {
-    match deserializer.is_human_readable() {
-        true => T::deserialize(deserializer),
-        false => Ok(T::default()),
+    if deserializer.is_human_readable() {
+        T::deserialize(deserializer)
+    } else {
+        Ok(T::default())
     }
 }

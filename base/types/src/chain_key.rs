@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::seal::SealedBytes;
 
 /// The identifier of a data key. It is derived from the key but reveals nothing about it, so it is
@@ -30,7 +30,7 @@ impl FromStr for KeyId {
     fn from_str(text: &str) -> Result<Self, Fault> {
         let malformed = || {
             let message = format!("\"{}\" is not a key id", text.escape_debug());
-            Fault::new(ErrorCode::InvalidArgument, message)
+            Fault::invalid(message)
         };
         if text.len() != 32 || !text.is_ascii() {
             return Err(malformed());

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 
 /// A BLAKE3-256 digest. Prints as 64 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -39,13 +39,10 @@ impl FromStr for Digest {
         blake3::Hash::from_hex(text)
             .map(|hash| Self(*hash.as_bytes()))
             .map_err(|_| {
-                Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!(
-                        "\"{}\" is not a digest of 64 hexadecimal digits",
-                        text.escape_debug()
-                    ),
-                )
+                Fault::invalid(format!(
+                    "\"{}\" is not a digest of 64 hexadecimal digits",
+                    text.escape_debug()
+                ))
             })
     }
 }

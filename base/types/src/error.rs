@@ -176,6 +176,48 @@ impl Fault {
         }
     }
 
+    /// Creates the error for a malformed request.
+    #[must_use]
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::InvalidArgument, message)
+    }
+
+    /// Creates the error for something that does not exist.
+    #[must_use]
+    pub fn not_found(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::NotFound, message)
+    }
+
+    /// Creates the error for a request that the current state does not allow.
+    #[must_use]
+    pub fn precondition(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::FailedPrecondition, message)
+    }
+
+    /// Creates the error for an outage, which a retry may outlast.
+    #[must_use]
+    pub fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Unavailable, message)
+    }
+
+    /// Creates the error for a defect of Holdfast.
+    #[must_use]
+    pub fn internal(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Internal, message)
+    }
+
+    /// Creates the error for damaged data.
+    #[must_use]
+    pub fn corrupted(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Corrupted, message)
+    }
+
+    /// Creates the error for something that Holdfast or a server cannot do.
+    #[must_use]
+    pub fn unsupported(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::Unsupported, message)
+    }
+
     /// Adds a hint.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {

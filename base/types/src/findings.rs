@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 
 /// The number of damaged or missing objects, with descriptions of the first few. Ten examples
 /// suffice to show that a backup is damaged, and the count shows how badly.
@@ -52,7 +52,7 @@ impl Findings {
     #[must_use]
     pub fn fault(&self) -> Option<Fault> {
         (!self.is_empty()).then(|| {
-            Fault::new(ErrorCode::Corrupted, self.to_string()).hint(
+            Fault::corrupted(self.to_string()).hint(
                 "what stands on them cannot be restored: bring them back from a copy, or take a new full backup",
             )
         })
@@ -76,6 +76,7 @@ impl fmt::Display for Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ErrorCode;
 
     #[test]
     fn ten_are_named_and_all_are_counted() {

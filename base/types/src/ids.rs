@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::digest::Digest;
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::time::Timestamp;
 
 macro_rules! numeric_id {
@@ -112,10 +112,9 @@ impl FromStr for ClusterId {
     type Err = Fault;
     fn from_str(text: &str) -> Result<Self, Fault> {
         let invalid = || {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("cluster id \"{text}\" is not 32 hexadecimal digits"),
-            )
+            Fault::invalid(format!(
+                "cluster id \"{text}\" is not 32 hexadecimal digits"
+            ))
         };
         if text.len() != 32 || !text.is_ascii() {
             return Err(invalid());
@@ -144,7 +143,7 @@ macro_rules! name_id {
             /// a letter or digit. These characters are safe in an object key on every store.
             ///
             /// # Errors
-            /// [`ErrorCode::InvalidArgument`], naming the offending text.
+            /// [`ErrorCode::InvalidArgument`](crate::ErrorCode::InvalidArgument), naming the offending text.
             pub fn new(text: impl Into<String>) -> Result<Self, Fault> {
                 let text = text.into();
                 let legal = text.len() <= MAX_NAME_LENGTH
@@ -153,9 +152,7 @@ macro_rules! name_id {
                 if legal {
                     Ok(Self(text))
                 } else {
-                    Err(Fault::new(
-                        ErrorCode::InvalidArgument,
-                        format!("{} \"{}\" is not a legal name", $what, text.escape_debug()),
+                    Err(Fault::invalid(format!("{} \"{}\" is not a legal name", $what, text.escape_debug()),
                     )
                     .hint("use 1 to 128 letters, digits, '-', '_' or '.', starting with a letter or digit"))
                 }

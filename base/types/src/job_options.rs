@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::log::LogPoint;
 use crate::name_pattern::NamePattern;
 use crate::scratch_mark::ScratchMark;
@@ -197,16 +197,15 @@ impl Exclusions {
                     "more than {} patterns of {what}",
                     Self::MAX_EXCLUSION_PATTERNS
                 );
-                return Err(Fault::new(ErrorCode::InvalidArgument, many));
+                return Err(Fault::invalid(many));
             }
             let mut patterns = Vec::new();
             for text in list {
                 let pattern: NamePattern = text.parse()?;
                 if pattern.parts() > parts {
-                    return Err(Fault::new(
-                        ErrorCode::InvalidArgument,
-                        format!("{text} has too many parts for a pattern of {what}"),
-                    )
+                    return Err(Fault::invalid(format!(
+                        "{text} has too many parts for a pattern of {what}"
+                    ))
                     .hint("put a name that contains a dot in double quotes"));
                 }
                 patterns.push(pattern);
@@ -232,9 +231,10 @@ impl fmt::Display for Exclusions {
         let kinds: Vec<String> = kinds
             .map(|(kind, list)| format!("{kind} {}", list.join(", ")))
             .collect();
-        match kinds.is_empty() {
-            true => f.write_str("nothing"),
-            false => f.write_str(&kinds.join("; ")),
+        if kinds.is_empty() {
+            f.write_str("nothing")
+        } else {
+            f.write_str(&kinds.join("; "))
         }
     }
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::units::Millis;
 
 const MINUTE: u64 = 60_000;
@@ -92,10 +92,9 @@ impl Age {
 
 fn minutes_or_months(text: &str, number: u64) -> Fault {
     let days = number.saturating_mul(365).div_ceil(12);
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("\"{text}\" is ambiguous: it could mean minutes or months"),
-    )
+    Fault::invalid(format!(
+        "\"{text}\" is ambiguous: it could mean minutes or months"
+    ))
     .hint(format!(
         "write {number}min for minutes, or {days}d for months"
     ))

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::ids::{Epoch, JobId, MemberName, RelationId};
 use crate::position::Hlc;
 use crate::source::{DatabaseName, TableName};
@@ -110,7 +110,7 @@ impl FromStr for SegmentId {
         let id = parse().filter(|id| id.start <= id.end && id.to_string() == text);
         id.ok_or_else(|| {
             let message = format!("\"{}\" is not the name of a segment", text.escape_debug());
-            Fault::new(ErrorCode::InvalidArgument, message)
+            Fault::invalid(message)
         })
     }
 }

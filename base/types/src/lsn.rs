@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 
 /// A position in a PostgreSQL server's history: the LSN of a transaction's commit record, and the
 /// ordinal of a change within that transaction.
@@ -74,10 +74,10 @@ impl FromStr for Lsn {
             })
         };
         parse().ok_or_else(|| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("\"{}\" is not a log sequence number", text.escape_debug()),
-            )
+            Fault::invalid(format!(
+                "\"{}\" is not a log sequence number",
+                text.escape_debug()
+            ))
             .hint("write it as PostgreSQL does, such as 16/B374D848")
         })
     }

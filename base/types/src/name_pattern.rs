@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 
 /// A pattern for a name of up to three parts: `table`, `schema.table` or `database.schema.table`.
 ///
@@ -84,7 +84,7 @@ impl FromStr for NamePattern {
                 "\"{}\" is not a valid name pattern: {why}",
                 shown.escape_debug()
             );
-            Err(Fault::new(ErrorCode::InvalidArgument, what).hint(hint))
+            Err(Fault::invalid(what).hint(hint))
         };
         if text.len() > Self::MAX_PATTERN_BYTES || text.chars().any(char::is_control) {
             return wrong("it is too long, or has control characters", "write a name");
@@ -181,6 +181,7 @@ impl fmt::Display for NamePattern {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ErrorCode;
 
     fn pattern(text: &str) -> NamePattern {
         text.parse().expect("a pattern")

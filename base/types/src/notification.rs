@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::ids::SourceName;
 use crate::time::Timestamp;
 
@@ -52,8 +52,7 @@ impl FromStr for ChannelKind {
         // The text is not quoted, because it may be a secret URL in the wrong position.
         found.ok_or_else(|| {
             let message = "the channel's kind is missing or unknown";
-            Fault::new(ErrorCode::InvalidArgument, message)
-                .hint("use webhook, slack, alertmanager or mail")
+            Fault::invalid(message).hint("use webhook, slack, alertmanager or mail")
         })
     }
 }

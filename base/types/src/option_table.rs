@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::interval::parse_interval;
 use crate::job::JobKind::{self, Backup, Restore};
 use crate::job_options::{Globals, JobOptions};
@@ -215,18 +215,18 @@ impl JobOption {
         let single = || match values {
             [] => Ok(""),
             [value] => Ok(value.as_str()),
-            _ => Err(invalid("it takes only one value")),
+            _ => Err(Fault::invalid("it takes only one value")),
         };
         let is_switched = || match single()? {
             value @ ("true" | "false") => Ok(value == self.switched()),
-            _ => Err(invalid("the value must be true or false")),
+            _ => Err(Fault::invalid("the value must be true or false")),
         };
         match self.field {
             Field::Switch(field) => *field(options) = is_switched()?,
             Field::Globals(scope) => match (is_switched()?, options.globals) {
                 (true, Globals::AsTarget) => options.globals = scope,
                 (true, other) if other != scope => {
-                    let both = invalid("cannot have both globals_only and globals = false");
+                    let both = Fault::invalid("cannot have both globals_only and globals = false");
                     return Err(both.hint("leave one of them out"));
                 }
                 (false, same) if same == scope => options.globals = Globals::AsTarget,
@@ -240,7 +240,9 @@ impl JobOption {
                 *field(options) = duration(single()?)?;
                 if (options.recovery_point).is_some_and(|limit| limit < MIN_RECOVERY_POINT) {
                     let least = MIN_RECOVERY_POINT.in_words();
-                    return Err(invalid(format!("it must be at least {least}")).hint("try 10s"));
+                    return Err(
+                        Fault::invalid(format!("it must be at least {least}")).hint("try 10s")
+                    );
                 }
             }
             Field::Text(field) => *field(options) = line(single()?)?,
@@ -288,8 +290,7 @@ impl JobOptions {
     pub fn set(&mut self, name: &str, values: &[String]) -> Result<(), Fault> {
         let option = JobOption::named(name).ok_or_else(|| {
             let message = format!("there is no option \"{}\"", name.escape_debug());
-            Fault::new(ErrorCode::Unsupported, message)
-                .hint("check its spelling, or upgrade the cluster")
+            Fault::unsupported(message).hint("check its spelling, or upgrade the cluster")
         })?;
         let result = option.set(self, values);
         result.map_err(|fault| fault.context(format_args!("option {name}")))
@@ -310,7 +311,7 @@ impl JobOptions {
                 continue;
             };
             let message = format!("cannot use {} {context}", option.sql(&values));
-            return Err(Fault::new(ErrorCode::Unsupported, message).hint(hint));
+            return Err(Fault::unsupported(message).hint(hint));
         }
         Ok(())
     }
@@ -328,17 +329,13 @@ impl JobOptions {
     }
 }
 
-fn invalid(message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
-}
-
 fn duration(text: &str) -> Result<Option<Millis>, Fault> {
     match parse_interval(text).and_then(|micros| u64::try_from(micros).ok()) {
         Some(micros) => Ok(Some(Millis(micros / 1000))),
         None if text.is_empty() => Ok(None),
         None => {
             let message = format!("\"{}\" is not a duration", text.escape_debug());
-            Err(invalid(message).hint("write it as 90min, 2h or 3 days"))
+            Err(Fault::invalid(message).hint("write it as 90min, 2h or 3 days"))
         }
     }
 }
@@ -347,11 +344,11 @@ fn line(text: &str) -> Result<String, Fault> {
     let length = text.chars().count();
     if length > MAX_TEXT {
         let message = format!("the text has {length} characters, and the limit is {MAX_TEXT}");
-        return Err(invalid(message).hint("shorten it"));
+        return Err(Fault::invalid(message).hint("shorten it"));
     }
     if printable(text) != text {
         let message = format!("\"{}\" contains a control character", printable(text));
-        return Err(invalid(message).hint("write one line of plain text"));
+        return Err(Fault::invalid(message).hint("write one line of plain text"));
     }
     Ok(text.to_owned())
 }

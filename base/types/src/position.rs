@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::lsn::Lsn;
 use crate::time::Timestamp;
 use crate::units::Millis;
@@ -174,20 +174,17 @@ impl AsOf {
     /// Resolves to an instant, given the current time.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidArgument`] for a log position.
+    /// [`ErrorCode::InvalidArgument`](crate::ErrorCode::InvalidArgument) for a log position.
     pub fn instant(self, now: Timestamp) -> Result<Hlc, Fault> {
         if self == Self::Latest {
             let message = "only a restore can be as of \"latest\"";
-            return Err(
-                Fault::new(ErrorCode::InvalidArgument, message).hint("write a time instead")
-            );
+            return Err(Fault::invalid(message).hint("write a time instead"));
         }
         match self.resolve(now) {
             Position::Hlc(at) => Ok(at),
-            Position::Lsn(lsn) => Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("{lsn} is a PostgreSQL LSN, not a time"),
-            )
+            Position::Lsn(lsn) => Err(Fault::invalid(format!(
+                "{lsn} is a PostgreSQL LSN, not a time"
+            ))
             .hint("only a restore of a PostgreSQL server accepts an LSN; write a time instead")),
         }
     }
@@ -219,13 +216,10 @@ impl FromStr for AsOf {
     fn from_str(text: &str) -> Result<Self, Fault> {
         let text = text.trim();
         let error = || {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "\"{}\" is not a valid time or position",
-                    text.escape_debug()
-                ),
-            )
+            Fault::invalid(format!(
+                "\"{}\" is not a valid time or position",
+                text.escape_debug()
+            ))
             .hint(
                 "write 2026-11-23T19:08:00.5Z, or -10s, or an exact position such as \
                  1763924880500000.0000000000, or a PostgreSQL LSN such as 16/B374D848",
@@ -280,6 +274,7 @@ impl fmt::Display for AsOf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ErrorCode;
 
     #[test]
     fn latest_is_read_but_is_no_instant() {

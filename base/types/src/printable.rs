@@ -6,9 +6,10 @@ pub fn printable(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for letter in text.chars() {
         let is_layout = matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        match letter.is_control() || is_layout {
-            true => safe.extend(letter.escape_default()),
-            false => safe.push(letter),
+        if letter.is_control() || is_layout {
+            safe.extend(letter.escape_default())
+        } else {
+            safe.push(letter)
         }
     }
     safe

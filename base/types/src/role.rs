@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::ids::SourceName;
 
 /// A set of rights. The ledger stores the variant's position, so add new ones at the end.
@@ -57,8 +57,7 @@ impl FromStr for Role {
         found.ok_or_else(|| {
             let shown: String = text.chars().take(63).collect();
             let message = format!("there is no role \"{}\"", shown.escape_debug());
-            Fault::new(ErrorCode::InvalidArgument, message)
-                .hint("use viewer, operator, restorer or admin")
+            Fault::invalid(message).hint("use viewer, operator, restorer or admin")
         })
     }
 }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use crate::access::CollectionAccess;
 use crate::added;
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::ids::{JobId, ScheduleId, SourceName};
 use crate::job_options::JobOptions;
 use crate::locality::Locality;
@@ -105,9 +105,7 @@ macro_rules! words {
             fn from_str(text: &str) -> Result<Self, Fault> {
                 match text.to_ascii_lowercase().as_str() {
                     $($word => Ok(Self::$variant),)+
-                    _ => Err(Fault::new(
-                        ErrorCode::InvalidArgument,
-                        format!("\"{}\" is not a valid value for {}", text.escape_debug(), $option),
+                    _ => Err(Fault::invalid(format!("\"{}\" is not a valid value for {}", text.escape_debug(), $option),
                     )
                     .hint(concat!("it takes ", $($word, " "),+))),
                 }

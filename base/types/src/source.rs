@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::ids::{MemberName, RelationId, SourceName};
 use crate::locality::Locality;
 use crate::seal::SealedBytes;
@@ -130,13 +130,10 @@ impl FromStr for TableName {
                 database: database.to_owned(),
                 table: table.to_owned(),
             }),
-            _ => Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "table \"{}\" must be written as database.table",
-                    text.escape_debug()
-                ),
-            )),
+            _ => Err(Fault::invalid(format!(
+                "table \"{}\" must be written as database.table",
+                text.escape_debug()
+            ))),
         }
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::position::PositionKind;
 
 /// The kind of database that a source is. The order of the variants is part of the stored encoding.
@@ -150,10 +150,10 @@ impl FromStr for SourceKind {
         let found = kinds.find(|kind| kind.descriptor().name == text);
         found.ok_or_else(|| {
             let [others @ .., last] = Self::ALL.map(|kind| kind.descriptor().name);
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("unknown kind of source \"{}\"", text.escape_debug()),
-            )
+            Fault::invalid(format!(
+                "unknown kind of source \"{}\"",
+                text.escape_debug()
+            ))
             .hint(format!("the kinds are {} and {last}", others.join(", ")))
         })
     }

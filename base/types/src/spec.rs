@@ -178,9 +178,10 @@ impl RestoreSpec {
         }
         let given = self.options.given().into_iter().map(str::to_owned);
         let given: Vec<String> = given.chain(self.job_options.given()).collect();
-        match given.is_empty() {
-            true => String::new(),
-            false => format!(" WITH {}", given.join(", ")),
+        if given.is_empty() {
+            String::new()
+        } else {
+            format!(" WITH {}", given.join(", "))
         }
     }
 }
@@ -478,9 +479,10 @@ impl JobSpec {
                 let own = own.into_iter().filter(|(is_given, _)| *is_given);
                 let mut given: Vec<String> = own.map(|(_, name)| name.to_owned()).collect();
                 given.extend(spec.job_options.given());
-                let options = match given.is_empty() {
-                    true => String::new(),
-                    false => format!(" WITH {}", given.join(", ")),
+                let options = if given.is_empty() {
+                    String::new()
+                } else {
+                    format!(" WITH {}", given.join(", "))
                 };
                 let kind = if spec.parent.is_some() {
                     "INCREMENTAL "

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 use crate::seal::SealedBytes;
 use crate::time::Timestamp;
 
@@ -20,7 +20,7 @@ impl UserName {
     /// Validates a name. It may contain any printable characters, and spaces except at either end.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidArgument`], naming the offending text.
+    /// [`ErrorCode::InvalidArgument`](crate::ErrorCode::InvalidArgument), naming the offending text.
     pub fn new(text: impl Into<String>) -> Result<Self, Fault> {
         let text = text.into();
         let is_legal = (1..=Self::MAX_BYTES).contains(&text.len())
@@ -30,10 +30,10 @@ impl UserName {
             return Ok(Self(text));
         }
         let shown: String = text.chars().take(Self::MAX_BYTES).collect();
-        Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("user \"{}\" is not a legal name", shown.escape_debug()),
-        )
+        Err(Fault::invalid(format!(
+            "user \"{}\" is not a legal name",
+            shown.escape_debug()
+        ))
         .hint("use 1 to 63 bytes, with no control characters and no spaces at either end"))
     }
 
@@ -82,6 +82,7 @@ impl UserRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ErrorCode;
 
     #[test]
     fn names_are_those_of_postgresql() {

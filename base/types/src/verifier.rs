@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use std::fmt;
 use std::str::FromStr;
 
-use crate::error::{ErrorCode, Fault};
+use crate::error::Fault;
 
 /// The prefix of a verifier's text, which names its mechanism.
 const PREFIX: &str = "SCRAM-SHA-256$";
@@ -70,11 +70,8 @@ impl FromStr for ScramVerifier {
     fn from_str(text: &str) -> Result<Self, Fault> {
         // Do not show the text, which may be a password.
         let malformed = |why: &str| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the text is not a SCRAM-SHA-256 verifier: {why}"),
-            )
-            .hint("give the password itself, or the verifier that psql's `\\password` creates")
+            Fault::invalid(format!("the text is not a SCRAM-SHA-256 verifier: {why}"))
+                .hint("give the password itself, or the verifier that psql's `\\password` creates")
         };
         let form =
             || malformed("expected SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>");
@@ -113,6 +110,7 @@ impl FromStr for ScramVerifier {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ErrorCode;
 
     /// The verifier for the password `secret` from PostgreSQL's own tests.
     const OF_POSTGRESQL: &str = "SCRAM-SHA-256$4096:VLK4RMaQLCvNtQ==$6YtlR4t69SguDiwFvbVgVZtuz6gpJQQqUMZ7IQJK5yI=:ps75jrHeYU4lXCcXI4O8oIdJ3eO8o2jirjruw9phBTo=";

@@ -1,7 +1,7 @@
 //! Collections on the command line: the URI of a store, or the path of a directory.
 
 use holdfast_collection::CollectionUri;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::env;
 use std::fmt;
 use std::path::Path;
@@ -76,7 +76,7 @@ impl CollectionArg {
 }
 
 fn invalid(message: &str) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message).hint(FORMS)
+    Fault::invalid(message).hint(FORMS)
 }
 
 /// Returns whether a word can only be a collection: a URI, or a path with a slash.
@@ -135,6 +135,7 @@ fn joined(directory: &str, path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     fn uri(text: &str) -> Result<String, Fault> {
         CollectionArg::from(text.to_owned()).uri()

@@ -1,7 +1,7 @@
 //! Arguments of the commands for backups, restores and jobs.
 
 use clap::{Args, Subcommand, ValueHint};
-use holdfast_types::{AsOf, ErrorCode, Fault, Locality};
+use holdfast_types::{AsOf, Fault, Locality};
 use std::convert::Infallible;
 use std::str::FromStr;
 
@@ -66,9 +66,7 @@ impl OneShotArgs {
     pub(crate) fn refuse_state(&self) -> Result<(), Fault> {
         match &self.state_dir {
             None => Ok(()),
-            Some(_) => Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                "--state-dir requires the address of a server, as the source of a backup or as --to of a restore",
+            Some(_) => Err(Fault::invalid("--state-dir requires the address of a server, as the source of a backup or as --to of a restore",
             )
             .hint("leave it out: a cluster stores the state of its jobs itself")),
         }

@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_postgres::server::dsn::connection_string;
-use holdfast_types::{ErrorCode, Fault, Locality, MemberName, Secret};
+use holdfast_types::{Fault, Locality, MemberName, Secret};
 use std::fmt;
 
 use crate::server_address::{Environment, ServerAddress, ServerList, is_server_address, resolve};
@@ -115,18 +115,15 @@ fn read_member(
     };
     Ok(MemberAddress {
         server: server.map_err(|fault| fault.context(format_args!("member {name}")))?,
-        locality: locality.parse().map_err(|error| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("locality of member {name}: {error}"),
-            )
-        })?,
+        locality: locality
+            .parse()
+            .map_err(|error| Fault::invalid(format!("locality of member {name}: {error}")))?,
         name,
     })
 }
 
 fn malformed(what: &str) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, what).hint(FORM)
+    Fault::invalid(what).hint(FORM)
 }
 
 /// The syntax of an address.
@@ -174,9 +171,10 @@ fn split_locality(text: &str) -> (&str, &str) {
                 && password(text).is_none_or(|whole| Some(whole) == password(address))
         }
     };
-    match is_locality {
-        true => (address, locality),
-        false => (text, ""),
+    if is_locality {
+        (address, locality)
+    } else {
+        (text, "")
     }
 }
 
@@ -194,6 +192,7 @@ mod tests {
     use super::*;
     use crate::server_address::TestEnvironment;
     use holdfast_postgres::server::dsn::Dsn;
+    use holdfast_types::ErrorCode;
 
     fn member(text: &str) -> Result<MemberAddress, Fault> {
         RawAddress(text.to_owned()).member(None, &TestEnvironment::default())

@@ -24,9 +24,10 @@ pub(crate) struct OptionArgs<const RESTORE: bool, const ALTER: bool> {
 
 impl<const RESTORE: bool, const ALTER: bool> OptionArgs<RESTORE, ALTER> {
     fn options() -> impl Iterator<Item = &'static JobOption> {
-        JobOption::of(match RESTORE {
-            true => JobKind::Restore,
-            false => JobKind::Backup,
+        JobOption::of(if RESTORE {
+            JobKind::Restore
+        } else {
+            JobKind::Backup
         })
     }
 

@@ -2,7 +2,7 @@
 
 use holdfast_client::Zone;
 use holdfast_env::{Clock, SystemClock};
-use holdfast_types::{Age, AsOf, ErrorCode, Fault, Millis, Timestamp};
+use holdfast_types::{Age, AsOf, Fault, Millis, Timestamp};
 
 fn now() -> Timestamp {
     SystemClock::new().now()
@@ -25,12 +25,8 @@ pub(super) fn older_than(text: &str) -> Result<String, Fault> {
 /// Parses an age.
 pub(super) fn age(text: &str) -> Result<Millis, Fault> {
     let age = Age::read(text)?;
-    age.map(|Age(age)| age).ok_or_else(|| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            "an age is a number with w, d, h or min, such as 36h",
-        )
-    })
+    age.map(|Age(age)| age)
+        .ok_or_else(|| Fault::invalid("an age is a number with w, d, h or min, such as 36h"))
 }
 
 /// Reads an age or a time, and returns the time in RFC 3339.
@@ -40,8 +36,7 @@ pub(super) fn since(text: &str) -> Result<String, Fault> {
         None => Zone::of_machine().read(text, now())?,
     };
     let message = "write an age such as 36h, or a time such as 2026-11-24 08:00";
-    (time.map(|time| time.to_string()))
-        .ok_or_else(|| Fault::new(ErrorCode::InvalidArgument, message))
+    (time.map(|time| time.to_string())).ok_or_else(|| Fault::invalid(message))
 }
 
 /// Parses the time of a schedule's first run.

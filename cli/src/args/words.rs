@@ -5,7 +5,7 @@
 //! is a collection.
 
 use holdfast_collection::is_full_subdir;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use super::CollectionArg;
 use super::collection::is_collection;
@@ -57,7 +57,7 @@ fn clauses(words: &[String]) -> Result<Vec<(Option<OperandKeyword>, &str)>, Faul
 }
 
 fn malformed(what: &str) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, what)
+    Fault::invalid(what)
 }
 
 /// Stores `word` in `part`. Fails if `part` is already set.
@@ -79,9 +79,10 @@ pub(crate) fn read_backup(words: &[String]) -> Result<BackupOperands, Fault> {
             // Only a directory can follow a server address.
             None => is_collection(word) || source.as_deref().is_some_and(is_server_address),
         };
-        match is_into {
-            true => put(&mut collection, word, "the collection"),
-            false => put(&mut source, word, "the source"),
+        if is_into {
+            put(&mut collection, word, "the collection")
+        } else {
+            put(&mut source, word, "the source")
         }
         .map_err(|fault| fault.hint(FORM))?;
     }
@@ -150,9 +151,10 @@ pub(crate) fn stores(
     let all: Vec<CollectionArg> = (word.map(CollectionArg::from).into_iter())
         .chain(options)
         .collect();
-    match all.is_empty() {
-        true => Err(malformed("the collection is missing").hint(hint)),
-        false => Ok(all),
+    if all.is_empty() {
+        Err(malformed("the collection is missing").hint(hint))
+    } else {
+        Ok(all)
     }
 }
 

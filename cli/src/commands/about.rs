@@ -1,7 +1,7 @@
 //! `holdfast version`, `completions` and `man`.
 
 use clap::CommandFactory;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use serde::Serialize;
 
 use crate::args::Cli;
@@ -39,10 +39,9 @@ pub(super) async fn man(context: &Context, directory: String) -> Result<Exit, Fa
         clap_mangen::generate_to(Cli::command(), into)
     });
     written.await.map_err(|error| {
-        Fault::new(
-            ErrorCode::Unavailable,
-            format!("cannot write the manual pages into {directory}: {error}"),
-        )
+        Fault::unavailable(format!(
+            "cannot write the manual pages into {directory}: {error}"
+        ))
     })?;
     context
         .output

@@ -76,9 +76,10 @@ pub(super) async fn role(context: &Context, command: RoleCommand) -> Result<Exit
         source: shown(arguments.source),
     };
     let role = describe_role(&request.role, &request.source);
-    let response = match is_grant {
-        true => api.grant_role(request).await?,
-        false => api.revoke_role(request).await?,
+    let response = if is_grant {
+        api.grant_role(request).await?
+    } else {
+        api.revoke_role(request).await?
     };
     let verb = match (is_grant, response.no_op) {
         (true, false) => "now has",
@@ -108,9 +109,10 @@ pub(super) async fn store(context: &Context, command: StoreCommand) -> Result<Ex
         prefix,
         source: shown(arguments.source),
     };
-    let response = match is_allowed {
-        true => api.allow_store(request).await?,
-        false => api.disallow_store(request).await?,
+    let response = if is_allowed {
+        api.allow_store(request).await?
+    } else {
+        api.disallow_store(request).await?
     };
     let text = match (is_allowed, response.no_op) {
         (true, false) => "the store is allowed",

@@ -43,17 +43,13 @@ impl BackupSource {
                 address: word.into(),
                 is_whole: false,
             }),
-            (Some(_), Some(_)) => Err(invalid("the source is given twice")),
+            (Some(_), Some(_)) => Err(Fault::invalid("the source is given twice")),
             (None, Some(name)) if !name.is_empty() => Ok(Self::Registered(name)),
             // A shell expands an unset variable to an empty word.
-            (None, _) => Err(invalid("the source is missing")
+            (None, _) => Err(Fault::invalid("the source is missing")
                 .hint("name a server, postgres://ROLE@HOST/DATABASE, or a registered source")),
         }
     }
-}
-
-fn invalid(message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
 }
 
 pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<Exit, Fault> {
@@ -76,7 +72,7 @@ pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<
         }
         BackupSource::Server { address, is_whole } => {
             if let Some(option) = arguments.option_of_cluster() {
-                return Err(invalid(format!("{option} requires a registered source"))
+                return Err(Fault::invalid(format!("{option} requires a registered source"))
                     .hint("leave it out: with a server's address, this process runs the backup itself"));
             }
             let password = arguments.one_shot.password.as_ref();
@@ -100,7 +96,7 @@ fn reject_backups_subcommand(words: &[String]) -> Result<(), Fault> {
             let line =
                 typed_line::command(["backups", command, &typed_line::without_secrets(collection)]);
             let what = format!("`{command}` is a command of `holdfast backups`");
-            Err(invalid(what).hint(format!("type {line}")))
+            Err(Fault::invalid(what).hint(format!("type {line}")))
         }
         _ => Ok(()),
     }
@@ -115,7 +111,7 @@ async fn run_by_cluster(
 ) -> Result<Exit, Fault> {
     arguments.one_shot.refuse_state()?;
     if arguments.start_chain {
-        return Err(invalid(
+        return Err(Fault::invalid(
             "--start-chain requires the address of a server, not a registered source",
         )
         .hint("leave it out: every full backup of a source starts a chain"));
@@ -293,12 +289,13 @@ async fn without_chain(cluster: &LocalCluster, fault: Fault) -> Fault {
     };
     let jobs = cluster.api().list_jobs(request).await;
     let is_new = jobs.is_ok_and(|list| list.jobs.is_empty());
-    let fault = match is_new {
-        true => Fault::new(
+    let fault = if is_new {
+        Fault::new(
             ErrorCode::ChainRule,
             "no incremental can follow: the full backup was taken without --start-chain, or on another machine, or with another --state-dir",
-        ),
-        false => fault,
+        )
+    } else {
+        fault
     };
     let start = format!("start a chain: {}", typed_line::again_as_start());
     let hint = match &fault.hint {

@@ -1,7 +1,7 @@
 //! `holdfast backups`.
 
 use holdfast_client::v1;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use super::backup::announce;
 use super::known_backups::find_collection;
@@ -28,8 +28,7 @@ pub(super) async fn run(context: &Context, arguments: BackupsArgs) -> Result<Exi
             };
             list(context, arguments).await
         }
-        (Some(_), Some(_)) | (None, None) => Err(Fault::new(
-            ErrorCode::InvalidArgument,
+        (Some(_), Some(_)) | (None, None) => Err(Fault::invalid(
             "give either a collection, or a command followed by its collection",
         )
         .hint("write the command before the collection: holdfast backups show /backups/shop")),
@@ -53,10 +52,12 @@ async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Faul
         | BackupsCommand::Show { local, .. }
         | BackupsCommand::Residency { local, .. } => (*local, AccessMode::Read),
         BackupsCommand::Expire(arguments) => {
-            let access = match arguments.dry_run {
-                _ if arguments.detach || arguments.request_key.is_some() => AccessMode::OfCluster,
-                true => AccessMode::Read,
-                false => AccessMode::Write,
+            let access = if arguments.detach || arguments.request_key.is_some() {
+                AccessMode::OfCluster
+            } else if arguments.dry_run {
+                AccessMode::Read
+            } else {
+                AccessMode::Write
             };
             (arguments.local, access)
         }
@@ -114,10 +115,9 @@ async fn ask(
                 list.chains.iter_mut().for_each(|chain| chain.kept.clear());
             }
             let view = ChainsView(list);
-            context.output.result(&view, || match ids {
-                true => view.text_by_id(),
-                false => view.text(),
-            });
+            context
+                .output
+                .result(&view, || if ids { view.text_by_id() } else { view.text() });
             Ok(Exit::Ok)
         }
         BackupsCommand::Compact(arguments) => {
@@ -134,9 +134,10 @@ async fn ask(
             };
             let view = ResidencyView(api.api().check_residency(request).await?);
             context.output.result(&view, || view.text());
-            Ok(match view.is_fine() {
-                true => Exit::Ok,
-                false => Exit::Precondition,
+            Ok(if view.is_fine() {
+                Exit::Ok
+            } else {
+                Exit::Precondition
             })
         }
         BackupsCommand::Show {
@@ -224,8 +225,9 @@ async fn compact(
     let submitted = api.api().submit_backup(request).await?;
     let job = submitted.job;
     announce(context, submitted, arguments.detach);
-    match arguments.detach {
-        true => Ok(Exit::Ok),
-        false => follow_to_end(context, api.api(), job).await,
+    if arguments.detach {
+        Ok(Exit::Ok)
+    } else {
+        follow_to_end(context, api.api(), job).await
     }
 }

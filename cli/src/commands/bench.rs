@@ -12,7 +12,7 @@ mod process;
 mod spans;
 mod tls;
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::fmt::Display;
 use tempfile::TempDir;
 
@@ -102,5 +102,5 @@ fn scratch(parent: Option<String>) -> Result<TempDir, Fault> {
 
 /// Builds the error for a failed operation on this machine.
 fn broken(what: &str, error: &dyn Display) -> Fault {
-    Fault::new(ErrorCode::Unavailable, format!("cannot {what}: {error}"))
+    Fault::unavailable(format!("cannot {what}: {error}"))
 }

@@ -67,8 +67,9 @@ pub(super) fn run(context: &Context, command: CertCommand) -> Result<Exit, Fault
         } => {
             if user.as_str().contains('/') {
                 let message = format!("user \"{user}\" cannot be part of a file name");
-                return Err(Fault::new(ErrorCode::InvalidArgument, message)
-                    .hint("give this user a password or a token instead"));
+                return Err(
+                    Fault::invalid(message).hint("give this user a password or a token instead")
+                );
             }
             let new = authority(env, &files)?.client(user.as_str(), positive(lifetime)?)?;
             let file = write_pair(env, &files, &format!("client.{user}"), &new)?;
@@ -88,7 +89,7 @@ pub(super) fn run(context: &Context, command: CertCommand) -> Result<Exit, Fault
 }
 
 fn positive(lifetime: Millis) -> Result<Millis, Fault> {
-    let zero = || Fault::new(ErrorCode::InvalidArgument, "--lifetime must be above zero");
+    let zero = || Fault::invalid("--lifetime must be above zero");
     (lifetime.0 > 0).then_some(lifetime).ok_or_else(zero)
 }
 

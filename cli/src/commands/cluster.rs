@@ -91,10 +91,7 @@ async fn make_key(context: &Context, path: String) -> Result<Exit, Fault> {
         .env
         .blocking(move || {
             let unreadable = |error: std::io::Error| {
-                Fault::new(
-                    ErrorCode::Unavailable,
-                    format!("cannot inspect {file}: {error}"),
-                )
+                Fault::unavailable(format!("cannot inspect {file}: {error}"))
             };
             if env.disk.exists(&file).map_err(unreadable)? {
                 return Err(

@@ -4,7 +4,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Disk;
 use holdfast_node::{KeyFile, KeyState};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use serde::Serialize;
 use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -55,7 +55,7 @@ enum Step {
 pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<Exit, Fault> {
     let ClusterKeyArgs { key_file, command } = arguments;
     let path = key_file.as_deref().ok_or_else(|| {
-        Fault::new(ErrorCode::InvalidArgument, "no cluster key file is named")
+        Fault::invalid("no cluster key file is named")
             .hint("name it with --key-file or HOLDFAST_KEY_FILE")
     })?;
     let before = read_key(&context.env, path).await?.file();
@@ -89,7 +89,7 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
     let writing = (context.env).blocking(move || replace(disk.as_ref(), &target, &text));
     writing.await.map_err(|error| {
         let message = format!("cannot write the cluster key file {path}: {error}");
-        Fault::new(ErrorCode::Unavailable, message)
+        Fault::unavailable(message)
             .hint("run this as the file's owner or as root, or on a copy of the file")
     })?;
     Ok(show(context, path, &file, None, &Step::Copy(Vec::new())))
@@ -98,7 +98,7 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
 async fn ask(context: &Context) -> Result<v1::ClusterKeys, Fault> {
     let status = context.client()?.cluster_status().await?;
     status.cluster_keys.ok_or_else(|| {
-        Fault::new(ErrorCode::Unavailable, "no leader has reported the keys")
+        Fault::unavailable("no leader has reported the keys")
             .hint("try again; during an upgrade from release 0.1.0, finish that first")
     })
 }
@@ -122,7 +122,7 @@ fn check_ready(
         (true, false) => "the retired key no longer grants access, so it is safe to wait",
         (false, _) => "`holdfast cluster-key status` shows each process; --force skips this check",
     };
-    Err(Fault::new(ErrorCode::FailedPrecondition, step.advice(path)).hint(hint))
+    Err(Fault::precondition(step.advice(path)).hint(hint))
 }
 
 /// Describes what still needs the old and retired keys of the file.
@@ -252,9 +252,10 @@ impl KeyFileView {
             }
             lines.push(format!("\n{table}\n"));
             for need in &cluster.needs {
-                lines.push(match self.keys.iter().any(|key| key.id == need.key) {
-                    true => describe(need),
-                    false => format!("{}: find a key file that has it", describe(need)),
+                lines.push(if self.keys.iter().any(|key| key.id == need.key) {
+                    describe(need)
+                } else {
+                    format!("{}: find a key file that has it", describe(need))
                 });
             }
         }

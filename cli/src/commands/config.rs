@@ -21,9 +21,10 @@ pub(super) fn run(context: &Context, command: ConfigCommand) -> Result<Exit, Fau
     let errors = check(ConfigFile::read(&file)?);
     let view = CheckedFileView { file, errors };
     context.output.result(&view, || view.text());
-    Ok(match view.errors.is_empty() {
-        true => Exit::Ok,
-        false => Exit::Usage,
+    Ok(if view.errors.is_empty() {
+        Exit::Ok
+    } else {
+        Exit::Usage
     })
 }
 

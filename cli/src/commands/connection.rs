@@ -89,9 +89,10 @@ async fn check(
     };
     let view = CheckedStoresView::from(api.check_connection(request).await?);
     context.output.result(&view, || view.text());
-    Ok(match view.is_fine() {
-        true => Exit::Ok,
-        false => Exit::Precondition,
+    Ok(if view.is_fine() {
+        Exit::Ok
+    } else {
+        Exit::Precondition
     })
 }
 

@@ -24,9 +24,12 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
     let problems = health.problems(now, arguments.max_age);
     let worst = problems.iter().map(|problem| problem.level).max();
     let view = HealthView::new(&health.sources, problems, now);
-    context.output.result(&view, || match arguments.nagios {
-        true => view.line(),
-        false => view.text(),
+    context.output.result(&view, || {
+        if arguments.nagios {
+            view.line()
+        } else {
+            view.text()
+        }
     });
     Ok(match (arguments.nagios, worst) {
         (true, worst) => Exit::of_plugin(worst),

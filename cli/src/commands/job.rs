@@ -2,7 +2,7 @@
 
 use futures::StreamExt;
 use holdfast_client::{ControlApi, GrpcClient, find_schedules, v1};
-use holdfast_types::{ErrorCode, Fault, JobState};
+use holdfast_types::{Fault, JobState};
 
 use crate::args::JobCommand;
 use crate::context::Context;
@@ -74,11 +74,10 @@ async fn list(
         .find(|name| JobState::ALL.iter().all(|state| state.as_str() != *name))
     {
         let known: Vec<&str> = JobState::ALL.iter().map(|state| state.as_str()).collect();
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("unknown job state \"{}\"", unknown.escape_debug()),
-        )
-        .hint(format!("use one of: {}", known.join(", "))));
+        return Err(
+            Fault::invalid(format!("unknown job state \"{}\"", unknown.escape_debug()))
+                .hint(format!("use one of: {}", known.join(", "))),
+        );
     }
     let view = JobsView::from(api.list_jobs(request).await?);
     context.output.result(&view, || view.text());

@@ -1,7 +1,7 @@
 //! Finds a collection through the cluster, for commands that do not name one.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_types::{AsOf, ErrorCode, Fault, TableName, Target, Timestamp};
+use holdfast_types::{AsOf, Fault, TableName, Target, Timestamp};
 
 use super::typed_collection;
 use crate::context::Context;
@@ -52,21 +52,17 @@ pub(super) async fn find_collection(
         });
         let commands: Vec<String> = commands.collect();
         let names: Vec<String> = known.iter().map(shown).collect();
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "several collections have backups of it: {}",
-                names.join(", ")
-            ),
-        )
+        return Err(Fault::invalid(format!(
+            "several collections have backups of it: {}",
+            names.join(", ")
+        ))
         .hint(format!("choose one:\n  {}", commands.join("\n  "))));
     }
     let Some(only) = known.pop() else {
-        return Err(Fault::new(
-            ErrorCode::NotFound,
-            "the cluster knows no collection with backups of it",
-        )
-        .hint("name the collection: FROM /backups/shop"));
+        return Err(
+            Fault::not_found("the cluster knows no collection with backups of it")
+                .hint("name the collection: FROM /backups/shop"),
+        );
     };
     context
         .output

@@ -16,13 +16,9 @@ use crate::profile::Profile;
 use crate::text_file::read_line;
 use crate::views::caller_text;
 
-fn invalid(message: &str) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
-}
-
 fn profile_path() -> Result<String, Fault> {
     Profile::path().ok_or_else(|| {
-        invalid("there is no home directory for the profile")
+        Fault::invalid("there is no home directory for the profile")
             .hint("name a file in HOLDFAST_PROFILE")
     })
 }
@@ -38,7 +34,7 @@ pub(super) async fn login(context: &Context, arguments: LoginArgs) -> Result<Exi
     };
     let user = (arguments.name.or_else(|| context.credentials.user.clone()))
         .or_else(|| previous.as_ref().map(|profile| profile.user.clone()))
-        .ok_or_else(|| invalid("no user is named").hint("run `holdfast login USER`"))?;
+        .ok_or_else(|| Fault::invalid("no user is named").hint("run `holdfast login USER`"))?;
     let authority = match arguments.ca_fingerprint.as_deref() {
         Some(expected) => Some(confirmed_authority(context, &coordinators, Some(expected)).await?),
         None => {
@@ -97,7 +93,7 @@ async fn confirmed_authority(
     coordinators: &[String],
     expected: Option<&str>,
 ) -> Result<String, Fault> {
-    let mut presented = Err(invalid("no coordinator is named").hint("give --coordinator"));
+    let mut presented = Err(Fault::invalid("no coordinator is named").hint("give --coordinator"));
     for address in coordinators {
         presented = presented_authority(&context.env, address).await;
         if presented.is_ok() {
@@ -133,7 +129,7 @@ async fn confirmed_authority(
             return Ok(authority);
         }
     }
-    Err(invalid(&format!("{unknown}, which is not confirmed"))
+    Err(Fault::invalid(format!("{unknown}, which is not confirmed"))
         .hint(format!("give --ca-file, or --ca-fingerprint; {compare}")))
 }
 
@@ -153,12 +149,9 @@ pub(super) async fn logout(context: &Context) -> Result<Exit, Fault> {
             .await
     };
     let revoked = revoke.await;
-    env.disk.remove(&path).map_err(|error| {
-        Fault::new(
-            ErrorCode::Unavailable,
-            format!("cannot remove {path}: {error}"),
-        )
-    })?;
+    env.disk
+        .remove(&path)
+        .map_err(|error| Fault::unavailable(format!("cannot remove {path}: {error}")))?;
     let Profile { user, expires, .. } = &profile;
     if let Some(fault) = revoked
         .as_ref()

@@ -218,10 +218,10 @@ async fn get(
             context.output.result(&view, || view.value.clone());
             Ok(Exit::Ok)
         }
-        _ => Err(Fault::new(
-            ErrorCode::NotFound,
-            format!("table {table} has no such row at {}", AsOf::from(position)),
-        )),
+        _ => Err(Fault::not_found(format!(
+            "table {table} has no such row at {}",
+            AsOf::from(position)
+        ))),
     }
 }
 

@@ -6,7 +6,7 @@ mod later_log;
 mod table_names;
 
 use holdfast_client::{ControlApi, Zone, v1};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
 use self::destination::Destination;
@@ -49,10 +49,6 @@ struct RestoreInvocation {
     open: Option<String>,
 }
 
-fn invalid(message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
-}
-
 pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result<Exit, Fault> {
     let words = RestoreOperands::read(&arguments.words)?;
     name_target(&mut arguments, words.what, words.subdir)?;
@@ -60,21 +56,24 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
     let open = words.from.clone().filter(|_| !words.says_from);
     let is_cluster = server.is_none() && !arguments.local;
     let is_known = is_cluster && words.from.is_none() && arguments.from.is_empty();
-    let from = match is_known && is_named(&arguments.target) {
-        true => Vec::new(),
-        false => stores(
+    let from = if is_known && is_named(&arguments.target) {
+        Vec::new()
+    } else {
+        stores(
             std::mem::take(&mut arguments.from),
             words.from,
             "name the collection: FROM /backups/shop",
-        )?,
+        )?
     };
     print_resolved_time(context, "as of", arguments.as_of);
-    let from: Vec<String> = match is_cluster {
-        true if from.is_empty() => find_from(context, &arguments).await?,
-        true => context.cluster_uris(&from)?,
-        false => (from.iter())
+    let from: Vec<String> = if !is_cluster {
+        (from.iter())
             .map(CollectionArg::uri)
-            .collect::<Result<_, _>>()?,
+            .collect::<Result<_, _>>()?
+    } else if from.is_empty() {
+        find_from(context, &arguments).await?
+    } else {
+        context.cluster_uris(&from)?
     };
     let encryption = match arguments.schedule_keys {
         Some(schedule) => Some(v1::EncryptionKeys {
@@ -97,9 +96,10 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
         return Box::pin(run_here(context, request, server)).await;
     }
     request.arguments.one_shot.refuse_state()?;
-    match is_cluster {
-        true => Box::pin(run_by_cluster(context, request)).await,
-        false => Box::pin(run_local(context, request)).await,
+    if is_cluster {
+        Box::pin(run_by_cluster(context, request)).await
+    } else {
+        Box::pin(run_local(context, request)).await
     }
 }
 
@@ -133,7 +133,7 @@ fn name_target(
     match subdir {
         Some(subdir) if !subdir.eq_ignore_ascii_case(LATEST) => {
             if arguments.subdir != LATEST {
-                return Err(invalid("the chain is given twice"));
+                return Err(Fault::invalid("the chain is given twice"));
             }
             arguments.subdir = subdir;
             Ok(())
@@ -153,16 +153,16 @@ fn server_of(
         return Ok(arguments.to.take());
     };
     if arguments.to.is_some() {
-        return Err(invalid("the server is given twice"));
+        return Err(Fault::invalid("the server is given twice"));
     }
     if !is_server_address(&word) {
         let word = without_secrets(&word);
         let what = format!("\"{}\" is not the address of a server", word.escape_debug());
-        return Err(invalid(what).hint(FORM));
+        return Err(Fault::invalid(what).hint(FORM));
     }
     match arguments.option_of_cluster() {
         None => Ok(Some(word.into())),
-        Some(option) => Err(invalid(format!(
+        Some(option) => Err(Fault::invalid(format!(
             "{option} cannot be used with the address of a server"
         ))
         .hint("leave one of them out")),
@@ -347,7 +347,7 @@ impl RestoreInvocation {
             [] => {}
             [only] if !only.contains('=') => return Ok(only.clone()),
             _ => {
-                return Err(invalid(
+                return Err(Fault::invalid(
                     "only one member can be restored onto one server: write --only NAME",
                 ));
             }
@@ -358,17 +358,13 @@ impl RestoreInvocation {
         let mut members: BTreeSet<_> = tables.map(|table| table.member).collect();
         match (members.pop_first(), members.first()) {
             (Some(only), None) => Ok(only),
-            (None, _) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("the backup in {from} is empty"),
-            )),
-            (Some(first), Some(_)) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "the backup in {from} contains several servers: {first}, {}",
-                    members.into_iter().collect::<Vec<_>>().join(", ")
-                ),
-            )
+            (None, _) => Err(Fault::precondition(format!(
+                "the backup in {from} is empty"
+            ))),
+            (Some(first), Some(_)) => Err(Fault::precondition(format!(
+                "the backup in {from} contains several servers: {first}, {}",
+                members.into_iter().collect::<Vec<_>>().join(", ")
+            ))
             .hint("choose one with --only NAME")),
         }
     }

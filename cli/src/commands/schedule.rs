@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, schedule_to_run, v1};
 use holdfast_source::MemberCheck;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::time::Duration;
 
 use super::{print_resolved_time, shown, wire_target};
@@ -159,7 +159,7 @@ fn check_restore_test_kept(prove: Option<&str>, schedules: &[v1::Schedule]) -> R
     match schedules.last() {
         Some(full) if is_requested && full.restore_test.is_none() => {
             let message = format!("schedule {} was saved without its restore test", full.id);
-            Err(Fault::new(ErrorCode::Unsupported, message)
+            Err(Fault::unsupported(message)
                 .hint("upgrade the coordinators, then add it with `holdfast schedule alter`"))
         }
         _ => Ok(()),
@@ -182,16 +182,17 @@ fn create(
         into,
         "name the collection: INTO s3://BUCKET/PATH",
     )?;
-    let invalid = |message: &str| Fault::new(ErrorCode::InvalidArgument, message);
     let source = match source {
         Some(address) if is_server_address(&address) => {
-            return Err(invalid(
+            return Err(Fault::invalid(
                 "a schedule needs a registered source, not the address of a server",
             )
             .hint("register it first, `holdfast source add NAME ADDRESS`, and give its name"));
         }
         Some(name) => name,
-        None => return Err(invalid("the source is missing").hint("name a registered source")),
+        None => {
+            return Err(Fault::invalid("the source is missing").hint("name a registered source"));
+        }
     };
     let (into, more_into) = first_and_others(context.cluster_uris(&into)?);
     Ok(v1::CreateScheduleRequest {

@@ -32,10 +32,11 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
             clear_passwords,
         } => {
             let mut members = members_of(context, &source)?;
-            match clear_passwords {
+            if clear_passwords {
                 // PGPASSWORD may be set for another purpose.
-                true => members.iter_mut().for_each(|it| it.server.password = None),
-                false => keep_passwords(context, &api, &source.name, &mut members).await?,
+                members.iter_mut().for_each(|it| it.server.password = None)
+            } else {
+                keep_passwords(context, &api, &source.name, &mut members).await?
             }
             let mut request = request(source, &members)?;
             for member in &mut request.members {

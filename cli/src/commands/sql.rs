@@ -22,9 +22,10 @@ pub(super) async fn run(
     execute: Vec<String>,
     source: &str,
 ) -> Result<Exit, Fault> {
-    let text = match execute.is_empty() {
-        true => read_stdin(context).await?,
-        false => execute.join(";\n"),
+    let text = if execute.is_empty() {
+        read_stdin(context).await?
+    } else {
+        execute.join(";\n")
     };
     let api = Arc::new(context.client()?);
     let mut console = SqlConsole::new(Arc::clone(&api) as _, context.env.clone(), source);
@@ -82,17 +83,15 @@ async fn read_stdin(context: &Context) -> Result<String, Fault> {
         let mut stdin = std::io::stdin().lock().take(MAX_TEXT + 1);
         stdin.read_to_end(&mut text).map(|_| text)
     };
-    let text = context.env.blocking(read).await.map_err(|error| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("the statements cannot be read: {error}"),
-        )
-    })?;
+    let text = context
+        .env
+        .blocking(read)
+        .await
+        .map_err(|error| Fault::invalid(format!("the statements cannot be read: {error}")))?;
     if text.len() as u64 > MAX_TEXT {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("the statements are longer than {MAX_TEXT} bytes"),
-        ));
+        return Err(Fault::invalid(format!(
+            "the statements are longer than {MAX_TEXT} bytes"
+        )));
     }
     decode_text("standard input", text)
 }

@@ -70,25 +70,21 @@ pub(super) fn check(arguments: &StartArgs) -> Result<(), Fault> {
     if has_coordinator {
         data_dir(arguments)?;
     } else if arguments.sql_addr.is_some() || arguments.metrics_addr.is_some() {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
+        return Err(Fault::invalid(
             "only coordinators serve SQL and metrics, and this process is only a worker",
         )
         .hint("give --sql-addr and --metrics-addr to a process with a coordinator"));
     } else if arguments.http_addr.is_some() {
-        return Err(
-            Fault::new(ErrorCode::InvalidArgument, "a worker has no console")
-                .hint("give --http-addr to a process with a coordinator"),
-        );
+        return Err(Fault::invalid("a worker has no console")
+            .hint("give --http-addr to a process with a coordinator"));
     } else if arguments.audit_log.is_some() {
-        return Err(
-            Fault::new(ErrorCode::InvalidArgument, "a worker has no audit log")
-                .hint("give --audit-log to a process with a coordinator"),
-        );
+        return Err(Fault::invalid("a worker has no audit log")
+            .hint("give --audit-log to a process with a coordinator"));
     }
-    match arguments.key_file.is_some() || arguments.single {
-        true => Ok(()),
-        false => Err(no_key()),
+    if arguments.key_file.is_some() || arguments.single {
+        Ok(())
+    } else {
+        Err(no_key())
     }
 }
 
@@ -194,11 +190,8 @@ fn sql_options(arguments: &StartArgs) -> Option<SqlOptions> {
 
 fn data_dir(arguments: &StartArgs) -> Result<String, Fault> {
     arguments.data_dir.clone().ok_or_else(|| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            "a coordinator needs a directory for its log",
-        )
-        .hint("give it with --data-dir DIR")
+        Fault::invalid("a coordinator needs a directory for its log")
+            .hint("give it with --data-dir DIR")
     })
 }
 
@@ -236,9 +229,7 @@ async fn key_file(env: &Env, arguments: &StartArgs) -> Result<String, Fault> {
 }
 
 fn no_key() -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        "this process needs the cluster key",
+    Fault::invalid("this process needs the cluster key",
     )
     .hint("give --key-file the file that the cluster's other processes use; for a new cluster, create it with `holdfast init --key-file FILE`")
 }
@@ -283,10 +274,10 @@ async fn register_one(
             Err(fault) => return Err(fault),
         }
     }
-    Err(Fault::new(
-        ErrorCode::Unavailable,
-        format!("source {} could not be registered: no leader", request.name),
-    ))
+    Err(Fault::unavailable(format!(
+        "source {} could not be registered: no leader",
+        request.name
+    )))
 }
 
 /// Updates a registered member to its current address.

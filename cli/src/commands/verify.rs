@@ -23,9 +23,10 @@ pub(super) async fn run(context: &Context, mut arguments: VerifyArgs) -> Result<
     let is_of_cluster = arguments.detach
         || arguments.request_key.is_some()
         || arguments.execution_locality.is_some();
-    let access = match is_of_cluster {
-        true => AccessMode::OfCluster,
-        false => AccessMode::Read,
+    let access = if is_of_cluster {
+        AccessMode::OfCluster
+    } else {
+        AccessMode::Read
     };
     let local = arguments.local;
     let mut api = CollectionApi::choose(context, &collection, local, access).await?;
@@ -65,9 +66,10 @@ async fn verify(
         CollectionApi::Cluster(client) => client,
     };
     announce(context, submitted, detach);
-    match detach {
-        true => Ok(Exit::Ok),
-        false => follow_to_end(context, client, job).await,
+    if detach {
+        Ok(Exit::Ok)
+    } else {
+        follow_to_end(context, client, job).await
     }
 }
 

@@ -3,8 +3,9 @@
 
 use async_trait::async_trait;
 use holdfast_env::{Connection, Env, Listener, Net};
+use parking_lot::Mutex;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 
@@ -51,7 +52,7 @@ impl Net for PipeNet {
     }
 
     async fn listen(&self, _address: &str) -> io::Result<Box<dyn Listener>> {
-        let mut listener = self.listener.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listener = self.listener.lock();
         Ok(Box::new(listener.take().ok_or(io::ErrorKind::AddrInUse)?))
     }
 }

@@ -1,7 +1,7 @@
 //! The state directory of an in-process cluster.
 
 use holdfast_env::{BlockFile, Disk, Env};
-use holdfast_types::{Digest, ErrorCode, Fault};
+use holdfast_types::{Digest, Fault};
 use std::io;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -33,11 +33,8 @@ impl StateDirectory {
         let mut builder = tempfile::Builder::new();
         let made = builder.prefix("holdfast-local-").tempdir();
         made.map(Self::Temporary).map_err(|error| {
-            Fault::new(
-                ErrorCode::Unavailable,
-                format!("cannot make a temporary directory: {error}"),
-            )
-            .hint("set TMPDIR to a directory that can be written")
+            Fault::unavailable(format!("cannot make a temporary directory: {error}"))
+                .hint("set TMPDIR to a directory that can be written")
         })
     }
 
@@ -110,15 +107,11 @@ fn take(disk: &dyn Disk, directory: &str) -> Result<Arc<dyn BlockFile>, Fault> {
             let id = disk.read(&path).ok();
             let id = id.and_then(|id| String::from_utf8(id).ok()?.parse::<u32>().ok());
             let who = id.map_or_else(|| "another process".to_owned(), |id| format!("process {id}"));
-            Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("{who} is already running this job; its state is in {directory}"),
+            Fault::precondition(format!("{who} is already running this job; its state is in {directory}"),
             )
             .hint("wait for it; or stop it, and run the same command to resume the job; or give another --state-dir to run a separate job")
         }
-        _ => Fault::new(
-            ErrorCode::Unavailable,
-            format!("the state in {directory} cannot be written: {error}"),
+        _ => Fault::unavailable(format!("the state in {directory} cannot be written: {error}"),
         )
         .hint("give another directory with --state-dir"),
     })

@@ -1,7 +1,7 @@
 //! The copy of the audit log that `--audit-log` asks for.
 
 use holdfast_coordinator::AuditSink;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -32,6 +32,6 @@ fn append(path: &str, text: &str) -> Result<(), Fault> {
     };
     written.map_err(|error| {
         let message = format!("cannot write the audit log {path}: {error}");
-        Fault::new(ErrorCode::InvalidArgument, message).hint("give --audit-log a writable file")
+        Fault::invalid(message).hint("give --audit-log a writable file")
     })
 }

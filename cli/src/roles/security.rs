@@ -44,17 +44,19 @@ impl Security {
 
     /// Returns a new policy for the role.
     pub(super) fn plaintext(&self) -> PlaintextPolicy {
-        match self.secure {
-            true => PlaintextPolicy::refused(),
-            false => PlaintextPolicy::allowed(),
+        if self.secure {
+            PlaintextPolicy::refused()
+        } else {
+            PlaintextPolicy::allowed()
         }
     }
 
     /// Returns the network on which a worker reaches `mvcc` members.
     pub(super) fn member_net(&self, tls: &Tls) -> Arc<dyn Net> {
-        match self.secure {
-            true => tls.net(PlaintextPolicy::refused()),
-            false => tls.lenient_net(),
+        if self.secure {
+            tls.net(PlaintextPolicy::refused())
+        } else {
+            tls.lenient_net()
         }
     }
 }

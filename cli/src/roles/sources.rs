@@ -5,7 +5,7 @@ use holdfast_mvcc::MvccFactory;
 use holdfast_node::ClusterKey;
 use holdfast_postgres::factory::PostgresFactory;
 use holdfast_source::{LoggedSource, Source, SourceFactory};
-use holdfast_types::{ErrorCode, Fault, MemberRecord, Secret, SourceKind};
+use holdfast_types::{Fault, MemberRecord, Secret, SourceKind};
 use std::sync::Arc;
 
 /// Creates clients for members of every kind.
@@ -57,10 +57,9 @@ impl SourceFactory for Sources {
                 let password = self.password(member)?;
                 Ok(Arc::new(self.postgres.member(member, password)?))
             }
-            SourceKind::Mvcc => Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!("this build cannot read a change log from a source of kind {kind}"),
-            )),
+            SourceKind::Mvcc => Err(Fault::unsupported(format!(
+                "this build cannot read a change log from a source of kind {kind}"
+            ))),
         }
     }
 }

@@ -43,14 +43,16 @@ pub(super) fn is_usual(directory: &str) -> bool {
 /// Returns the host for an address that names none: the default socket directory if the socket
 /// exists there, or else `localhost`.
 pub(super) fn default_host(port: &str) -> &'static str {
-    let directory = match Path::new(PACKAGED_SOCKETS).is_dir() {
-        true => PACKAGED_SOCKETS,
-        false => SOCKETS,
+    let directory = if Path::new(PACKAGED_SOCKETS).is_dir() {
+        PACKAGED_SOCKETS
+    } else {
+        SOCKETS
     };
     let socket = Path::new(directory).join(format!(".s.PGSQL.{port}"));
-    match socket.exists() {
-        true => directory,
-        false => "localhost",
+    if socket.exists() {
+        directory
+    } else {
+        "localhost"
     }
 }
 

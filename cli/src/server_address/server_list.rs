@@ -5,7 +5,7 @@ use holdfast_env::Env;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_types::{ErrorCode, Fault};
 
-use super::{MAINTENANCE, ServerAddress, invalid};
+use super::{MAINTENANCE, ServerAddress};
 
 /// The role that a server of a list must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl RequiredRole {
             Some("standby" | "read-only") => Self::Standby,
             Some("prefer-standby") => Self::PreferStandby,
             Some(_) => {
-                return Err(invalid(
+                return Err(Fault::invalid(
                     "target_session_attrs must be one of any, read-write, read-only, primary, standby, prefer-standby",
                 ));
             }
@@ -56,7 +56,7 @@ impl ServerList {
         match (servers.next(), servers.next()) {
             (Some(server), None) => Ok(server),
             _ => Err(
-                invalid("a member is one server, and the address lists several")
+                Fault::invalid("a member is one server, and the address lists several")
                     .hint("name one server; after a failover, update the source"),
             ),
         }
@@ -100,10 +100,7 @@ impl ServerList {
                 }
                 return Ok(server);
             }
-            let role = match is_standby {
-                true => "standby",
-                false => "primary",
-            };
+            let role = if is_standby { "standby" } else { "primary" };
             passed_over.push(format!("{} is a {role}", dsn.address()));
             if target == RequiredRole::PreferStandby {
                 primary = primary.or(Some(server));
@@ -111,10 +108,9 @@ impl ServerList {
         }
         let passed_over = passed_over.join("; ");
         let Some(mut server) = primary else {
-            return Err(Fault::new(
-                ErrorCode::Unavailable,
-                format!("none of the listed servers is usable: {passed_over}"),
-            ));
+            return Err(Fault::unavailable(format!(
+                "none of the listed servers is usable: {passed_over}"
+            )));
         };
         server
             .warnings

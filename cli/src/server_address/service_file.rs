@@ -2,7 +2,7 @@
 
 use holdfast_postgres::server::dsn::connection_string::Settings;
 use holdfast_postgres::server::dsn::keywords;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::io::ErrorKind;
 
 use super::environment::Environment;
@@ -44,10 +44,9 @@ pub(super) fn find(
                 continue;
             }
             Err(error) => {
-                return Err(Fault::new(
-                    ErrorCode::NotFound,
-                    format!("the service file {path} cannot be read: {error}"),
-                ));
+                return Err(Fault::not_found(format!(
+                    "the service file {path} cannot be read: {error}"
+                )));
             }
         };
         let found = read(&text, service)
@@ -56,14 +55,11 @@ pub(super) fn find(
             return Ok(settings);
         }
     }
-    Err(Fault::new(
-        ErrorCode::NotFound,
-        format!(
-            "there is no service \"{}\" in {}",
-            service.escape_debug(),
-            files.join(", ")
-        ),
-    )
+    Err(Fault::not_found(format!(
+        "there is no service \"{}\" in {}",
+        service.escape_debug(),
+        files.join(", ")
+    ))
     .hint("write it into one of these files, or name another file in PGSERVICEFILE"))
 }
 
@@ -92,17 +88,12 @@ fn read(text: &str, service: &str) -> Result<Option<Settings>, Fault> {
             .split_once('=')
             .filter(|(name, _)| !line.starts_with("ldap") && !name.ends_with(char::is_whitespace))
             .ok_or_else(|| {
-                in_line(Fault::new(
-                    ErrorCode::InvalidArgument,
-                    "this is not of the form keyword=value",
+                in_line(Fault::invalid("this is not of the form keyword=value",
                 ))
                 .hint("write host=db.example, without spaces around the equals sign; LDAP lookups are not supported")
             })?;
         if name == "service" || name == "servicefile" {
-            return Err(in_line(Fault::new(
-                ErrorCode::InvalidArgument,
-                "a service cannot name another one",
-            )));
+            return Err(in_line(Fault::invalid("a service cannot name another one")));
         }
         if keywords::find(name).is_none() {
             return Err(in_line(keywords::unknown(name)));
@@ -118,6 +109,7 @@ fn read(text: &str, service: &str) -> Result<Option<Settings>, Fault> {
 mod tests {
     use super::super::environment::TestEnvironment;
     use super::*;
+    use holdfast_types::ErrorCode;
 
     fn text(settings: Option<Settings>) -> Option<String> {
         let pairs = settings?

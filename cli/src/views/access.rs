@@ -15,9 +15,10 @@ fn or(text: &str, otherwise: &str) -> String {
 }
 
 fn table_or(table: &Table, otherwise: &str) -> String {
-    match table.is_empty() {
-        true => otherwise.to_owned(),
-        false => table.to_string(),
+    if table.is_empty() {
+        otherwise.to_owned()
+    } else {
+        table.to_string()
     }
 }
 

@@ -117,9 +117,10 @@ impl ExpiryView {
             (None, true) => format!("{going} chain(s) would be removed"),
             (None, false) => "nothing to remove".to_owned(),
         };
-        match table.is_empty() {
-            true => what,
-            false => format!("{table}\n\n{what}"),
+        if table.is_empty() {
+            what
+        } else {
+            format!("{table}\n\n{what}")
         }
     }
 }
@@ -210,12 +211,13 @@ impl ShownChainView {
                 let is_elsewhere = !table.table.is_empty()
                     && table.rows == 0
                     && others.any(|database| database.rows > 0);
-                let (rows, size) = match is_elsewhere {
-                    true => (String::new(), String::new()),
-                    false => (
+                let (rows, size) = if is_elsewhere {
+                    (String::new(), String::new())
+                } else {
+                    (
                         table.rows.to_string(),
                         ByteCount(table.size_bytes).to_string(),
-                    ),
+                    )
                 };
                 tables.row([layer.end.clone(), table.member.clone(), name, rows, size]);
             }

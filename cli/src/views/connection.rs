@@ -25,9 +25,10 @@ impl ConnectionsView {
         for found in &self.connections {
             table.row([found.name.clone(), found.changed.clone(), found.uri.clone()]);
         }
-        match table.is_empty() {
-            true => "there are no connections".to_owned(),
-            false => table.to_string(),
+        if table.is_empty() {
+            "there are no connections".to_owned()
+        } else {
+            table.to_string()
         }
     }
 }
@@ -92,12 +93,13 @@ impl CheckedStoresView {
         ];
         let mut table = Table::new(&header);
         for row in &self.workers {
-            let unseen = match row.unseen.is_empty() {
-                true => None,
-                false => Some(format!(
+            let unseen = if row.unseen.is_empty() {
+                None
+            } else {
+                Some(format!(
                     "cannot see what {} wrote: the URI points to different storage on the two workers",
                     row.unseen.join(", ")
-                )),
+                ))
             };
             table.row([
                 row.worker.clone(),
@@ -115,9 +117,10 @@ impl CheckedStoresView {
 }
 
 fn word(yes: bool) -> String {
-    match yes {
-        true => "yes".to_owned(),
-        false => "no".to_owned(),
+    if yes {
+        "yes".to_owned()
+    } else {
+        "no".to_owned()
     }
 }
 

@@ -134,9 +134,10 @@ impl HealthView {
 
     pub(crate) fn text(&self) -> String {
         let table = ProtectionView::table(&self.sources);
-        let sources = match table.is_empty() {
-            true => String::new(),
-            false => format!("{table}\n\n"),
+        let sources = if table.is_empty() {
+            String::new()
+        } else {
+            format!("{table}\n\n")
         };
         match (self.healthy, self.sources.as_slice()) {
             (true, []) => "no source is registered, and nothing needs attention".to_owned(),

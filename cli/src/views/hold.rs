@@ -119,9 +119,10 @@ impl DroppedHoldView {
     }
 
     pub(crate) fn text(&self) -> String {
-        let outcome = match self.no_op {
-            true => format!("hold {} was being released already", self.dropped),
-            false => format!("hold {} is released", self.dropped),
+        let outcome = if self.no_op {
+            format!("hold {} was being released already", self.dropped)
+        } else {
+            format!("hold {} is released", self.dropped)
         };
         match &self.warning {
             Some(warning) => format!("{outcome}: {warning}"),

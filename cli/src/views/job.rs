@@ -45,17 +45,19 @@ pub(crate) fn step_text(step: &v1::TaskStep) -> String {
         0 => String::new(),
         total => format!("{} of {total}", step.done),
     };
-    let now = match step.now.is_empty() {
-        true => String::new(),
-        false => format!("now {}", step.now.join(", ")),
+    let now = if step.now.is_empty() {
+        String::new()
+    } else {
+        format!("now {}", step.now.join(", "))
     };
     let parts: Vec<String> = [steps, bytes, now]
         .into_iter()
         .filter(|part| !part.is_empty())
         .collect();
-    match parts.is_empty() {
-        true => step.phase.clone(),
-        false => format!("{}: {}", step.phase, parts.join(", ")),
+    if parts.is_empty() {
+        step.phase.clone()
+    } else {
+        format!("{}: {}", step.phase, parts.join(", "))
     }
 }
 
@@ -144,9 +146,12 @@ impl JobView {
             .notes
             .iter()
             .filter(|note| !problems.contains(note));
-        let notes = notes.map(|note| match note.starts_with(NEXT_STEP) {
-            true => note.clone(),
-            false => format!("note: {note}"),
+        let notes = notes.map(|note| {
+            if note.starts_with(NEXT_STEP) {
+                note.clone()
+            } else {
+                format!("note: {note}")
+            }
         });
         let more = self
             .job
@@ -190,9 +195,10 @@ impl JobView {
             }
             None => String::new(),
         };
-        match more.is_empty() {
-            true => line,
-            false => format!("{line}\n{more}"),
+        if more.is_empty() {
+            line
+        } else {
+            format!("{line}\n{more}")
         }
     }
 

@@ -43,9 +43,10 @@ pub(crate) fn channels_text(list: &v1::ListChannelsResponse) -> String {
     for it in &list.notifications {
         notifications.row([&it.key, &it.since, &it.resolved, &it.summary].map(String::clone));
     }
-    let notifications = match notifications.is_empty() {
-        true => "no notification is open".to_owned(),
-        false => notifications.to_string(),
+    let notifications = if notifications.is_empty() {
+        "no notification is open".to_owned()
+    } else {
+        notifications.to_string()
     };
     let parts = [channels.to_string(), notes.join("\n"), notifications];
     let parts = parts.iter().map(|part| part.trim_end());

@@ -10,9 +10,10 @@ const MAX_LISTED_NAMES: usize = 5;
 
 /// A restored database or table, and its new name.
 fn name_text(object: &v1::RestoredObject) -> String {
-    match object.name == object.new_name {
-        true => object.name.clone(),
-        false => format!("{} as {}", object.name, object.new_name),
+    if object.name == object.new_name {
+        object.name.clone()
+    } else {
+        format!("{} as {}", object.name, object.new_name)
     }
 }
 
@@ -29,9 +30,10 @@ pub(super) fn text(
     if let Some(more @ 1..) = total.checked_sub(names.len() as u64) {
         names.push(format!("{more} more"));
     }
-    let what = match names.is_empty() {
-        true => String::new(),
-        false => format!("{}: {rows} rows", names.join(", ")),
+    let what = if names.is_empty() {
+        String::new()
+    } else {
+        format!("{}: {rows} rows", names.join(", "))
     };
     let at = as_of.parse::<AsOf>().ok();
     let at = at.and_then(|at| at.instant(Timestamp::MAX).ok());

@@ -17,18 +17,20 @@ fn keys_text(keys: &v1::ScheduleKeys) -> String {
     let passphrase = keys.passphrase.then_some("a passphrase");
     let kms = keys.kms.iter().map(String::as_str);
     let all: Vec<&str> = passphrase.into_iter().chain(kms).collect();
-    let kept = match keys.former {
-        true => "; the previous keys are kept for the chain that uses them",
-        false => "",
+    let kept = if keys.former {
+        "; the previous keys are kept for the chain that uses them"
+    } else {
+        ""
     };
     format!("{}{kept}", all.join(", "))
 }
 
 /// Describes one result of a restore test.
 fn result_text(result: &v1::RestoreTestResult) -> String {
-    let mut text = match result.passed {
-        true => format!("passed at {}", result.finished),
-        false => format!("FAILED at {}", result.finished),
+    let mut text = if result.passed {
+        format!("passed at {}", result.finished)
+    } else {
+        format!("FAILED at {}", result.finished)
     };
     if result.job != 0 {
         text += &format!(
@@ -99,9 +101,10 @@ impl ScheduleView {
             .map(|(tier, address)| format!("{tier} in {address}"))
             .collect();
         let stores = stores.join(", ");
-        let history = match self.0.revision_history {
-            true => "every version",
-            false => "",
+        let history = if self.0.revision_history {
+            "every version"
+        } else {
+            ""
         };
         let keys = self.0.keys.as_ref();
         let keys = keys.map(keys_text).unwrap_or_default();

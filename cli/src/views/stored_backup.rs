@@ -27,9 +27,10 @@ impl StoredView {
         let time = |text: &str| text.parse::<Timestamp>().unwrap_or_default();
         let took = time(&job.finished).since(time(&job.created));
         Self {
-            backup_type: match job.path.starts_with(INCREMENTALS) {
-                true => "incremental",
-                false => "full",
+            backup_type: if job.path.starts_with(INCREMENTALS) {
+                "incremental"
+            } else {
+                "full"
             },
             location,
             stored_bytes: job.bytes_written,

@@ -30,9 +30,10 @@ impl UsersView {
                 },
             ]);
         }
-        match table.is_empty() {
-            true => "there are no users".to_owned(),
-            false => table.to_string(),
+        if table.is_empty() {
+            "there are no users".to_owned()
+        } else {
+            table.to_string()
         }
     }
 }

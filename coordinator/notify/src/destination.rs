@@ -4,7 +4,7 @@ use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_env::is_loopback_host;
-use holdfast_types::{ChannelKind, ErrorCode, Fault, Secret};
+use holdfast_types::{ChannelKind, Fault, Secret};
 use lettre::message::Mailbox;
 use percent_encoding::percent_decode_str;
 use rustls::RootCertStore;
@@ -62,11 +62,8 @@ impl ChannelSettings {
     /// The text is something else.
     pub fn decode(text: &str) -> Result<Self, Fault> {
         serde_json::from_str(text).map_err(|_| {
-            Fault::new(
-                ErrorCode::Corrupted,
-                "the channel's settings are unreadable",
-            )
-            .hint("give them again with `holdfast notify add --replace`")
+            Fault::corrupted("the channel's settings are unreadable")
+                .hint("give them again with `holdfast notify add --replace`")
         })
     }
 }
@@ -108,17 +105,17 @@ impl Destination {
     /// Validates a channel's settings, without connecting.
     ///
     /// # Errors
-    /// [`ErrorCode::InvalidArgument`]. The error quotes neither the URL nor the secret.
+    /// [`ErrorCode::InvalidArgument`](holdfast_types::ErrorCode::InvalidArgument). The error quotes neither the URL nor the secret.
     pub fn new(kind: ChannelKind, settings: &ChannelSettings) -> Result<Self, Fault> {
         let secret = settings.secret.expose();
         if settings.url.expose().len().max(secret.len()) > MAX_TEXT {
             let message = format!("a channel's URL and secret have at most {MAX_TEXT} bytes each");
-            return Err(invalid(message));
+            return Err(Fault::invalid(message));
         }
         let mut url = Url::parse(settings.url.expose())
-            .map_err(|error| invalid(format!("the channel's URL is invalid: {error}")))?;
+            .map_err(|error| Fault::invalid(format!("the channel's URL is invalid: {error}")))?;
         if url.host_str().is_none_or(str::is_empty) {
-            return Err(invalid("the channel's URL has no host"));
+            return Err(Fault::invalid("the channel's URL has no host"));
         }
         authorities(&settings.ca_certificates)?;
         if kind != ChannelKind::Mail {
@@ -164,28 +161,29 @@ impl fmt::Debug for Destination {
     }
 }
 
-fn invalid(message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
-}
-
 /// Checks the settings of the kinds that use HTTP.
 fn check_web(kind: ChannelKind, url: &Url, settings: &ChannelSettings) -> Result<(), Fault> {
     if !matches!(url.scheme(), "https" | "http") {
         let message =
             format!("the URL of a channel of kind {kind} begins with https:// or http://");
-        return Err(invalid(message));
+        return Err(Fault::invalid(message));
     }
     if !settings.mail_from.is_empty() || !settings.mail_to.is_empty() {
-        return Err(invalid("only mail channels have a sender and recipients"));
+        return Err(Fault::invalid(
+            "only mail channels have a sender and recipients",
+        ));
     }
     if kind != ChannelKind::Webhook && !settings.secret.expose().is_empty() {
-        return Err(invalid(format!("a channel of kind {kind} takes no secret"))
-            .hint("for basic authentication, use https://USER:PASSWORD@HOST"));
+        return Err(
+            Fault::invalid(format!("a channel of kind {kind} takes no secret"))
+                .hint("for basic authentication, use https://USER:PASSWORD@HOST"),
+        );
     }
     let is_local = url.host_str().is_some_and(is_loopback_host);
     if url.password().is_some() && url.scheme() == "http" && !is_local {
         return Err(
-            invalid("a password is not sent to another machine without TLS").hint("use https://"),
+            Fault::invalid("a password is not sent to another machine without TLS")
+                .hint("use https://"),
         );
     }
     Ok(())
@@ -195,10 +193,10 @@ pub(crate) fn signing_key(secret: &str) -> Result<hmac::Key, Fault> {
     let key = secret.strip_prefix("whsec_");
     match key.and_then(|key| STANDARD.decode(key).ok()) {
         Some(key) if KEY_LENGTH.contains(&key.len()) => Ok(hmac::Key::new(hmac::HMAC_SHA256, &key)),
-        _ => Err(
-            invalid("a webhook needs a signing secret: whsec_ and 24 to 64 bytes in base64")
-                .hint("create one with: echo whsec_$(openssl rand -base64 32)"),
-        ),
+        _ => Err(Fault::invalid(
+            "a webhook needs a signing secret: whsec_ and 24 to 64 bytes in base64",
+        )
+        .hint("create one with: echo whsec_$(openssl rand -base64 32)")),
     }
 }
 
@@ -208,13 +206,15 @@ fn mail_account(url: &Url, settings: &ChannelSettings) -> Result<MailAccount, Fa
         "smtps" => (Encryption::Implicit, 465),
         "smtp+plain" => (Encryption::None, 25),
         _ => {
-            return Err(invalid("the URL of a mail channel has an unknown scheme")
-                .hint("use smtp:// for STARTTLS, smtps:// for implicit TLS, or smtp+plain://"));
+            return Err(
+                Fault::invalid("the URL of a mail channel has an unknown scheme")
+                    .hint("use smtp:// for STARTTLS, smtps:// for implicit TLS, or smtp+plain://"),
+            );
         }
     };
     if url.password().is_some() || url.query().is_some() || !matches!(url.path(), "" | "/") {
         return Err(
-            invalid("the URL of a mail channel has only a user, a host and a port")
+            Fault::invalid("the URL of a mail channel has only a user, a host and a port")
                 .hint("give the password as the channel's secret"),
         );
     }
@@ -222,18 +222,18 @@ fn mail_account(url: &Url, settings: &ChannelSettings) -> Result<MailAccount, Fa
     let login = match (user.is_empty(), settings.secret.expose().is_empty()) {
         (true, true) => None,
         _ if encryption == Encryption::None => {
-            return Err(invalid("a password is not sent without TLS")
+            return Err(Fault::invalid("a password is not sent without TLS")
                 .hint("use smtp:// or smtps://, or leave out the user and the secret"));
         }
         (false, false) => Some((user.into_owned(), settings.secret.clone())),
         _ => {
-            return Err(invalid("a login needs both a user and a password")
+            return Err(Fault::invalid("a login needs both a user and a password")
                 .hint("use smtp://USER@HOST, and give the password as the channel's secret"));
         }
     };
     if settings.mail_from.is_empty() || !(1..=MAX_RECIPIENTS).contains(&settings.mail_to.len()) {
         let message = format!("a mail channel needs a sender and 1 to {MAX_RECIPIENTS} recipients");
-        return Err(invalid(message));
+        return Err(Fault::invalid(message));
     }
     let to = settings.mail_to.iter().map(|to| mailbox(to));
     Ok(MailAccount {
@@ -250,7 +250,7 @@ fn mailbox(text: &str) -> Result<Mailbox, Fault> {
     let parsed = is_one_line.then(|| text.trim().parse().ok()).flatten();
     parsed.ok_or_else(|| {
         let shown: String = text.chars().take(80).collect();
-        invalid(format!(
+        Fault::invalid(format!(
             "\"{}\" is not a mail address",
             shown.escape_debug()
         ))
@@ -261,7 +261,7 @@ fn mailbox(text: &str) -> Result<Mailbox, Fault> {
 /// Parses certificate authorities from PEM. An empty text has none.
 pub(crate) fn authorities(pem: &str) -> Result<RootCertStore, Fault> {
     let unusable = || {
-        invalid(format!(
+        Fault::invalid(format!(
             "the channel's authorities must be certificates in PEM, at most {MAX_CERTIFICATES} bytes"
         ))
     };
@@ -273,9 +273,10 @@ pub(crate) fn authorities(pem: &str) -> Result<RootCertStore, Fault> {
         let certificate = certificate.map_err(|_| unusable())?;
         roots.add(certificate).map_err(|_| unusable())?;
     }
-    match roots.is_empty() && !pem.is_empty() {
-        true => Err(unusable()),
-        false => Ok(roots),
+    if roots.is_empty() && !pem.is_empty() {
+        Err(unusable())
+    } else {
+        Ok(roots)
     }
 }
 
@@ -283,6 +284,7 @@ pub(crate) fn authorities(pem: &str) -> Result<RootCertStore, Fault> {
 mod tests {
     use super::*;
     use ChannelKind::{Alertmanager, Mail, Slack, Webhook};
+    use holdfast_types::ErrorCode;
 
     const KEY: &str = "whsec_canarycanarycanarycanarycanaryAA";
 

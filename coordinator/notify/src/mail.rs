@@ -1,6 +1,6 @@
 //! Composes mail.
 
-use holdfast_types::{ErrorCode, Fault, Timestamp};
+use holdfast_types::{Fault, Timestamp};
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -32,7 +32,7 @@ pub(crate) fn compose(
     }
     mail.body(message.details()).map_err(|error| {
         let message = format!("the mail cannot be composed: {error}");
-        Fault::new(ErrorCode::InvalidArgument, message)
+        Fault::invalid(message)
     })
 }
 

@@ -10,11 +10,12 @@ use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, AsyncTokioStream};
 use lettre::transport::smtp::commands::{Ehlo, Starttls};
 use lettre::transport::smtp::extension::ClientId;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{fmt, io};
@@ -122,8 +123,9 @@ async fn request_tls(socket: &mut Box<dyn Socket>, client: &ClientId) -> Result<
         }
         if !line.starts_with(code) {
             let message = format!("STARTTLS failed: {}", printable(line.trim_end()));
-            return Err(Fault::new(ErrorCode::Unavailable, message)
-                .hint("for a relay without TLS, use smtp+plain://"));
+            return Err(
+                Fault::unavailable(message).hint("for a relay without TLS, use smtp+plain://")
+            );
         }
     }
     Ok(())
@@ -155,13 +157,14 @@ async fn handshake(
 }
 
 fn io_error(step: &str, error: &dyn fmt::Display) -> Fault {
-    Fault::new(ErrorCode::Unavailable, format!("{step} failed: {error}"))
+    Fault::unavailable(format!("{step} failed: {error}"))
 }
 
 fn smtp_error(step: &str, error: &lettre::transport::smtp::Error) -> Fault {
-    let code = match error.is_permanent() {
-        true => ErrorCode::FailedPrecondition,
-        false => ErrorCode::Unavailable,
+    let code = if error.is_permanent() {
+        ErrorCode::FailedPrecondition
+    } else {
+        ErrorCode::Unavailable
     };
     let reason = printable(&error.to_string());
     Fault::new(code, format!("SMTP failed at {step}: {reason}"))
@@ -176,11 +179,7 @@ struct SmtpStream {
 
 impl SmtpStream {
     fn socket(&mut self) -> Pin<&mut Box<dyn Socket>> {
-        Pin::new(
-            self.socket
-                .get_mut()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
+        Pin::new(self.socket.get_mut())
     }
 }
 

@@ -6,12 +6,12 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_env::Env;
 use holdfast_http::{GuardedConnector, policy_error};
 use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::destination::Destination;
@@ -137,7 +137,7 @@ impl fmt::Debug for Pauses {
 
 impl Pauses {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Duration, Fault)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn end(&self, to: &Destination) {
@@ -196,17 +196,18 @@ fn judge(status: StatusCode) -> Result<(), Fault> {
     }
     let is_temporary = status.is_server_error()
         || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
-    let code = match is_temporary {
-        true => ErrorCode::Unavailable,
-        false => ErrorCode::FailedPrecondition,
+    let code = if is_temporary {
+        ErrorCode::Unavailable
+    } else {
+        ErrorCode::FailedPrecondition
     };
     let fault = Fault::new(code, format!("the receiver responded with {status}"));
-    Err(match status.is_redirection() {
-        true => fault.hint("redirects are not followed: give the final URL"),
-        false if status == StatusCode::GONE => {
-            fault.hint("nothing more is sent: give another URL, or test the channel")
-        }
-        false => fault,
+    Err(if status.is_redirection() {
+        fault.hint("redirects are not followed: give the final URL")
+    } else if status == StatusCode::GONE {
+        fault.hint("nothing more is sent: give another URL, or test the channel")
+    } else {
+        fault
     })
 }
 
@@ -219,7 +220,7 @@ fn request_error(error: reqwest::Error) -> Fault {
             cause = deeper;
         }
         let message = format!("the request failed: {cause}");
-        Fault::new(ErrorCode::Unavailable, message)
+        Fault::unavailable(message)
     })
 }
 

@@ -237,14 +237,15 @@ pub(crate) fn list(
     core: &Core,
     request: &v1::ListAuditRequest,
 ) -> Result<v1::ListAuditResponse, Fault> {
-    let invalid = |message: &str| Fault::new(ErrorCode::InvalidArgument, message);
     let results = AuditResult::ALL.map(AuditResult::as_str);
     if !request.result.is_empty() && !results.contains(&request.result.as_str()) {
-        return Err(invalid("there is no such result").hint(format!("use {}", results.join(", "))));
+        return Err(
+            Fault::invalid("there is no such result").hint(format!("use {}", results.join(", ")))
+        );
     }
     let since = match request.since.as_str() {
         "" => Timestamp::default(),
-        text => (text.parse()).map_err(|_| invalid("`since` is not a time in RFC 3339"))?,
+        text => (text.parse()).map_err(|_| Fault::invalid("`since` is not a time in RFC 3339"))?,
     };
     let limit = match request.limit {
         0 => DEFAULT_LIMIT,

@@ -331,9 +331,10 @@ impl ControlApi for Guard {
     }
 
     async fn put_user(&self, it: v1::PutUserRequest) -> Result<v1::User, Fault> {
-        let need = match it.alter {
-            true => OwnPassword(it.name.clone()),
-            false => ClusterAdmin,
+        let need = if it.alter {
+            OwnPassword(it.name.clone())
+        } else {
+            ClusterAdmin
         };
         let rule = Rule::change("PutUser", need);
         let rule = rule.with("user", &it.name).with("alter", it.alter);
@@ -555,9 +556,10 @@ impl Guard {
 }
 
 fn unless_dry(is_dry_run: bool, action: &'static str, need: Need) -> Rule {
-    match is_dry_run {
-        true => Rule::read(action, need),
-        false => Rule::change(action, need),
+    if is_dry_run {
+        Rule::read(action, need)
+    } else {
+        Rule::change(action, need)
     }
 }
 

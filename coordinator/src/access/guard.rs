@@ -3,8 +3,9 @@
 use futures::future::BoxFuture;
 use holdfast_ledger::{AuditEntry, AuditResult};
 use holdfast_types::{ErrorCode, Fault};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tracing::Instrument;
 
@@ -83,12 +84,11 @@ impl Guard {
                 }
             }
             // The SQL port has a span of its own.
-            let span = match rule.is_change && session.interface == "grpc" {
-                true => {
-                    let user = Some(rights.principal.to_string()).filter(|name| !name.is_empty());
-                    tracing::info_span!("request", by = %session.address, user)
-                }
-                false => tracing::Span::none(),
+            let span = if rule.is_change && session.interface == "grpc" {
+                let user = Some(rights.principal.to_string()).filter(|name| !name.is_empty());
+                tracing::info_span!("request", by = %session.address, user)
+            } else {
+                tracing::Span::none()
             };
             let call = Arc::new(Call {
                 entry: rule.is_change.then(|| rule.entry(core, &session)),
@@ -130,13 +130,14 @@ impl Guard {
             Ok(_) => !is_current(core),
         };
         if needs_leader {
-            match checked.as_ref().is_ok_and(|rights| rights.by_default) {
+            if checked.as_ref().is_ok_and(|rights| rights.by_default) {
                 // The change was not sent, whatever the cause, so the client may repeat it.
-                true => core.replica.linearizable().await.map_err(|fault| Fault {
+                core.replica.linearizable().await.map_err(|fault| Fault {
                     code: ErrorCode::NoLeader,
                     ..fault
-                })?,
-                false => confirm(core).await?,
+                })?
+            } else {
+                confirm(core).await?
             }
             checked = self.check(session, rule);
         }

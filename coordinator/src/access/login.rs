@@ -55,9 +55,10 @@ pub(crate) async fn of_request(
     // Coordinators of release 0.1.0 pass questions on without TLS.
     let is_passed_on = headers.contains_key(PASSED_ON)
         && (is_node || is_plaintext && core.config.plaintext.is_allowed());
-    let answering = match is_passed_on {
-        true => api.local(),
-        false => api.clone(),
+    let answering = if is_passed_on {
+        api.local()
+    } else {
+        api.clone()
     };
     if is_node && let Some(caller) = headers.get_bin(CALLER) {
         let bytes = caller.to_bytes().map_err(|_| not_accepted())?;

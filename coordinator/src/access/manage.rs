@@ -4,7 +4,7 @@ use holdfast_client::TOKEN_PREFIX;
 use holdfast_ledger::{AccessChange, Action, AllowedStore, Outcome, Principal, TokenRecord};
 use holdfast_proto::v1;
 use holdfast_types::{
-    Digest, ErrorCode, Fault, Millis, Role, RoleGrant, SourceName, Timestamp, TokenName, UserName,
+    Digest, Fault, Millis, Role, RoleGrant, SourceName, Timestamp, TokenName, UserName,
 };
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -94,16 +94,14 @@ pub(crate) async fn create_token(
     let grants = grants.map(|it| RoleGrant::parse(&it.role, &it.source));
     let grants: BTreeSet<RoleGrant> = grants.collect::<Result<_, _>>()?;
     if grants.is_empty() {
-        return Err(
-            Fault::new(ErrorCode::InvalidArgument, "a token needs a role")
-                .hint("give it viewer, operator, restorer or admin"),
-        );
+        return Err(Fault::invalid("a token needs a role")
+            .hint("give it viewer, operator, restorer or admin"));
     }
     let name = match request.name.as_str() {
         "" => drawn_name(core, "token")?,
         name if name.starts_with(TOKEN_PREFIX) => {
             let message = format!("a token's name cannot start with {TOKEN_PREFIX}");
-            return Err(Fault::new(ErrorCode::InvalidArgument, message));
+            return Err(Fault::invalid(message));
         }
         name => name.parse()?,
     };
@@ -115,7 +113,7 @@ pub(crate) async fn login(core: &Core, request: v1::LoginRequest) -> Result<v1::
     // A token that could buy another one would never expire.
     let Subject::Password(user, since) = subject() else {
         let message = "logging in needs a user's name and password";
-        return Err(Fault::new(ErrorCode::InvalidArgument, message));
+        return Err(Fault::invalid(message));
     };
     let lifetime = lifetime(request.lifetime_ms, LOGIN_LIFETIME)?;
     let name = drawn_name(core, "login")?;
@@ -132,7 +130,7 @@ fn lifetime(millis: u64, (default, longest): (Millis, Millis)) -> Result<Millis,
         given if given <= longest => Ok(given),
         _ => {
             let message = format!("this token can last at most {} days", longest.0 / DAY);
-            Err(Fault::new(ErrorCode::InvalidArgument, message))
+            Err(Fault::invalid(message))
         }
     }
 }
@@ -186,10 +184,8 @@ pub(crate) async fn revoke_token(core: &Core, name: &str) -> Result<(), Fault> {
             name.ok_or_else(not_accepted)?
         }
         (name, _) if name.is_empty() || name.starts_with(TOKEN_PREFIX) => {
-            return Err(
-                Fault::new(ErrorCode::InvalidArgument, "give the token's name")
-                    .hint("list the tokens with `holdfast token list`"),
-            );
+            return Err(Fault::invalid("give the token's name")
+                .hint("list the tokens with `holdfast token list`"));
         }
         (name, _) => name.parse()?,
     };

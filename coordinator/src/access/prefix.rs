@@ -6,7 +6,7 @@
 use holdfast_collection::Reference;
 use holdfast_keys::KmsUri;
 use holdfast_ledger::AllowedStore;
-use holdfast_types::{ErrorCode, Fault, SourceName};
+use holdfast_types::{Fault, SourceName};
 use percent_encoding::percent_decode_str;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -97,7 +97,7 @@ impl ComparableUri {
 /// Checks a prefix that an admin gives, and returns it in the spelling that is stored.
 pub(super) fn normalize(text: &str) -> Result<String, Fault> {
     let invalid = |why: &str| {
-        Fault::new(ErrorCode::InvalidArgument, format!("the prefix {why}"))
+        Fault::invalid(format!("the prefix {why}"))
             .hint("write external://NAME, or a URI without credentials such as s3://BUCKET/PATH")
     };
     let (Some(place), Ok(mut url)) = (ComparableUri::read(text), Url::parse(text.trim())) else {
@@ -140,7 +140,7 @@ pub(super) fn check(
     }
     if uris.len() > MAX_URIS {
         let message = format!("a request names at most {MAX_URIS} stores and KMS keys");
-        return Err(Fault::new(ErrorCode::InvalidArgument, message));
+        return Err(Fault::invalid(message));
     }
     let prefixes: Vec<String> = core.replica.read(|ledger| {
         let stores = ledger.allowed_stores();

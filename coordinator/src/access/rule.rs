@@ -280,9 +280,10 @@ impl Rule {
         // Moving a schedule that removes backups would remove them in the new place.
         let moves_retention = matches!(self.need, Need::ChangeSchedule(id)
             if !self.uris.is_empty() && ledger.keep(ScheduleId(id)).is_some());
-        match (self.removes_backups || moves_retention) && !has(Role::Admin) {
-            true => Err(rights.denied("the role admin on the source, because it removes backups")),
-            false => Ok(()),
+        if (self.removes_backups || moves_retention) && !has(Role::Admin) {
+            Err(rights.denied("the role admin on the source, because it removes backups"))
+        } else {
+            Ok(())
         }
     }
 }

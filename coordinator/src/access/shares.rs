@@ -1,7 +1,8 @@
 //! Keeps one client address from using up what all callers share.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use super::lock;
 use super::throttle::network;

@@ -2,7 +2,7 @@
 
 use holdfast_env::Env;
 use holdfast_ledger::{Action, Ledger, Setting};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -37,13 +37,14 @@ pub(crate) fn is_on(ledger: &Ledger) -> bool {
 pub(crate) async fn set(core: &Core, value: u64) -> Result<(), Fault> {
     if value == 0 && core.config.secure {
         let message = "this coordinator runs with --secure, so it always requires authentication";
-        return Err(Fault::new(ErrorCode::FailedPrecondition, message)
-            .hint("restart every coordinator without --secure first"));
+        return Err(
+            Fault::precondition(message).hint("restart every coordinator without --secure first")
+        );
     }
     core.replica.await_upgrade().await?;
     if value == 1 && !core.replica.read(plaintext::all_have_tls) {
         let message = "a worker of release 0.1.0 is listed, and it cannot authenticate";
-        return Err(Fault::new(ErrorCode::FailedPrecondition, message)
+        return Err(Fault::precondition(message)
             .hint("upgrade it, or remove it with `holdfast worker remove`"));
     }
     propose(core, value).await
@@ -82,9 +83,12 @@ pub(super) async fn follow(core: Arc<Core>) {
         let required = required_before.load(Ordering::Relaxed) || core.replica.read(is_on);
         if required != marked {
             let (disk, path) = (Arc::clone(&core.env.disk), marker(&core.config));
-            let writing = core.env.blocking(move || match required {
-                true => disk.write_atomically(&path, b""),
-                false => disk.remove(&path),
+            let writing = core.env.blocking(move || {
+                if required {
+                    disk.write_atomically(&path, b"")
+                } else {
+                    disk.remove(&path)
+                }
             });
             match writing.await {
                 Ok(()) => marked = required,

@@ -43,9 +43,10 @@ impl Throttle {
     /// How long an attempt would wait for its turn. `None` means that it is refused.
     pub(super) fn wait(&self, user: &str, host: &str, now: Duration) -> Option<Duration> {
         let [of_user, of_host] = keys(user, host).map(|key| self.get(&key, now));
-        let turn = match of_user.has_logged_in {
-            true => of_user.next_turn,
-            false => of_user.next_turn.max(of_host.next_turn),
+        let turn = if of_user.has_logged_in {
+            of_user.next_turn
+        } else {
+            of_user.next_turn.max(of_host.next_turn)
         };
         Some(turn.saturating_sub(now)).filter(|wait| *wait <= LONGEST_WAIT)
     }

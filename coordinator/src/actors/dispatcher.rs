@@ -140,7 +140,7 @@ impl DispatcherActor {
                     .sum();
                 if free > 0 {
                     let free = free as usize;
-                    let jobs = demands(ledger, (free, follows), backoffs, worker_backoffs, now);
+                    let jobs = demands(ledger, free, follows, backoffs, worker_backoffs, now);
                     let limit = MAX_GRANTS - assignments.len();
                     assignments.extend(assign(&jobs, &workers, limit));
                 }
@@ -152,9 +152,10 @@ impl DispatcherActor {
 
 /// Returns a worker's capacity for followers, or for all other tasks.
 fn view_of(worker: &WorkerRecord, follows: bool) -> WorkerView {
-    let (slots, free) = match follows {
-        true => (MAX_FOLLOWED_MEMBERS, worker.free_followers()),
-        false => (worker.slots, worker.free_slots()),
+    let (slots, free) = if follows {
+        (MAX_FOLLOWED_MEMBERS, worker.free_followers())
+    } else {
+        (worker.slots, worker.free_slots())
     };
     WorkerView {
         id: worker.id.clone(),
@@ -169,7 +170,8 @@ fn view_of(worker: &WorkerRecord, follows: bool) -> WorkerView {
 /// free slots.
 fn demands(
     ledger: &Ledger,
-    (free, follows): (usize, bool),
+    free: usize,
+    follows: bool,
     backoffs: &mut TaskBackoffs,
     worker_backoffs: &WorkerBackoffs,
     now: Now,
@@ -201,12 +203,11 @@ fn demands(
                     .ready_tasks_of(job.id(), member)
                     .take(limit + MAX_BACKOFF_SCAN)
                     .filter(|task| !backoffs.is_backing_off(task, now));
-                let ready = match is_load(job.spec()) {
-                    true => {
-                        let leased = ledger.leased_relations(job.id(), member);
-                        spread(ready.collect(), leased, limit)
-                    }
-                    false => ready.take(limit).collect(),
+                let ready = if is_load(job.spec()) {
+                    let leased = ledger.leased_relations(job.id(), member);
+                    spread(ready.collect(), leased, limit)
+                } else {
+                    ready.take(limit).collect()
                 };
                 let failing = Arc::new(worker_backoffs.of((job.id(), member), now.monotonic));
                 ready

@@ -162,13 +162,10 @@ impl<P: EffectHandler> RunnerActor<P> {
                 let failures = self.queue.failed(key, self.core.env.clock.monotonic());
                 // Warn only about the first failure until the effect recovers, because an outage
                 // may last a day.
-                match P::IS_LOGGED && failures == 1 {
-                    true => {
-                        tracing::warn!(%fault, effect = what, ?key, "effect failed, trying again")
-                    }
-                    false => {
-                        tracing::debug!(%fault, failures, effect = what, ?key, "effect failed, trying again");
-                    }
+                if P::IS_LOGGED && failures == 1 {
+                    tracing::warn!(%fault, effect = what, ?key, "effect failed, trying again")
+                } else {
+                    tracing::debug!(%fault, failures, effect = what, ?key, "effect failed, trying again");
                 }
                 // A job that was paused or cancelled in the meantime is no longer waiting.
                 if let Some(job) = P::job(key).filter(|_| self.queue.is_pending(key)) {

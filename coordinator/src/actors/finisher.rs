@@ -11,7 +11,7 @@ use holdfast_collection::{CollectionStore, PartName};
 use holdfast_format::{Layer, Manifest};
 use holdfast_ledger::{Action, Job, PartRef};
 use holdfast_types::{
-    BackupSpec, ChainKey, CollectionAccess, ErrorCode, Fault, JobId, JobSpec, JobState, LayerPath,
+    BackupSpec, ChainKey, CollectionAccess, Fault, JobId, JobSpec, JobState, LayerPath,
 };
 use std::sync::Arc;
 
@@ -210,13 +210,10 @@ async fn check_objects(store: &CollectionStore, manifest: &Manifest) -> Result<(
     let report = store.check_presence(manifest).await?;
     match report.damaged.into_iter().next() {
         None => Ok(()),
-        Some(damage) => Err(Fault::new(
-            ErrorCode::Corrupted,
-            format!(
-                "the backup cannot be completed: {}: {}",
-                damage.object, damage.fault.message
-            ),
-        )
+        Some(damage) => Err(Fault::corrupted(format!(
+            "the backup cannot be completed: {}: {}",
+            damage.object, damage.fault.message
+        ))
         .hint("something removed or changed an object of a running backup; take the backup again")),
     }
 }

@@ -5,8 +5,7 @@ use futures::future::LocalBoxFuture;
 use holdfast_ledger::{Action, Ledger, Outcome};
 use holdfast_proto::{HoldOrder, v1};
 use holdfast_types::{
-    ErrorCode, Fault, HoldId, JobId, LayerPath, MemberName, MemberRecord, Position, SourceKind,
-    SourceName,
+    Fault, HoldId, JobId, LayerPath, MemberName, MemberRecord, Position, SourceKind, SourceName,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,13 +135,10 @@ async fn execute_hold_order(
         Ok(Ok(Ok(()))) => Ok(()),
         Ok(Ok(Err(fault))) => Err(fault.into()),
         Ok(Err(_)) => Err(EffectError::Later),
-        Err(_) => Err(EffectError::Retry(Fault::new(
-            ErrorCode::Unavailable,
-            format!(
-                "worker {worker} did not handle hold {} on member {} in time",
-                order.hold, order.member.name
-            ),
-        ))),
+        Err(_) => Err(EffectError::Retry(Fault::unavailable(format!(
+            "worker {worker} did not handle hold {} on member {} in time",
+            order.hold, order.member.name
+        )))),
     }
 }
 

@@ -200,8 +200,7 @@ async fn check_member_slots(
     };
     let mut slots = report.holds;
     (core.replica).read(|ledger| slots.retain(|slot| is_foreign(ledger, &slot.name)));
-    term.hold_statuses
-        .note_foreign((source, member.name), slots);
+    term.hold_statuses.note_foreign(source, member.name, slots);
 }
 
 /// Returns the members on which to check a hold. Only registered members count, and only while the

@@ -3,7 +3,7 @@
 //! Nothing is recorded until every coordinator can decode the outage commands.
 
 use holdfast_ledger::{Action, COMMAND_LEVEL, Job, Ledger};
-use holdfast_types::{ErrorCode, Fault, Millis, Party, Timestamp};
+use holdfast_types::{Fault, Millis, Party, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ fn unrecorded(ledger: &Ledger, job: &Job, term: &LeaderTerm, now: Timestamp) -> 
     let errors = errors.filter_map(|(_, fault)| Some((None, fault.party?, fault)));
     let starved = ledger.starved_members(job.id()).into_iter();
     let starved = starved.map(|starved| {
-        let fault = Fault::new(ErrorCode::Unavailable, starved_text(&starved));
+        let fault = Fault::unavailable(starved_text(&starved));
         (starved.index, Party::Worker, fault)
     });
     let limit = ledger.outage_limit(job);

@@ -115,8 +115,7 @@ impl DueTest {
         // Such a worker would refuse the tasks, including those that drop the scratch databases.
         if let Some(worker) = &self.older_worker {
             let message = format!("worker {worker} runs a release without restore tests");
-            return Err(Fault::new(ErrorCode::FailedPrecondition, message)
-                .hint("upgrade that worker, or remove it"));
+            return Err(Fault::precondition(message).hint("upgrade that worker, or remove it"));
         }
         let template = self.template.as_ref();
         let restore = ScratchRestore {

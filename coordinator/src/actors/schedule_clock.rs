@@ -23,8 +23,9 @@ use holdfast_types::{
     ErrorCode, Fault, JobId, Millis, RequestKey, RunResult, ScheduleId, ScheduleVerb,
     ScheduledLayer, Timestamp, fail_point,
 };
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::term_loop::TermLoop;
@@ -62,19 +63,19 @@ struct RunAttempts(Mutex<BTreeMap<ScheduleId, Duration>>);
 
 impl RunAttempts {
     fn backs_off(&self, schedule: ScheduleId, now: Duration) -> bool {
-        let tries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let tries = self.0.lock();
         let last = tries.get(&schedule);
         last.is_some_and(|last| now.saturating_sub(*last) < RUN_RETRY_BACKOFF)
     }
 
     /// Records a failed attempt, and returns whether it is the first.
     fn note(&self, schedule: ScheduleId, now: Duration) -> bool {
-        let mut tries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tries = self.0.lock();
         tries.insert(schedule, now).is_none()
     }
 
     fn forget(&self, schedule: ScheduleId) {
-        let mut tries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tries = self.0.lock();
         tries.remove(&schedule);
     }
 }
@@ -236,9 +237,10 @@ impl DueRun {
     /// Submits the run. Returns its job, and the version of the schedule's keys that opened the
     /// chain.
     async fn submit(&self, core: &Core) -> Result<(JobId, Option<u32>), Fault> {
-        let as_of = match self.is_logged {
-            true => None,
-            false => self.record.as_of(self.due, core.env.clock.now()),
+        let as_of = if self.is_logged {
+            None
+        } else {
+            self.record.as_of(self.due, core.env.clock.now())
         };
         let as_of = as_of.map(|at| at.to_string()).unwrap_or_default();
         let request = self.request(core, as_of.clone())?;
@@ -274,9 +276,10 @@ impl DueRun {
     /// Returns the run's request key, so that a repeated submission gets the existing job.
     fn request_key(&self, core: &Core) -> String {
         let key = RequestKey::of_run(self.record.id, self.due);
-        match fail_point::is_active("fires-twice") {
-            true => format!("{key}-{}", core.ids.next(core.env.clock.now())),
-            false => key.to_string(),
+        if fail_point::is_active("fires-twice") {
+            format!("{key}-{}", core.ids.next(core.env.clock.now()))
+        } else {
+            key.to_string()
         }
     }
 

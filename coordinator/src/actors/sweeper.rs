@@ -10,8 +10,9 @@ use futures::future::LocalBoxFuture;
 use holdfast_collection::{Claim, CollectionStore};
 use holdfast_ledger::{Action, Setting};
 use holdfast_types::{BackupSpec, ErrorCode, Fault, JobId, JobSpec, JobState, Millis};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::effect_runner::{EffectError, EffectHandler};
@@ -62,19 +63,12 @@ impl EffectHandler for Sweeper {
         let since = Arc::clone(&self.since);
         Box::pin(async move {
             let now = core.env.clock.monotonic();
-            let first = *since
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .entry(job)
-                .or_insert(now);
+            let first = *since.lock().entry(job).or_insert(now);
             if now.saturating_sub(first) < waiting_time(&core, job) {
                 return Err(EffectError::Later);
             }
             sweep(&core, &term, job).await?;
-            since
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(&job);
+            since.lock().remove(&job);
             Ok(())
         })
     }

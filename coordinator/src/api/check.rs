@@ -3,8 +3,7 @@
 
 use holdfast_proto::{CheckWhat, v1};
 use holdfast_types::{
-    ErrorCode, Fault, JobSpec, MemberName, MemberRecord, RestoreSpec, SourceKind, SourceName,
-    Target,
+    Fault, JobSpec, MemberName, MemberRecord, RestoreSpec, SourceKind, SourceName, Target,
 };
 use std::collections::BTreeSet;
 
@@ -55,9 +54,7 @@ pub(super) async fn check_restore(
     };
     let (spec, notes) = restore_spec(core, request).await?;
     if !spec.kind.descriptor().has_definitions {
-        return Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
+        return Err(Fault::unsupported(format!(
                 "a restore to a source of kind {} has no dry run, because its tables have no definitions to check",
                 spec.kind
             ),
@@ -86,13 +83,10 @@ pub(super) async fn show_definitions(
     };
     let spec = whole_chain_spec(core, request).await?;
     if !spec.kind.descriptor().has_definitions {
-        return Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
-                "a backup of a source of kind {} has no definitions: its tables consist only of rows",
-                spec.kind
-            ),
-        ));
+        return Err(Fault::unsupported(format!(
+            "a backup of a source of kind {} has no definitions: its tables consist only of rows",
+            spec.kind
+        )));
     }
     let asking = ask_of_restore(core, &present.term, &spec, CheckWhat::Definitions);
     let mut members = asking.await?;
@@ -114,10 +108,7 @@ async fn ask_of_restore(
     let worker_spec =
         (core.replica).read(|ledger| for_worker(ledger, key, &JobSpec::Restore(spec.clone())))?;
     let JobSpec::Restore(worker_spec) = worker_spec else {
-        return Err(Fault::new(
-            ErrorCode::Internal,
-            "expected the specification of a restore",
-        ));
+        return Err(Fault::internal("expected the specification of a restore"));
     };
     let questions = (spec.members.iter().zip(0..))
         .map(|(member, index)| {
@@ -144,7 +135,7 @@ fn find(
         Some((source.kind, source.members.clone()))
     });
     let (kind, mut members) = found.ok_or_else(|| {
-        Fault::new(ErrorCode::NotFound, format!("there is no source {name}"))
+        Fault::not_found(format!("there is no source {name}"))
             .hint("list the sources with `holdfast source list`")
     })?;
     if !requested.is_empty() {
@@ -152,10 +143,9 @@ fn find(
     }
     match requested.first() {
         None => Ok((kind, members)),
-        Some(missing) => Err(Fault::new(
-            ErrorCode::NotFound,
-            format!("source {name} has no member {missing}"),
-        )
-        .hint("list the sources with `holdfast source list`")),
+        Some(missing) => Err(
+            Fault::not_found(format!("source {name} has no member {missing}"))
+                .hint("list the sources with `holdfast source list`"),
+        ),
     }
 }

@@ -3,7 +3,7 @@
 use holdfast_ledger::{Action, Ledger, WorkerRecord};
 use holdfast_proto::v1;
 use holdfast_raft::{MemberStatus, RaftStatus};
-use holdfast_types::{ClusterId, ErrorCode, Fault, JobState, NodeId, WorkerId};
+use holdfast_types::{ClusterId, Fault, JobState, NodeId, WorkerId};
 use std::collections::BTreeMap;
 
 use super::holds::{former_hold_view, hold_view};
@@ -30,13 +30,10 @@ pub(crate) async fn init_cluster(
 ) -> Result<ClusterId, Fault> {
     let node = core.replica.node();
     if let Some(cluster) = node.cluster() {
-        return Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!(
-                "node {} already belongs to cluster {cluster}",
-                core.config.raft.node
-            ),
-        )
+        return Err(Fault::precondition(format!(
+            "node {} already belongs to cluster {cluster}",
+            core.config.raft.node
+        ))
         .hint("a cluster is initialised once, on one of its nodes"));
     }
     let own = (
@@ -47,19 +44,17 @@ pub(crate) async fn init_cluster(
     for (node, address) in members {
         match all.insert(*node, address.clone()) {
             Some(other) if other != *address => {
-                return Err(Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!("node {node} is named with two addresses, {other} and {address}"),
-                ));
+                return Err(Fault::invalid(format!(
+                    "node {node} is named with two addresses, {other} and {address}"
+                )));
             }
             _ => {}
         }
     }
     if all.len() > MAX_MEMBERS {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("a cluster has at most {MAX_MEMBERS} coordinators"),
-        ));
+        return Err(Fault::invalid(format!(
+            "a cluster has at most {MAX_MEMBERS} coordinators"
+        )));
     }
     let mut id = [0; 16];
     core.env.entropy.fill(&mut id);
@@ -229,15 +224,13 @@ pub(super) async fn remove_worker(core: &Core, worker: &str) -> Result<(), Fault
         record.map(WorkerRecord::missing_since)
     });
     match known {
-        None => Err(
-            Fault::new(ErrorCode::NotFound, format!("there is no worker {worker}"))
-                .hint("list the workers with `holdfast worker list`"),
+        None => Err(Fault::not_found(format!("there is no worker {worker}"))
+            .hint("list the workers with `holdfast worker list`")),
+        Some(None) => Err(
+            Fault::precondition(format!("worker {worker} is not missing")).hint(
+                "stop it first; a killed worker counts as missing once its lease has expired",
+            ),
         ),
-        Some(None) => Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("worker {worker} is not missing"),
-        )
-        .hint("stop it first; a killed worker counts as missing once its lease has expired")),
         Some(Some(_)) => {
             core.replica.make(removal(worker.clone())).await?;
             tracing::info!("worker {worker} removed");
@@ -252,13 +245,12 @@ pub(super) fn merge(
     leaders: v1::ClusterStatusResponse,
 ) -> v1::ClusterStatusResponse {
     let reports_health = |it: &v1::Coordinator| !it.version.is_empty();
-    let coordinators = match leaders.coordinators.iter().any(reports_health) {
-        true => leaders.coordinators,
+    let coordinators = if leaders.coordinators.iter().any(reports_health) {
+        leaders.coordinators
+    } else {
         // A leader of an earlier release reports only the coordinators' identities.
-        false => {
-            let all = leaders.coordinators.into_iter();
-            all.map(|it| completed(it, &own.coordinators)).collect()
-        }
+        let all = leaders.coordinators.into_iter();
+        all.map(|it| completed(it, &own.coordinators)).collect()
     };
     v1::ClusterStatusResponse {
         coordinators,

@@ -164,9 +164,10 @@ async fn backups(
     let reads_manifests = (with_revisions || with_options) && !chain.is_sealed;
     let layers = futures::stream::iter(chain.layers.clone());
     let views = layers.map(|(path, end)| async move {
-        let layer = match reads_manifests {
-            true => store.load_layer_unless_sealed(&path).await?,
-            false => None,
+        let layer = if reads_manifests {
+            store.load_layer_unless_sealed(&path).await?
+        } else {
+            None
         };
         let manifest =
             |is_wanted: bool| layer.as_ref().filter(|_| is_wanted).map(|it| &it.manifest);
@@ -264,9 +265,12 @@ pub(super) async fn show_chain(
         let latest = chain.choose_point(&PointRequest::Latest, &runs)?;
         let until = latest.at.time().filter(|_| !latest.segments.is_empty());
         let after = newest.ended_by().wall;
-        restorable.extend(until.map(|until| match after < until {
-            true => format!("({after}, {until}]"),
-            false => until.to_string(),
+        restorable.extend(until.map(|until| {
+            if after < until {
+                format!("({after}, {until}]")
+            } else {
+                until.to_string()
+            }
         }));
         problems.extend(describe_unreachable_log(&runs, until.unwrap_or(after)));
     }

@@ -30,21 +30,17 @@ pub(super) async fn put(
     let name: ConnectionName = request.name.parse()?;
     let text = request.uri.trim();
     if text.len() > MAX_URI {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("the URI of connection {name} is longer than {MAX_URI} bytes"),
-        ));
+        return Err(Fault::invalid(format!(
+            "the URI of connection {name} is longer than {MAX_URI} bytes"
+        )));
     }
     let uri = match text.parse()? {
         Reference::Store(uri) => uri,
         Reference::External(external) => {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "connection {name} cannot refer to another connection ({})",
-                    external.connection
-                ),
-            )
+            return Err(Fault::invalid(format!(
+                "connection {name} cannot refer to another connection ({})",
+                external.connection
+            ))
             .hint("give the URI of the store itself"));
         }
     };
@@ -106,11 +102,10 @@ pub(super) fn list(core: &Core, name: &str) -> Result<v1::ListConnectionsRespons
         matching.map(view).collect()
     });
     match only {
-        Some(name) if connections.is_empty() => Err(Fault::new(
-            ErrorCode::NotFound,
-            format!("there is no connection {name}"),
-        )
-        .hint("list the connections with `holdfast connection show`")),
+        Some(name) if connections.is_empty() => {
+            Err(Fault::not_found(format!("there is no connection {name}"))
+                .hint("list the connections with `holdfast connection show`"))
+        }
         _ => Ok(v1::ListConnectionsResponse { connections }),
     }
 }
@@ -271,10 +266,10 @@ async fn ask(
     order: v1::StoreCheckOrder,
 ) -> Result<v1::StoreCheckDone, Fault> {
     let gone = || {
-        Fault::new(
-            ErrorCode::Unavailable,
-            format!("worker {} disconnected before it answered", one.worker),
-        )
+        Fault::unavailable(format!(
+            "worker {} disconnected before it answered",
+            one.worker
+        ))
         .hint("try again in a moment")
     };
     let mut question = term.store_checks.ask(&one.worker);

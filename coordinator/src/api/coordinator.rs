@@ -495,9 +495,10 @@ impl ControlApi for Coordinator {
         request: v1::RemoveMemberRequest,
     ) -> Result<v1::MembersResponse, Fault> {
         let (node, gone) = (self.core.replica.node(), NodeId(request.node));
-        match request.force {
-            true => node.force_remove_member(gone).await?,
-            false => node.remove_member(gone).await?,
+        if request.force {
+            node.force_remove_member(gone).await?
+        } else {
+            node.remove_member(gone).await?
         }
         tracing::info!("coordinator {gone} removed");
         Ok(self.members().await)
@@ -585,9 +586,10 @@ impl ControlApi for Coordinator {
     }
 
     async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
-        Ok(match self.passes_on() {
-            true => status::of_cluster(&self.core).await,
-            false => status::own(&self.core).await,
+        Ok(if self.passes_on() {
+            status::of_cluster(&self.core).await
+        } else {
+            status::own(&self.core).await
         })
     }
 }

@@ -5,9 +5,10 @@ use holdfast_env::Env;
 use holdfast_proto::v1::control_client::ControlClient;
 use holdfast_proto::{CallKind, ChannelOptions, MAX_MESSAGE_SIZE, channel, status_to_fault};
 use holdfast_types::{ErrorCode, Fault, Opaque};
+use parking_lot::Mutex;
 use std::fmt::Debug;
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
@@ -64,7 +65,7 @@ impl LeaderChannel {
     }
 
     fn client(&self, env: &Env, address: &str) -> Option<ControlClient<Channel>> {
-        let mut leader_channel = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut leader_channel = self.0.lock();
         let channel = match &*leader_channel {
             Some((known, channel)) if known == address => channel.clone(),
             _ => {

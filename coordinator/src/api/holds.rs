@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{Action, FormerHold, HoldRecord, Ledger, Outcome, ScheduleRecord};
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault, HoldId, ScheduledLayer, Timestamp};
+use holdfast_types::{Fault, HoldId, ScheduledLayer, Timestamp};
 
 use crate::core::Core;
 use crate::hold_statuses::HoldStatuses;
@@ -107,9 +107,7 @@ fn check_schedules(ledger: &Ledger, id: HoldId) -> Result<(), Fault> {
     };
     match ledger.schedules().find(needs_it) {
         None => Ok(()),
-        Some(schedule) => Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!(
+        Some(schedule) => Err(Fault::precondition(format!(
                 "hold {id} is needed by schedule {} ({}), whose incrementals continue chain {}",
                 schedule.id, schedule.label, chain.layer.full
             ),

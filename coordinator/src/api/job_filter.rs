@@ -2,7 +2,7 @@
 
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault, JobState, Millis, ScheduledRun, Timestamp};
+use holdfast_types::{Fault, JobState, Millis, ScheduledRun, Timestamp};
 
 /// The default number of jobs in a listing.
 const DEFAULT_LIMIT: usize = 100;
@@ -28,11 +28,8 @@ impl JobFilter {
                 .find(|state| state.as_str() == name);
             known.ok_or_else(|| {
                 let names: Vec<&str> = JobState::ALL.iter().map(|state| state.as_str()).collect();
-                Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!("there is no job state \"{}\"", name.escape_debug()),
-                )
-                .hint(format!("the states are {}", names.join(", ")))
+                Fault::invalid(format!("there is no job state \"{}\"", name.escape_debug()))
+                    .hint(format!("the states are {}", names.join(", ")))
             })
         });
         Ok(Self {

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{Action, Job, Outcome};
 use holdfast_proto::v1;
-use holdfast_types::{ControlVerb, ErrorCode, EventOutcome, Fault, JobEvent, JobId};
+use holdfast_types::{ControlVerb, EventOutcome, Fault, JobEvent, JobId};
 use std::cmp::Reverse;
 
 use super::job_filter::JobFilter;
@@ -88,10 +88,9 @@ impl Coordinator {
     ) -> Result<v1::ControlJobResponse, Fault> {
         let verb = read_verb(&request.verb)?;
         if request.reason.len() > MAX_REASON {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the reason is longer than {MAX_REASON} bytes"),
-            ));
+            return Err(Fault::invalid(format!(
+                "the reason is longer than {MAX_REASON} bytes"
+            )));
         }
         let job = JobId(request.job);
         let action = Action::ControlJob {
@@ -122,7 +121,7 @@ impl Coordinator {
 }
 
 fn no_such_job(job: JobId) -> Fault {
-    Fault::new(ErrorCode::NotFound, format!("there is no job {job}"))
+    Fault::not_found(format!("there is no job {job}"))
         .hint("list the jobs with `holdfast job list --all`")
 }
 
@@ -131,13 +130,10 @@ fn read_verb(text: &str) -> Result<ControlVerb, Fault> {
         "pause" => Ok(ControlVerb::Pause),
         "resume" => Ok(ControlVerb::Resume),
         "cancel" => Ok(ControlVerb::Cancel),
-        other => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "\"{}\" is not a valid action for a job",
-                other.escape_debug()
-            ),
-        )
+        other => Err(Fault::invalid(format!(
+            "\"{}\" is not a valid action for a job",
+            other.escape_debug()
+        ))
         .hint("use pause, resume or cancel")),
     }
 }

@@ -69,8 +69,7 @@ pub(super) async fn change_keys(
 ) -> Result<v1::ChangeKeysResponse, Fault> {
     let (old, further) = (read_ring(request.old)?, read_ring(request.add)?);
     if further.is_empty() && request.drop.is_empty() {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
+        return Err(Fault::invalid(
             "nothing to change: the request neither adds nor drops a key",
         ));
     }
@@ -78,9 +77,10 @@ pub(super) async fn change_keys(
     let subdir = resolve(core, &store, &request.subdir).await?;
     for _ in 0..ATTEMPTS {
         let (key, info) = open_keys(core, &store, &subdir, &old).await?;
-        let mut next = match further.is_empty() {
-            true => info.clone(),
-            false => core.keys.add(&key, &info, &further).await?,
+        let mut next = if further.is_empty() {
+            info.clone()
+        } else {
+            core.keys.add(&key, &info, &further).await?
         };
         if !request.drop.is_empty() {
             next = core.keys.leave_out(&key, &next, &request.drop)?;
@@ -99,9 +99,10 @@ pub(super) async fn change_keys(
             Err(fault) if fault.code == ErrorCode::AlreadyExists => continue,
             Err(fault) => return Err(fault),
         }
-        let left = match request.drop.is_empty() {
-            true => Vec::new(),
-            false => store.remove_key_info_before(&subdir, next.number).await?,
+        let left = if request.drop.is_empty() {
+            Vec::new()
+        } else {
+            store.remove_key_info_before(&subdir, next.number).await?
         };
         tracing::info!(
             collection = %store.uri(), chain = %subdir, number = next.number, keys = next.wraps.len(),
@@ -112,9 +113,8 @@ pub(super) async fn change_keys(
             left: left.into_iter().map(|fault| fault.message).collect(),
         });
     }
-    Err(Fault::new(
-        ErrorCode::Unavailable,
-        format!("the keys of {subdir} are being changed by another request"),
-    )
+    Err(Fault::unavailable(format!(
+        "the keys of {subdir} are being changed by another request"
+    ))
     .hint("try again in a moment"))
 }

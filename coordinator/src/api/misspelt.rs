@@ -3,7 +3,7 @@
 
 use holdfast_client::ControlApi;
 use holdfast_proto::{from_json, v1};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -36,14 +36,15 @@ impl Coordinator {
         let Some(name) = missing_everywhere(&answer.members) else {
             return Ok(());
         };
-        let what = match target.databases.contains(&name) {
-            true => "database",
-            false => "table",
+        let what = if target.databases.contains(&name) {
+            "database"
+        } else {
+            "table"
         };
-        Err(Fault::new(
-            ErrorCode::NotFound,
-            format!("source {source} has no {what} {}", name.escape_debug()),
-        )
+        Err(Fault::not_found(format!(
+            "source {source} has no {what} {}",
+            name.escape_debug()
+        ))
         .hint(format!(
             "list its contents with `holdfast source check {source}`"
         )))

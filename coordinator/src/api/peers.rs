@@ -10,8 +10,9 @@ use futures::future::{BoxFuture, join_all};
 use holdfast_proto::v1;
 use holdfast_raft::{Member, NodeReport};
 use holdfast_types::{NodeId, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::core::Core;
@@ -44,7 +45,7 @@ pub(crate) struct Peers(Mutex<BTreeMap<NodeId, Peer>>);
 
 impl Peers {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Peer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the known state of a coordinator.

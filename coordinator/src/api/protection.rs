@@ -138,12 +138,13 @@ fn place(layer: &LayerRecord) -> LayerKey<'_> {
 fn is_newer(layer: LayerKey<'_>, other: LayerKey<'_>) -> bool {
     let ((collection, full), end, start) = layer;
     let ((other_collection, other_full), other_end, other_start) = other;
-    match collection == other_collection && full != other_full {
+    if collection == other_collection && full != other_full {
         // The last incremental of a chain ends no earlier than the full that follows it.
-        true => full > other_full,
+        full > other_full
+    } else {
         // Among layers with the same end, the one that starts last is the backup, and the others
         // are compactions.
-        false => (end, start) > (other_end, other_start),
+        (end, start) > (other_end, other_start)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use holdfast_collection::ResidencyReport;
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::{open_chain, read_ring};
@@ -14,10 +14,7 @@ pub(super) async fn check(
     request: v1::CheckResidencyRequest,
 ) -> Result<v1::CheckResidencyResponse, Fault> {
     let Some((first, more)) = request.collections.split_first() else {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            "the collection's location is missing",
-        ));
+        return Err(Fault::invalid("the collection's location is missing"));
     };
     let collection = Collection::to_read(core, first, more)?;
     let store = core.open_existing(&collection).await?;

@@ -92,12 +92,13 @@ pub(super) fn holder_of(ledger: &Ledger, hold: HoldId) -> Option<String> {
         return Some(format!("held by job {}; do not drop it", hold.job));
     };
     let labels = labels_of(ledger, hold, &chain.collection);
-    Some(match labels.is_empty() {
-        false => format!("held by schedule {}; do not drop it", labels.join(", ")),
-        true => format!(
+    Some(if labels.is_empty() {
+        format!(
             "held by the chain {} in {}; to release it: holdfast hold drop {}",
             chain.layer.full, chain.collection, hold.id
-        ),
+        )
+    } else {
+        format!("held by schedule {}; do not drop it", labels.join(", "))
     })
 }
 

@@ -4,7 +4,7 @@ use holdfast_client::Credential;
 use holdfast_ledger::{Action, Outcome};
 use holdfast_node::verifier_of;
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault, SealedBytes, Secret, UserName, UserRecord};
+use holdfast_types::{Fault, SealedBytes, Secret, UserName, UserRecord};
 
 use crate::core::Core;
 use crate::replica::unexpected;
@@ -13,23 +13,19 @@ use crate::replica::unexpected;
 pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::User, Fault> {
     let password = Secret::new(request.password);
     let name: UserName = request.name.parse()?;
-    let sealed = match request.no_password {
-        false => {
-            let entropy = core.env.entropy.clone();
-            // Hashing takes milliseconds by design.
-            let hashing = core
-                .env
-                .blocking(move || verifier_of(password.expose(), entropy.as_ref()));
-            let verifier = hashing.await?;
-            core.config.cluster_key.seal_verifier(&name, &verifier)
-        }
-        true if password.expose().is_empty() => SealedBytes::default(),
-        true => {
-            let message = format!("user {name} is given both a password and no_password");
-            return Err(
-                Fault::new(ErrorCode::InvalidArgument, message).hint("set only one of them")
-            );
-        }
+    let sealed = if !request.no_password {
+        let entropy = core.env.entropy.clone();
+        // Hashing takes milliseconds by design.
+        let hashing = core
+            .env
+            .blocking(move || verifier_of(password.expose(), entropy.as_ref()));
+        let verifier = hashing.await?;
+        core.config.cluster_key.seal_verifier(&name, &verifier)
+    } else if password.expose().is_empty() {
+        SealedBytes::default()
+    } else {
+        let message = format!("user {name} is given both a password and no_password");
+        return Err(Fault::invalid(message).hint("set only one of them"));
     };
     let now = core.env.clock.now();
     let record = UserRecord {
@@ -102,9 +98,10 @@ fn view(record: &UserRecord) -> v1::User {
     v1::User {
         name: record.name.to_string(),
         created: record.created_at.to_string(),
-        changed: match record.has_password() {
-            true => record.changed_at.to_string(),
-            false => String::new(),
+        changed: if record.has_password() {
+            record.changed_at.to_string()
+        } else {
+            String::new()
         },
     }
 }

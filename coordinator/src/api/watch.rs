@@ -9,7 +9,7 @@ use futures::StreamExt;
 use holdfast_client::{JobStream, is_terminal};
 use holdfast_ledger::Ledger;
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault, JobId};
+use holdfast_types::{Fault, JobId};
 use std::time::Duration;
 use tokio::sync::watch;
 use tonic::Streaming;
@@ -150,16 +150,10 @@ impl WatchState {
         let max_wait = LONGEST_SILENCE.saturating_sub(silent).max(SHORTEST_PAUSE);
         let changed = tokio::time::timeout(max_wait, self.applied.changed()).await;
         if matches!(changed, Ok(Err(_))) {
-            return Err(Fault::new(
-                ErrorCode::Unavailable,
-                "this coordinator is shutting down",
-            ));
+            return Err(Fault::unavailable("this coordinator is shutting down"));
         }
         self.api.own_view(self.job).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!("job {} is no longer in the job history", self.job),
-            )
+            Fault::not_found(format!("job {} is no longer in the job history", self.job))
         })
     }
 

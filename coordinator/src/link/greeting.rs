@@ -46,23 +46,24 @@ pub(super) struct WorkerHello {
 
 /// Parses a hello, with all checks that do not need the state.
 pub(super) fn read_hello(hello: v1::Hello) -> Result<WorkerHello, Fault> {
-    let invalid = |text: String| Fault::new(ErrorCode::InvalidArgument, text);
     let worker: WorkerId = hello.worker.parse()?;
     let locality = hello
         .locality
         .parse()
-        .map_err(|error| invalid(format!("worker {worker}: {error}")))?;
+        .map_err(|error| Fault::invalid(format!("worker {worker}: {error}")))?;
     if hello.incarnation == Incarnation::NONE.0 {
-        return Err(invalid(format!("worker {worker} sent no process identity")));
+        return Err(Fault::invalid(format!(
+            "worker {worker} sent no process identity"
+        )));
     }
     if !(1..=MAX_SLOTS).contains(&hello.slots) {
-        return Err(invalid(format!(
+        return Err(Fault::invalid(format!(
             "worker {worker} offers {} slots, but the range is 1 to {MAX_SLOTS}",
             hello.slots
         )));
     }
     if hello.held.len() > MAX_HELD || hello.version.len() > MAX_VERSION {
-        return Err(invalid(format!(
+        return Err(Fault::invalid(format!(
             "worker {worker} sent too many leases or too long a version in its hello"
         )));
     }

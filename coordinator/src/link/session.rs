@@ -4,7 +4,7 @@ use holdfast_ledger::{Checkpoint, Report, ReportBody};
 use holdfast_proto::{
     CheckAnswer, HoldAnswer, Lease, LeaseReport, LeaseReportBody, fault_to_wire, v1, wire_to_fault,
 };
-use holdfast_types::{ErrorCode, Fault, NodeId, WorkerId};
+use holdfast_types::{Fault, NodeId, WorkerId};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -38,10 +38,7 @@ pub(super) async fn run(
         body: Some(Up::Hello(hello)),
     }))) = first
     else {
-        let fault = Fault::new(
-            ErrorCode::InvalidArgument,
-            "a worker's stream must begin with a hello",
-        );
+        let fault = Fault::invalid("a worker's stream must begin with a hello");
         send_to_worker(&outbox, dismissed(&fault)).await;
         return;
     };
@@ -66,11 +63,8 @@ pub(super) async fn run(
 
 /// Sends a worker without TLS away for good, with an error code that release 0.1.0 knows.
 pub(super) async fn dismiss_plaintext(outbox: &Outbox) {
-    let fault = Fault::new(
-        ErrorCode::FailedPrecondition,
-        "this cluster needs TLS, which release 0.1.0 does not have",
-    )
-    .hint("upgrade this worker");
+    let fault = Fault::precondition("this cluster needs TLS, which release 0.1.0 does not have")
+        .hint("upgrade this worker");
     send_to_worker(outbox, dismissed(&fault)).await;
 }
 
@@ -267,12 +261,9 @@ async fn handle_task_report(
         fault: None,
     };
     let report = if bytes > MAX_REPORT_BYTES {
-        Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "a report of {bytes} bytes exceeds the limit of {MAX_REPORT_BYTES}: use smaller batches"
-            ),
-        ))
+        Err(Fault::invalid(format!(
+            "a report of {bytes} bytes exceeds the limit of {MAX_REPORT_BYTES}: use smaller batches"
+        )))
     } else {
         LeaseReport::try_from(wire).and_then(|report| {
             let (worker, incarnation) = (&announced.worker, announced.incarnation);
@@ -348,9 +339,10 @@ fn record_task_outcome(core: &Core, term: &LeaderTerm, worker: &WorkerId, report
             return;
         };
         let part = (task.job, view.member);
-        match has_failed {
-            true => backoffs.failed(part, worker, now, ledger.settings()),
-            false => backoffs.went_on(part, worker),
+        if has_failed {
+            backoffs.failed(part, worker, now, ledger.settings())
+        } else {
+            backoffs.went_on(part, worker)
         }
     });
 }
@@ -389,12 +381,13 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
                 rows,
                 settled,
             };
-            match findings.is_empty() {
-                true => ReportBody::Checkpoint(checkpoint),
-                false => ReportBody::Findings {
+            if findings.is_empty() {
+                ReportBody::Checkpoint(checkpoint)
+            } else {
+                ReportBody::Findings {
                     checkpoint,
                     findings,
-                },
+                }
             }
         }
         LeaseReportBody::Done { rows, fingerprint } => ReportBody::Done { rows, fingerprint },
@@ -434,7 +427,7 @@ fn for_earlier_release(older: Option<NodeId>, reason: &str) -> ReportBody {
         return ReportBody::Released;
     };
     let hint = format!("coordinator {node} runs a release that cannot record this: upgrade it");
-    let fault = Fault::new(ErrorCode::FailedPrecondition, reason).hint(hint);
+    let fault = Fault::precondition(reason).hint(hint);
     ReportBody::Failed { fault }
 }
 

@@ -6,7 +6,7 @@ use holdfast_ledger::{
     Action, ChannelDefinition, ChannelRecord, Ledger, NotifyChange, QueuedMessage,
 };
 use holdfast_notify::{ALERT_REPEAT_INTERVAL, ChannelSettings, Destination, Message, Status};
-use holdfast_types::{ChannelKind, ChannelName, ErrorCode, Fault, Notification, Timestamp};
+use holdfast_types::{ChannelKind, ChannelName, Fault, Notification, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +56,7 @@ pub(super) async fn send(
 ) -> Result<(), Fault> {
     let Some(transport) = &core.config.notification_transport else {
         let message = "this coordinator was started without a transport for notifications";
-        return Err(Fault::new(ErrorCode::Unsupported, message));
+        return Err(Fault::unsupported(message));
     };
     let seal_name = ChannelDefinition::seal_name(&channel.name);
     let settings = (core.config.cluster_key).open_secret(&seal_name, &channel.sealed)?;
@@ -190,9 +190,10 @@ impl Pacing {
         });
         let ready = Vec::from_iter(ready);
         let (queued, notification) = ready[self.rejections.checked_rem(ready.len())?];
-        let status = match queued.resolved {
-            true => Status::Resolved,
-            false => Status::Firing,
+        let status = if queued.resolved {
+            Status::Resolved
+        } else {
+            Status::Firing
         };
         Some(delivery(Some(queued), vec![message(status, notification)]))
     }
@@ -220,6 +221,7 @@ impl Pacing {
 mod tests {
     use super::*;
     use holdfast_ledger::{Command, LogPosition};
+    use holdfast_types::ErrorCode;
     use holdfast_types::SealedBytes;
 
     /// A ledger with one channel, and its pacing.

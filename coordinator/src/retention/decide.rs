@@ -195,9 +195,12 @@ mod tests {
 
     fn reasons(chains: &[ChainFacts], rule: Rule) -> Vec<String> {
         let decisions = decide(chains, rule, day(100));
-        let show = |decision: Decision| match decision.goes() {
-            true => "goes".to_owned(),
-            false => decision.reason(),
+        let show = |decision: Decision| {
+            if decision.goes() {
+                "goes".to_owned()
+            } else {
+                decision.reason()
+            }
         };
         decisions.into_iter().map(show).collect()
     }

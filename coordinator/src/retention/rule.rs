@@ -1,6 +1,6 @@
 //! The rule by which chains expire.
 
-use holdfast_types::{Age, ErrorCode, Fault, Keep, Timestamp};
+use holdfast_types::{Age, Fault, Keep, Timestamp};
 use std::fmt;
 
 /// The conditions for removing a chain. A chain is removed only if all given conditions allow it.
@@ -25,9 +25,7 @@ impl Rule {
         };
         let keep_fulls = (keep_fulls > 0).then_some(keep_fulls);
         if before.is_none() && keep_fulls.is_none() {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                "no retention rule is given",
+            return Err(Fault::invalid("no retention rule is given",
             )
             .hint("give an age (OLDER THAN '30d'), a number of full backups to keep (KEEP LAST 8 FULLS), or both"));
         }
@@ -60,25 +58,26 @@ fn read_instant(text: &str, now: Timestamp) -> Result<Timestamp, Fault> {
         return Ok(now.minus(age));
     }
     let time: Timestamp = text.parse().map_err(|_| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("\"{}\" is neither an age nor a time", text.escape_debug()),
-        )
+        Fault::invalid(format!(
+            "\"{}\" is neither an age nor a time",
+            text.escape_debug()
+        ))
         .hint("write an age such as 30d (w, d, h or min), or a time such as 2026-11-23T19:08:00Z")
     })?;
-    match time <= now {
-        true => Ok(time),
-        false => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("{time} is in the future: it is {now} now"),
+    if time <= now {
+        Ok(time)
+    } else {
+        Err(
+            Fault::invalid(format!("{time} is in the future: it is {now} now"))
+                .hint("write a time in the past, or an age such as 30d"),
         )
-        .hint("write a time in the past, or an age such as 30d")),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     #[test]
     fn ages_and_times_are_read() {

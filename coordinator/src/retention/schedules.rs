@@ -126,9 +126,7 @@ enum ExpiryCheck {
 }
 
 fn kept_for_ever(by: ScheduleId) -> Fault {
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!(
+    Fault::precondition(format!(
             "schedule {by} backs up the same data into the same collection, and keeps its backups for ever"
         ),
     )

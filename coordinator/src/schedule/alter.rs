@@ -80,12 +80,8 @@ pub(crate) async fn alter(
     }
     let place = request.execution_locality.as_deref();
     let place = place.map(|text| {
-        text.parse::<Locality>().map_err(|error| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("execution locality: {error}"),
-            )
-        })
+        text.parse::<Locality>()
+            .map_err(|error| Fault::invalid(format!("execution locality: {error}")))
     });
     change.execution_locality = place.transpose()?;
     if let Some(changes) = request.options {
@@ -187,7 +183,7 @@ impl Pair {
 }
 
 pub(super) fn no_such_schedule(id: ScheduleId) -> Fault {
-    Fault::new(ErrorCode::NotFound, format!("there is no schedule {id}"))
+    Fault::not_found(format!("there is no schedule {id}"))
         .hint("list the schedules with `holdfast schedule list`")
 }
 
@@ -215,11 +211,10 @@ impl Cadences<'_> {
         let fulls = match (full, self.incremental) {
             (Some(full), _) => match FullsOption::read(full)? {
                 FullsOption::Fitting => {
-                    return Err(Fault::new(
-                        ErrorCode::InvalidArgument,
-                        "the cron expression for full backups is empty",
-                    )
-                    .hint("give a cron expression, or ALWAYS"));
+                    return Err(
+                        Fault::invalid("the cron expression for full backups is empty")
+                            .hint("give a cron expression, or ALWAYS"),
+                    );
                 }
                 fulls => fulls,
             },

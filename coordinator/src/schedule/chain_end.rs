@@ -162,9 +162,10 @@ impl<'a> ChainEnds<'a> {
         full: &ScheduleRecord,
     ) -> Option<Timestamp> {
         let (incremental, regular) = (record.next_run?, full.next_run?);
-        Some(match regular <= incremental {
-            true => regular,
-            false => regular.min(self.backoff_until(record, full)),
+        Some(if regular <= incremental {
+            regular
+        } else {
+            regular.min(self.backoff_until(record, full))
         })
     }
 

@@ -3,7 +3,7 @@
 use holdfast_client::Cron;
 use holdfast_ledger::{Action, Ledger, Outcome, RestoreTestChange};
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault, ScheduleId, ScheduleVerb};
+use holdfast_types::{Fault, ScheduleId, ScheduleVerb};
 
 use super::alter::no_such_schedule;
 use super::chain_end::ChainEnds;
@@ -45,13 +45,10 @@ pub(crate) async fn control(
             change: RestoreTestChange::RunNow,
         },
         other => {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "\"{}\" is not a valid action for a schedule",
-                    other.escape_debug()
-                ),
-            )
+            return Err(Fault::invalid(format!(
+                "\"{}\" is not a valid action for a schedule",
+                other.escape_debug()
+            ))
             .hint("use pause, resume, run, drop or test"));
         }
     };
@@ -76,10 +73,9 @@ fn check_chain(ledger: &Ledger, id: ScheduleId) -> Result<(), Fault> {
     let ended = record.and_then(|record| Some((ends.why(record)?, record.partner?)));
     match ended {
         None => Ok(()),
-        Some((why, full)) => Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("schedule {id} cannot take an incremental, because its chain has ended: {why}"),
-        )
+        Some((why, full)) => Err(Fault::precondition(format!(
+            "schedule {id} cannot take an incremental, because its chain has ended: {why}"
+        ))
         .hint(format!("run schedule {full}, which takes full backups"))),
     }
 }

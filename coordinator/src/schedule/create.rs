@@ -4,8 +4,7 @@ use holdfast_client::Cron;
 use holdfast_ledger::{Action, Outcome, RestoreTestChange};
 use holdfast_proto::v1;
 use holdfast_types::{
-    Age, BackupTemplate, Cadence, ErrorCode, Fault, KeepChange, Millis, NewSchedule, ScheduleId,
-    Timestamp,
+    Age, BackupTemplate, Cadence, Fault, KeepChange, Millis, NewSchedule, ScheduleId, Timestamp,
 };
 
 use super::pace::{FullsOption, Pace};
@@ -54,8 +53,7 @@ pub(crate) async fn create(
 ) -> Result<v1::CreateScheduleResponse, Fault> {
     let now = core.env.clock.now();
     if request.if_not_exists && request.label.is_empty() {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
+        return Err(Fault::invalid(
             "IF NOT EXISTS finds a schedule by its label, and no label is given",
         )
         .hint("give the schedule a label, or leave IF NOT EXISTS out"));
@@ -189,11 +187,10 @@ pub(super) fn read_keep(age: Option<&str>, fulls: Option<u32>) -> Result<KeepCha
     let age = age.map(str::trim).map(|text| match Age::read(text) {
         Ok(Some(Age(age))) => Ok(age),
         Ok(None) if text.is_empty() || text.eq_ignore_ascii_case("forever") => Ok(Millis(0)),
-        Ok(None) => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("keep: \"{}\" is not an age", text.escape_debug()),
-        )
-        .hint("write an age such as 30d (w, d, h or min), or forever")),
+        Ok(None) => Err(
+            Fault::invalid(format!("keep: \"{}\" is not an age", text.escape_debug()))
+                .hint("write an age such as 30d (w, d, h or min), or forever"),
+        ),
         Err(fault) => Err(fault.context("keep")),
     });
     Ok(KeepChange {
@@ -231,20 +228,15 @@ fn first_run(text: &str, pace: &Pace, now: Timestamp) -> Result<Timestamp, Fault
         "" => next_of(&pace.full, now),
         word if word.eq_ignore_ascii_case("now") => Ok(now),
         time => time.parse().map_err(|error| {
-            Fault::new(ErrorCode::InvalidArgument, format!("first_run: {error}"))
-                .hint("give a time, or `now`")
+            Fault::invalid(format!("first_run: {error}")).hint("give a time, or `now`")
         }),
     }
 }
 
 /// Returns the next time of a cadence.
 pub(super) fn next_of(cron: &Cron, now: Timestamp) -> Result<Timestamp, Fault> {
-    cron.next_after(now).ok_or_else(|| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("'{cron}' matches no future time"),
-        )
-    })
+    cron.next_after(now)
+        .ok_or_else(|| Fault::invalid(format!("'{cron}' matches no future time")))
 }
 
 #[cfg(test)]

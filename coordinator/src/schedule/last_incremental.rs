@@ -89,9 +89,10 @@ fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
     let JobSpec::Backup(spec) = job.spec().as_ref() else {
         return ClosingStep::Nothing;
     };
-    let starts_chain = match spec.kind.is_logged() {
-        true => spec.hold == HoldUse::StartChain,
-        false => spec.parent.is_none(),
+    let starts_chain = if spec.kind.is_logged() {
+        spec.hold == HoldUse::StartChain
+    } else {
+        spec.parent.is_none()
     };
     if !starts_chain || job.state() != JobState::Running {
         return ClosingStep::Nothing;
@@ -108,17 +109,19 @@ fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
     let chain = &newest.path.full;
     if let Some((other, other_spec)) = writer(ledger, &spec.collection, chain) {
         let is_moving = matches!(other.state(), JobState::Pending | JobState::Running);
-        return match is_moving && !ends_later(other, other_spec, end) {
-            true => ClosingStep::Wait,
-            false => ClosingStep::Nothing,
+        return if is_moving && !ends_later(other, other_spec, end) {
+            ClosingStep::Wait
+        } else {
+            ClosingStep::Nothing
         };
     }
     ClosingStep::Take(Box::new(LastIncremental {
         record: record.clone(),
         chain: chain.clone(),
-        as_of: match spec.kind.is_logged() {
-            true => String::new(),
-            false => end.to_string(),
+        as_of: if spec.kind.is_logged() {
+            String::new()
+        } else {
+            end.to_string()
         },
         key,
     }))

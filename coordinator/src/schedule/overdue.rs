@@ -53,9 +53,10 @@ fn since(
         (None, Some(_)) => cron.next_after(record.created_at)?,
     };
     // A run in progress has until the next one is due.
-    let until = match is_running {
-        true => cron.next_after(since)?,
-        false => since,
+    let until = if is_running {
+        cron.next_after(since)?
+    } else {
+        since
     };
     (until.plus(GRACE) <= now).then_some(since)
 }

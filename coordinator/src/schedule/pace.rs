@@ -1,7 +1,7 @@
 //! The cadences of fulls and of the incrementals between them.
 
 use holdfast_client::Cron;
-use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
+use holdfast_types::{Fault, Millis, Timestamp};
 
 const HOUR: Millis = Millis(3_600_000);
 const DAY: Millis = Millis(24 * 3_600_000);
@@ -57,9 +57,7 @@ impl Pace {
             FullsOption::Always => return Ok(single(recurring)),
             FullsOption::At(full) => {
                 if recurring.gap(now) >= full.gap(now) {
-                    return Err(Fault::new(
-                        ErrorCode::InvalidArgument,
-                        format!(
+                    return Err(Fault::invalid(format!(
                             "the schedule leaves no time for incrementals: '{recurring}' is not more frequent than '{full}'"
                         ),
                     )

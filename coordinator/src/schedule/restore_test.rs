@@ -5,7 +5,7 @@ use holdfast_ledger::{
     Ledger, RestoreTestChange, RestoreTestRecord, RestoreTestResult, ScheduleRecord,
 };
 use holdfast_proto::{fault_to_wire, v1};
-use holdfast_types::{Cadence, ErrorCode, Fault, Millis, SourceName, Timestamp};
+use holdfast_types::{Cadence, Fault, Millis, SourceName, Timestamp};
 
 use super::create::next_of;
 use crate::access::call;
@@ -43,8 +43,9 @@ impl RestoreTestOptions<'_> {
         let Some(cron) = read_cadence(recurring.unwrap_or_default())? else {
             if before.is_none() && into.is_some() {
                 let message = "a scratch source is given, but no restore test";
-                return Err(Fault::new(ErrorCode::InvalidArgument, message)
-                    .hint("also say how often to test, such as weekly"));
+                return Err(
+                    Fault::invalid(message).hint("also say how often to test, such as weekly")
+                );
             }
             return Ok(before.map(|_| RestoreTestChange::Drop));
         };
@@ -68,9 +69,10 @@ fn read_cadence(text: &str) -> Result<Option<Cron>, Fault> {
     if text.is_empty() || text.eq_ignore_ascii_case("never") {
         return Ok(None);
     }
-    let cron = match text.chars().all(|letter| letter.is_ascii_alphabetic()) {
-        true => Cron::read(&format!("@{}", text.to_ascii_lowercase())),
-        false => Cron::read(text),
+    let cron = if text.chars().all(|letter| letter.is_ascii_alphabetic()) {
+        Cron::read(&format!("@{}", text.to_ascii_lowercase()))
+    } else {
+        Cron::read(text)
     };
     cron.map(Some)
         .map_err(|fault| fault.context("restore test"))
@@ -85,7 +87,7 @@ fn check_scratch_source(
     let find = |name: &SourceName| {
         ledger.source(name).ok_or_else(|| {
             let message = format!("there is no source named {name}");
-            Fault::new(ErrorCode::NotFound, message).hint("list them with `holdfast source list`")
+            Fault::not_found(message).hint("list them with `holdfast source list`")
         })
     };
     let (kind, scratch_kind) = (find(source)?.kind, find(into)?.kind);
@@ -94,7 +96,7 @@ fn check_scratch_source(
     }
     let message =
         format!("scratch source {into} is of kind {scratch_kind}, but {source} is of kind {kind}");
-    Err(Fault::new(ErrorCode::InvalidArgument, message).hint("name a source of the same kind"))
+    Err(Fault::invalid(message).hint("name a source of the same kind"))
 }
 
 /// Returns the view of a full schedule's restore test, if it has one.
@@ -143,6 +145,7 @@ fn result_view(result: &RestoreTestResult) -> v1::RestoreTestResult {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     #[test]
     fn a_cadence_is_a_word_or_a_cron_expression() {

@@ -87,9 +87,10 @@ impl<'a> Viewer<'a> {
             }
             .to_owned(),
             next_run: shown(record.next_run),
-            state: match state.is_empty() {
-                true => last_problems(ledger, record),
-                false => state,
+            state: if state.is_empty() {
+                last_problems(ledger, record)
+            } else {
+                state
             },
             waiting,
             state_kind: event.map_or("", Event::as_str).to_owned(),
@@ -171,9 +172,10 @@ impl<'a> Viewer<'a> {
                     Some(job) => format!("job {job} failed: {fault}"),
                     None => format!("the run could not be submitted: {fault}"),
                 };
-                let state = match record.paused {
-                    true => format!("paused: {what}"),
-                    false => what,
+                let state = if record.paused {
+                    format!("paused: {what}")
+                } else {
+                    what
                 };
                 return (state, Some(Event::Failed), false);
             }

@@ -59,13 +59,11 @@ pub(super) fn read(
             BackupMode::AppendTo(subdir.trim_start_matches('/').to_owned())
         }
         Some(Layer::Full(false) | Layer::AppendToLatest(false) | Layer::Compact(_)) | None => {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                "the request does not specify the backup type",
-            )
-            .hint(
-                "request a full backup, or an incremental on the latest or a named full backup",
-            ));
+            return Err(
+                Fault::invalid("the request does not specify the backup type").hint(
+                    "request a full backup, or an incremental on the latest or a named full backup",
+                ),
+            );
         }
     };
     Ok(BackupRequest {
@@ -118,9 +116,10 @@ pub(crate) async fn submit_scheduled(
     let (cluster, source) = core
         .replica
         .read(|ledger| identify(ledger, &parsed.source))?;
-    let note = match key.as_ref().is_some_and(RequestKey::is_of_a_run) {
-        true => None,
-        false => fit_to_schedule(core, &mut parsed, source.kind)?,
+    let note = if key.as_ref().is_some_and(RequestKey::is_of_a_run) {
+        None
+    } else {
+        fit_to_schedule(core, &mut parsed, source.kind)?
     };
     check_capabilities(source.kind, &parsed)?;
     // Take the time before reading the chain, so that any later write to it is detected when the
@@ -178,18 +177,11 @@ pub(super) fn identify(
     source: &SourceName,
 ) -> Result<(ClusterId, SourceRecord), Fault> {
     let cluster = ledger.cluster().ok_or_else(|| {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            "the cluster is not initialised",
-        )
-        .hint("run `holdfast init` once")
+        Fault::precondition("the cluster is not initialised").hint("run `holdfast init` once")
     })?;
     let source = ledger.source(source).cloned().ok_or_else(|| {
-        Fault::new(
-            ErrorCode::NotFound,
-            format!("there is no source named {source}"),
-        )
-        .hint("list the sources with `holdfast source list`, or register it")
+        Fault::not_found(format!("there is no source named {source}"))
+            .hint("list the sources with `holdfast source list`, or register it")
     })?;
     Ok((cluster, source))
 }
@@ -297,13 +289,10 @@ fn end_of(as_of: Option<AsOf>, now: Timestamp) -> Result<Hlc, Fault> {
         Some(as_of) => as_of.instant(now)?,
     };
     if end.wall > now {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "AS OF SYSTEM TIME {} is in the future: it is {now} now",
-                end.wall
-            ),
-        )
+        return Err(Fault::invalid(format!(
+            "AS OF SYSTEM TIME {} is in the future: it is {now} now",
+            end.wall
+        ))
         .hint("leave AS OF out to back up as of now"));
     }
     Ok(end)
@@ -427,11 +416,8 @@ async fn append(
 ) -> Result<LayerDestination, Fault> {
     let collection = &parsed.collection;
     let no_latest = || {
-        Fault::new(
-            ErrorCode::NotFound,
-            format!("there is no finished full backup in {collection}"),
-        )
-        .hint("take a full backup first")
+        Fault::not_found(format!("there is no finished full backup in {collection}"))
+            .hint("take a full backup first")
     };
     let store = match core.open_existing(collection).await {
         Err(fault) if fault.code == ErrorCode::NotFound => return Err(no_latest()),
@@ -457,10 +443,9 @@ async fn append(
         }
     };
     let no_full = |subdir: &str| {
-        Fault::new(
-            ErrorCode::NotFound,
-            format!("there is no full backup in '{subdir}' of {collection} to append to"),
-        )
+        Fault::not_found(format!(
+            "there is no full backup in '{subdir}' of {collection} to append to"
+        ))
         .hint("list the backups with `holdfast backups list`, or take a full backup")
     };
     let subdir = match core.bounded(&what, store.resolve_subdir(&subdir)).await {

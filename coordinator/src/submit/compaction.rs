@@ -60,7 +60,7 @@ pub(super) async fn submit_compaction(
     let choose = |chain: &Chain| chain.compact_all().map(Some);
     let submitted = submit(core, parsed, choose).await?;
     // `choose` never returns `None`, so there is either a job or an error.
-    submitted.ok_or_else(|| Fault::new(ErrorCode::Internal, "no layer was chosen"))
+    submitted.ok_or_else(|| Fault::internal("no layer was chosen"))
 }
 
 /// Accepts a compaction of a schedule's chain if one is due, that is, if at least `min_layers` of its
@@ -96,10 +96,9 @@ fn check_fields(request: &v1::SubmitBackupRequest) -> Result<(), Fault> {
     ];
     match given.iter().find(|(_, given)| *given) {
         None => Ok(()),
-        Some((what, _)) => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("a compaction merges existing backups, and does not accept {what}"),
-        )
+        Some((what, _)) => Err(Fault::invalid(format!(
+            "a compaction merges existing backups, and does not accept {what}"
+        ))
         .hint("leave it out: the new layer has the same contents as the merged layers")),
     }
 }
@@ -139,13 +138,10 @@ async fn submit(
     });
     let members: Vec<_> = members.collect();
     if members.len() != last.members.len() {
-        return Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!(
-                "source {} no longer has a member that the chain {full} contains",
-                last.source
-            ),
-        )
+        return Err(Fault::precondition(format!(
+            "source {} no longer has a member that the chain {full} contains",
+            last.source
+        ))
         .hint("take a full backup, which starts a new chain; this one stays restorable as it is"));
     }
     let own = incremental_subdir(chosen.parent.end.wall, chosen.end.wall);

@@ -11,7 +11,7 @@ mod shortfalls;
 use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, ChainKey, ErrorCode, Fault, Globals, JobKind, JobOptions, JobSpec, Locality, RequestKey,
+    AsOf, ChainKey, Fault, Globals, JobKind, JobOptions, JobSpec, Locality, RequestKey,
     RestoreOptions, RestoreSpec, SourceKind, SourceName, SourceRecord, TableName, Target,
     Timestamp,
 };
@@ -105,11 +105,10 @@ fn read(
         keys: ReadKeys::parse(request.encryption)?,
     };
     if parsed.job_options.globals == Globals::Only && parsed.target != Target::Source {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            "cannot use \"globals_only\" with databases or tables",
-        )
-        .hint("leave one of them out"));
+        return Err(
+            Fault::invalid("cannot use \"globals_only\" with databases or tables")
+                .hint("leave one of them out"),
+        );
     }
     parsed.names.check(&parsed.target)?;
     check_options(&parsed)?;
@@ -143,7 +142,7 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
         ),
     ];
     match refused.into_iter().find(|(is_refused, ..)| *is_refused) {
-        Some((_, message, hint)) => Err(Fault::new(ErrorCode::InvalidArgument, message).hint(hint)),
+        Some((_, message, hint)) => Err(Fault::invalid(message).hint(hint)),
         None => Ok(()),
     }
 }
@@ -151,9 +150,7 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
 /// Checks the options that only some kinds of sources support.
 fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
     if parsed.options.schema_only && !kind.descriptor().has_definitions {
-        return Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
+        return Err(Fault::unsupported(format!(
                 "cannot use \"schema_only\" with a source of kind {kind}: its tables consist only of rows"
             ),
         )
@@ -162,9 +159,7 @@ fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
     parsed.job_options.check(JobKind::Restore, kind)?;
     let given = parsed.options.given();
     if let (Some(option), false) = (given.first(), kind.descriptor().has_definitions) {
-        return Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
+        return Err(Fault::unsupported(format!(
                 "cannot use \"{option}\" with a source of kind {kind}: it has no foreign keys, sequences or privileges"
             ),
         )
@@ -201,7 +196,7 @@ fn check_name(spec: &RestoreSpec, expected: &str) -> Result<(), Fault> {
         Target::Tables(tables) if tables.len() == 1 => spec.new_name(&tables[0]).to_string(),
         _ => {
             let message = "\"expected_name\" is a single name: restore exactly one table with it";
-            return Err(Fault::new(ErrorCode::InvalidArgument, message));
+            return Err(Fault::invalid(message));
         }
     };
     if name == expected {
@@ -212,7 +207,7 @@ fn check_name(spec: &RestoreSpec, expected: &str) -> Result<(), Fault> {
         name.escape_debug(),
         expected.escape_debug()
     );
-    Err(Fault::new(ErrorCode::FailedPrecondition, message).hint("repeat the dry run"))
+    Err(Fault::precondition(message).hint("repeat the dry run"))
 }
 
 /// Resolves a request to a restore specification without starting a job. Also returns the notes for
@@ -272,8 +267,17 @@ async fn resolve(
     spec.job_options.log_point = log_point;
     spec.job_options.shortfalls = shortfalls;
     if let Some(utc_offset) = parsed.name_clock {
-        let choices = (&exclude, !parsed.members.is_empty());
-        notes.extend(free_names(core, &mut spec, newest, choices, utc_offset).await);
+        notes.extend(
+            free_names(
+                core,
+                &mut spec,
+                newest,
+                &exclude,
+                !parsed.members.is_empty(),
+                utc_offset,
+            )
+            .await,
+        );
     }
     Ok((spec, notes))
 }
@@ -310,7 +314,7 @@ fn newest_layer<'a>(chain: &'a Chain, plan: &RestorePlan) -> Result<&'a Manifest
                 .find(|layer| layer.manifest.path == *path)
         })
         .map(|layer| &layer.manifest)
-        .ok_or_else(|| Fault::new(ErrorCode::Internal, "a restore plan names no layer"))
+        .ok_or_else(|| Fault::internal("a restore plan names no layer"))
 }
 
 fn spec_of(
@@ -321,13 +325,10 @@ fn spec_of(
     part_size: u64,
 ) -> Result<RestoreSpec, Fault> {
     if source.kind != newest.kind {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "source {} is of kind {}, but the backup comes from a source of kind {}",
-                source.name, source.kind, newest.kind
-            ),
-        ));
+        return Err(Fault::invalid(format!(
+            "source {} is of kind {}, but the backup comes from a source of kind {}",
+            source.name, source.kind, newest.kind
+        )));
     }
     check_kind(parsed, source.kind)?;
     let plan = choose(plan, newest, &parsed.target, &parsed.members)?;

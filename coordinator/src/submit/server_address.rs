@@ -1,7 +1,7 @@
 //! Parses the parts of a PostgreSQL address that a coordinator needs. Only workers connect, and
 //! they parse the whole address.
 
-use holdfast_types::{AddressSyntax, ErrorCode, Fault};
+use holdfast_types::{AddressSyntax, Fault};
 use std::collections::BTreeMap;
 
 /// The maximum length in bytes. An address may contain certificates.
@@ -22,11 +22,9 @@ pub(super) struct ServerAddress {
 
 /// Builds an error that never quotes the string, which may contain a password.
 fn invalid(why: &str) -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("the connection string {why}"),
+    Fault::invalid(format!("the connection string {why}")).hint(
+        "write postgres://ROLE@HOST:PORT/DATABASE, with further settings after a question mark",
     )
-    .hint("write postgres://ROLE@HOST:PORT/DATABASE, with further settings after a question mark")
 }
 
 impl ServerAddress {
@@ -151,6 +149,7 @@ fn decode(text: &str) -> Result<String, Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     fn address(host: &str, port: u16, role: &str) -> ServerAddress {
         ServerAddress {

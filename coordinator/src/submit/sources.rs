@@ -3,8 +3,8 @@
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
 use holdfast_types::{
-    AddressSyntax, ErrorCode, Fault, MemberLimits, MemberName, MemberRecord, SealedBytes,
-    SourceKind, SourceRecord, Timestamp,
+    AddressSyntax, Fault, MemberLimits, MemberName, MemberRecord, SealedBytes, SourceKind,
+    SourceRecord, Timestamp,
 };
 use std::ops::RangeInclusive;
 
@@ -34,11 +34,10 @@ pub(crate) fn read_source(
     key: &ClusterKey,
     now: Timestamp,
 ) -> Result<SourceRecord, Fault> {
-    let invalid = |text: String| Fault::new(ErrorCode::InvalidArgument, text);
     let name = request.name.parse()?;
     let kind: SourceKind = request.kind.parse()?;
     if !(1..=MAX_MEMBERS).contains(&request.members.len()) {
-        return Err(invalid(format!(
+        return Err(Fault::invalid(format!(
             "source {name} has {} members, but the range is 1 to {MAX_MEMBERS}",
             request.members.len()
         )));
@@ -51,7 +50,7 @@ pub(crate) fn read_source(
         .collect::<Result<Vec<_>, _>>()?;
     members.sort_by(|a, b| a.name.cmp(&b.name));
     if let Some([twice, _]) = members.array_windows::<2>().find(|[a, b]| a.name == b.name) {
-        return Err(invalid(format!(
+        return Err(Fault::invalid(format!(
             "member {} of source {name} is named twice",
             twice.name
         )));
@@ -71,12 +70,10 @@ fn read_member(
     key: &ClusterKey,
 ) -> Result<MemberRecord, Fault> {
     let name: MemberName = wire.name.parse()?;
-    let locality = wire.locality.parse().map_err(|error| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("member {name}: {error}"),
-        )
-    })?;
+    let locality = wire
+        .locality
+        .parse()
+        .map_err(|error| Fault::invalid(format!("member {name}: {error}")))?;
     let of_member = |fault: Fault| fault.context(format_args!("member {name}"));
     let before = known.iter().find(|member| member.name == name);
     let limits = limits(&wire, kind, before).map_err(of_member)?;
@@ -109,9 +106,7 @@ fn limits(
     let is_any =
         wire.streams.is_some() || wire.bytes_per_second.is_some() || wire.wal_budget.is_some();
     if is_any && !kind.descriptor().has_member_limits {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("members of kind {kind} have no limits: the store's own settings control its read rate and history"),
+        return Err(Fault::invalid(format!("members of kind {kind} have no limits: the store's own settings control its read rate and history"),
         )
         .hint("leave the limits out, or register a source of kind postgres"));
     }
@@ -152,10 +147,9 @@ fn limit(
                 u64::MAX => format!("at least {}", legal.start()),
                 max => format!("{} to {max}", legal.start()),
             };
-            Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("{value} is not a valid limit of {what}: expected {bounds}"),
-            )
+            Err(Fault::invalid(format!(
+                "{value} is not a valid limit of {what}: expected {bounds}"
+            ))
             .hint("give 0 for the default"))
         }
     }
@@ -172,25 +166,24 @@ fn check_host_and_port(name: &MemberName, address: &str) -> Result<(), Fault> {
     if port.is_some() && address.len() <= MAX_ADDRESS && !is_string {
         return Ok(());
     }
-    let shown = match is_string || address.len() > MAX_ADDRESS {
-        true => "the address".to_owned(),
-        false => format!("address \"{}\"", address.escape_debug()),
+    let shown = if is_string || address.len() > MAX_ADDRESS {
+        "the address".to_owned()
+    } else {
+        format!("address \"{}\"", address.escape_debug())
     };
-    Err(Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("{shown} of member {name} must be host:port"),
-    ))
+    Err(Fault::invalid(format!(
+        "{shown} of member {name} must be host:port"
+    )))
 }
 
 fn check_no_password(wire: &v1::Member, kind: SourceKind) -> Result<(), Fault> {
     if wire.password.is_empty() && !wire.clear_password {
         return Ok(());
     }
-    Err(Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("members of kind {kind} have no password"),
+    Err(
+        Fault::invalid(format!("members of kind {kind} have no password"))
+            .hint("leave it out, or register a source of kind postgres"),
     )
-    .hint("leave it out, or register a source of kind postgres"))
 }
 
 /// Returns the member's encrypted password. If none is given, keeps the previous one as long as the
@@ -201,14 +194,15 @@ fn secret(
     before: Option<&MemberRecord>,
     key: &ClusterKey,
 ) -> Result<Option<SealedBytes>, Fault> {
-    let invalid = |text: String| Fault::new(ErrorCode::InvalidArgument, text);
     let password = &wire.password;
     if !password.is_empty() {
         if wire.clear_password {
-            return Err(invalid("cannot both set and clear the password".to_owned()));
+            return Err(Fault::invalid(
+                "cannot both set and clear the password".to_owned(),
+            ));
         }
         if password.len() > MAX_PASSWORD || password.contains('\0') {
-            return Err(invalid(format!(
+            return Err(Fault::invalid(format!(
                 "a password must have at most {MAX_PASSWORD} bytes, and no NUL character"
             )));
         }
@@ -281,6 +275,7 @@ pub(crate) fn lost_passwords(
 mod tests {
     use super::*;
     use holdfast_ledger::{Action, Command, encode_command};
+    use holdfast_types::ErrorCode;
     use prost::Message;
 
     const CANARY: &str = "canary-5ecret";

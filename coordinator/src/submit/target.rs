@@ -1,7 +1,7 @@
 //! The target of a request: the databases or tables that it covers.
 
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault, TableName, Target};
+use holdfast_types::{Fault, TableName, Target};
 use std::collections::BTreeSet;
 
 /// The maximum number of databases or tables in a request.
@@ -12,16 +12,17 @@ const MAX_NAME_LENGTH: usize = 256;
 /// Parses a target, and sorts and deduplicates its names.
 pub(crate) fn read_target(wire: Option<v1::Target>) -> Result<Target, Fault> {
     let v1::Target { databases, tables } = wire.unwrap_or_default();
-    let invalid = |text: String| Fault::new(ErrorCode::InvalidArgument, text);
     if databases.len() + tables.len() > MAX_NAMES {
-        return Err(invalid(format!("more than {MAX_NAMES} names in a target")));
+        return Err(Fault::invalid(format!(
+            "more than {MAX_NAMES} names in a target"
+        )));
     }
     for name in databases.iter().chain(&tables) {
         // A table's own name may have any other character.
         let database = name.split('.').next().unwrap_or_default();
         let is_odd = database.contains(char::is_control) || name.contains('\0');
         if name.is_empty() || name.len() > MAX_NAME_LENGTH || is_odd {
-            return Err(invalid(format!(
+            return Err(Fault::invalid(format!(
                 "\"{}\" is not a legal name of a database or table",
                 name.escape_debug()
             )));
@@ -40,7 +41,7 @@ pub(crate) fn read_target(wire: Option<v1::Target>) -> Result<Target, Fault> {
                 .collect::<Result<_, _>>()?;
             Ok(Target::Tables(names.into_iter().collect()))
         }
-        (false, false) => Err(invalid(
+        (false, false) => Err(Fault::invalid(
             "a target names databases or tables, not both".to_owned(),
         )),
     }

@@ -2,7 +2,7 @@
 
 use holdfast_format::{Chain, Layer};
 use holdfast_proto::v1;
-use holdfast_types::{AsOf, ErrorCode, Fault, JobSpec, VerifySpec};
+use holdfast_types::{AsOf, Fault, JobSpec, VerifySpec};
 
 use super::{catch_up, earlier_job, execution_locality, own_key, propose};
 use crate::core::Core;
@@ -65,9 +65,10 @@ pub(crate) async fn submit_verify(
         execution_locality,
         encryption: open.key,
     };
-    let spec = match request.check_files {
-        true => JobSpec::CheckFiles(spec),
-        false => JobSpec::Verify(spec),
+    let spec = if request.check_files {
+        JobSpec::CheckFiles(spec)
+    } else {
+        JobSpec::Verify(spec)
     };
     propose(core, spec, key, now).await
 }
@@ -85,11 +86,10 @@ fn layers_that_end(
     let within = || ends().find(|end| asked.logical == 0 && end.wall == asked.wall);
     let Some(found) = exact.or_else(within) else {
         let ends: Vec<String> = ends().map(|end| end.wall.to_string()).collect();
-        return Err(Fault::new(
-            ErrorCode::NotFound,
-            format!("no layer of the chain ends at {end}"),
-        )
-        .hint(format!("its layers end at {}", ends.join(", "))));
+        return Err(
+            Fault::not_found(format!("no layer of the chain ends at {end}"))
+                .hint(format!("its layers end at {}", ends.join(", "))),
+        );
     };
     let layers = chain.all_layers();
     Ok(layers.filter(|layer| layer.manifest.end == found).collect())

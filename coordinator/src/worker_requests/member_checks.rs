@@ -74,12 +74,8 @@ async fn look(
 ) -> (MemberName, v1::CheckedMember) {
     let (worker, outcome) = ask_member(core, term, kind, &member, what).await;
     let outcome = outcome.and_then(|report| {
-        String::from_utf8(report.report.into()).map_err(|_| {
-            Fault::new(
-                ErrorCode::Internal,
-                format!("cannot read the report of worker {worker}"),
-            )
-        })
+        String::from_utf8(report.report.into())
+            .map_err(|_| Fault::internal(format!("cannot read the report of worker {worker}")))
     });
     let checked = view(&member, worker, outcome);
     (member.name, checked)

@@ -1,8 +1,8 @@
 //! Matches workers' responses to outstanding requests.
 
 use holdfast_types::WorkerId;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
 /// The open questions, by number.
@@ -28,7 +28,7 @@ impl<A> Default for Questions<A> {
 
 impl<A> Questions<A> {
     fn lock(&self) -> MutexGuard<'_, QuestionTable<A>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Registers a new question to a worker.

@@ -13,7 +13,8 @@ use holdfast_coordinator::{AuditSink, Bootstrap, Coordinator};
 use holdfast_env::{Env, Identity};
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, Fault, Secret};
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 const EU: &str = "region=eu";
 /// The collection of `full()`, which is allowed for the source `bank`.
@@ -196,7 +197,7 @@ fn a_restart_opens_no_window_and_the_sink_continues() {
         for (secure, value) in [(true, 7), (false, 8)] {
             let mut config = config(directory.path(), 1);
             let written = Arc::clone(&lines);
-            let write = move |line: &str| written.lock().expect("a lock").push(line.to_owned());
+            let write = move |line: &str| written.lock().push(line.to_owned());
             (config.secure, config.bootstrap) = (secure, Bootstrap::Wait);
             config.audit_sink = Some(AuditSink::new(write));
             let started = Coordinator::start(config, env.clone(), Arc::clone(&stores)).await;
@@ -218,7 +219,7 @@ fn a_restart_opens_no_window_and_the_sink_continues() {
             .await;
             handle.shutdown().await;
         }
-        let lines = lines.lock().expect("a lock");
+        let lines = lines.lock();
         let changes = lines.iter().filter(|line| line.contains("SetSetting"));
         let changes = Vec::from_iter(changes.map(|line| {
             let entry: serde_json::Value = serde_json::from_str(line).expect("JSON");

@@ -7,7 +7,8 @@ use holdfast_env::Env;
 use holdfast_proto::v1;
 use holdfast_store_testing::faulty::{FaultPlan, FaultyStores, Injection, StoreFault, StoreOp};
 use holdfast_types::{ErrorCode, Timestamp};
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 const EU: &str = "region=eu";
 
@@ -17,13 +18,13 @@ struct Deletes(Mutex<Option<StoreFault>>);
 
 impl Deletes {
     fn end_with(&self, fault: Option<StoreFault>) {
-        *self.0.lock().expect("the lock") = fault;
+        *self.0.lock() = fault;
     }
 }
 
 impl FaultPlan for Deletes {
     fn next(&self, operation: StoreOp, _: &str) -> Injection {
-        let fault = *self.0.lock().expect("the lock");
+        let fault = *self.0.lock();
         Injection {
             fault: fault.filter(|_| operation == StoreOp::Delete),
             ..Injection::NONE

@@ -209,7 +209,7 @@ fn a_worker_cannot_report_for_a_lease_of_another() {
             ..own
         };
         let failed = || LeaseReportBody::Failed {
-            fault: Fault::new(ErrorCode::Corrupted, "as w2 says"),
+            fault: Fault::corrupted("as w2 says"),
         };
         let grant = holder.seen.borrow().held[&own].clone();
         let done = FakeWorker::transfer(&scene.place(), &grant).await;

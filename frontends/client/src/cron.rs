@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, Utc};
 use croner::parser::{CronParser, Seconds, Year};
-use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
+use holdfast_types::{Fault, Millis, Timestamp};
 use std::fmt;
 
 /// The keywords and their cron expressions.
@@ -33,9 +33,7 @@ impl Cron {
     pub fn read(text: &str) -> Result<Self, Fault> {
         let text = text.trim();
         let refuse = |why: String| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("\"{}\" is not a valid cron expression: {why}", text.escape_debug()),
+            Fault::invalid(format!("\"{}\" is not a valid cron expression: {why}", text.escape_debug()),
             )
             .hint("write minute, hour, day of the month, month and day of the week, such as '30 2 * * 1', or @hourly, @daily, @weekly, @monthly, @yearly")
         };
@@ -141,6 +139,7 @@ impl fmt::Display for Cron {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     fn time(text: &str) -> Timestamp {
         text.parse().expect("a time")

@@ -116,9 +116,7 @@ impl Health {
         );
         match sources {
             Ok(list) if list.tells_protection => health.sources = list.sources,
-            Ok(_) => health.unanswered.push(Fault::new(
-                ErrorCode::Unsupported,
-                "this coordinator runs an earlier release, which cannot report up to when sources are protected",
+            Ok(_) => health.unanswered.push(Fault::unsupported("this coordinator runs an earlier release, which cannot report up to when sources are protected",
             )),
             Err(fault) => health.unanswered.push(fault),
         }
@@ -188,9 +186,10 @@ impl Health {
         let needed = (voting.len() + absent.len()) / 2 + 1;
         for coordinator in absent {
             let node = coordinator.node;
-            let next = match voting.len() == needed {
-                true => "if one more is lost, the cluster halts; ",
-                false => "",
+            let next = if voting.len() == needed {
+                "if one more is lost, the cluster halts; "
+            } else {
+                ""
             };
             if coordinator.silent_since.is_empty() {
                 let what = format!(
@@ -212,15 +211,16 @@ impl Health {
             let node = coordinator.node;
             let remedy = "free space on the disk of its data directory";
             // A full leader would have handed over if any other coordinator had free space.
-            match coordinator.leader {
-                true => found.critical(
+            if coordinator.leader {
+                found.critical(
                     format!("coordinator {node} accepts no new work: its disk is nearly full"),
                     remedy,
-                ),
-                false => found.warning(
+                )
+            } else {
+                found.warning(
                     format!("coordinator {node} cannot lead: its disk is nearly full"),
                     remedy,
-                ),
+                )
             }
         }
         self.releases(found);
@@ -386,9 +386,10 @@ impl Health {
                 // If a failure paused the schedule, its state already contains "paused".
                 let what = format!("{name} is paused{}", state.replacen(": paused", "", 1));
                 let remedy = format!("holdfast schedule resume {id}");
-                match schedule.on_execution_failure == "pause" && !state.is_empty() {
-                    true => found.critical(what, remedy),
-                    false => found.warning(what, remedy),
+                if schedule.on_execution_failure == "pause" && !state.is_empty() {
+                    found.critical(what, remedy)
+                } else {
+                    found.warning(what, remedy)
                 }
                 found.alert_state(schedule);
             } else if !state.is_empty() && !self.is_incomplete(schedule.last_job) {
@@ -913,7 +914,7 @@ mod tests {
             ),
             (
                 |it| {
-                    let fault = Fault::new(ErrorCode::Unsupported, "too old");
+                    let fault = Fault::unsupported("too old");
                     it.unanswered.push(fault);
                 },
                 Level::Warning,

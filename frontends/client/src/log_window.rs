@@ -19,9 +19,10 @@ pub fn window_rows(window: &v1::LogWindow) -> Vec<WindowRow<'_>> {
     let mut rows = vec![WindowRow {
         object: None,
         until: &window.end,
-        reason: match window.end == window.start {
-            true => "no collected log",
-            false => "",
+        reason: if window.end == window.start {
+            "no collected log"
+        } else {
+            ""
         },
     }];
     rows.extend(window.gaps.iter().map(|gap| WindowRow {

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_env::Identity;
-use holdfast_types::{ErrorCode, Fault, ScramVerifier, Secret};
+use holdfast_types::{Fault, ScramVerifier, Secret};
 use std::fmt::Debug;
 use std::sync::Arc;
 use tonic::metadata::AsciiMetadataValue;
@@ -48,12 +48,11 @@ impl Credentials {
 
     /// The `authorization` header. It is marked as sensitive, so `Debug` hides it.
     pub(crate) fn to_header(&self) -> Result<AsciiMetadataValue, Fault> {
-        let invalid = |message| Fault::new(ErrorCode::InvalidArgument, message);
         let header = Secret::new(match self {
             Self::Token(token) => format!("Bearer {}", token.expose()),
             Self::Password { user, .. } if user.contains(':') => {
                 return Err(
-                    invalid("a user whose name has a colon cannot send a password")
+                    Fault::invalid("a user whose name has a colon cannot send a password")
                         .hint("use a client certificate, or the SQL port"),
                 );
             }
@@ -63,7 +62,7 @@ impl Credentials {
             }
         });
         let mut value = AsciiMetadataValue::try_from(header.expose())
-            .map_err(|_| invalid("the token contains invalid characters"))?;
+            .map_err(|_| Fault::invalid("the token contains invalid characters"))?;
         value.set_sensitive(true);
         Ok(value)
     }

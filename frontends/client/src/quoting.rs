@@ -52,9 +52,10 @@ pub fn quote_name(name: &str) -> String {
     let mut chars = name.chars();
     let starts = matches!(chars.next(), Some('a'..='z' | '_'));
     let is_plain = starts && chars.all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_'));
-    match is_plain && !is_reserved(name) {
-        true => name.to_owned(),
-        false => format!("\"{}\"", name.replace('"', "\"\"")),
+    if is_plain && !is_reserved(name) {
+        name.to_owned()
+    } else {
+        format!("\"{}\"", name.replace('"', "\"\""))
     }
 }
 

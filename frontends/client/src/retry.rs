@@ -121,13 +121,10 @@ impl Endpoints {
         options: ClientOptions,
     ) -> Result<Self, Fault> {
         if addresses.is_empty() || addresses.len() > MAX_ADDRESSES {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "{} coordinator addresses were given, but 1 to {MAX_ADDRESSES} are needed",
-                    addresses.len()
-                ),
-            )
+            return Err(Fault::invalid(format!(
+                "{} coordinator addresses were given, but 1 to {MAX_ADDRESSES} are needed",
+                addresses.len()
+            ))
             .hint("give --coordinator host:port[,host:port…] or set HOLDFAST_COORDINATOR"));
         }
         let credentials = options.credentials.as_ref();
@@ -144,13 +141,10 @@ impl Endpoints {
                 let channel = check_address(address)
                     .and_then(|()| channel(Arc::clone(&env.net), address, channel_options).ok())
                     .ok_or_else(|| {
-                        Fault::new(
-                            ErrorCode::InvalidArgument,
-                            format!(
-                                "coordinator address \"{}\" is not host:port",
-                                address.escape_debug()
-                            ),
-                        )
+                        Fault::invalid(format!(
+                            "coordinator address \"{}\" is not host:port",
+                            address.escape_debug()
+                        ))
                     })?;
                 let client = ControlClient::new(channel)
                     .max_decoding_message_size(MAX_MESSAGE_SIZE)
@@ -237,9 +231,9 @@ impl Endpoints {
             }
             let waited = self.env.clock.monotonic().saturating_sub(started);
             if waited + wait > self.patience() {
-                return Err(last.unwrap_or_else(|| {
-                    Fault::new(ErrorCode::Internal, "no coordinator address to call")
-                }));
+                return Err(
+                    last.unwrap_or_else(|| Fault::internal("no coordinator address to call"))
+                );
             }
             tokio::time::sleep(self.jittered(wait)).await;
             wait = (wait * 2).min(MAX_ROUND_BACKOFF);
@@ -280,9 +274,7 @@ impl Endpoints {
             ) {
                 return fault;
             }
-            return Fault::new(
-                ErrorCode::Unavailable,
-                format!("cannot reach coordinator {address}: {}", fault.message),
+            return Fault::unavailable(format!("cannot reach coordinator {address}: {}", fault.message),
             )
             .hint(
                 "check that `holdfast start` is running there, and give all coordinators with --coordinator or HOLDFAST_COORDINATOR",

@@ -1,7 +1,7 @@
 //! Finds schedules by id or label.
 
 use holdfast_proto::v1;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 /// Returns the schedule with this id, or the single schedule or pair with this label.
 ///
@@ -16,22 +16,17 @@ pub fn find_schedules(all: Vec<v1::Schedule>, name: &str) -> Result<Vec<v1::Sche
     let found: Vec<v1::Schedule> = all.into_iter().filter(|it| it.label == name).collect();
     let name = name.escape_debug();
     match found.as_slice() {
-        [] => Err(
-            Fault::new(ErrorCode::NotFound, format!("there is no schedule {name}"))
-                .hint("list the schedules with `holdfast schedule list`"),
-        ),
+        [] => Err(Fault::not_found(format!("there is no schedule {name}"))
+            .hint("list the schedules with `holdfast schedule list`")),
         [_] => Ok(found),
         [one, other] if one.partner == other.id => Ok(found),
         several => {
             let ids: Vec<String> = several.iter().map(|it| it.id.to_string()).collect();
-            Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "{} schedules are labelled {name}: {}",
-                    ids.len(),
-                    ids.join(", ")
-                ),
-            )
+            Err(Fault::invalid(format!(
+                "{} schedules are labelled {name}: {}",
+                ids.len(),
+                ids.join(", ")
+            ))
             .hint("name one by its id"))
         }
     }
@@ -53,6 +48,7 @@ pub fn schedule_to_run(pair: &[v1::Schedule]) -> Option<&v1::Schedule> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     fn schedule(id: u64, label: &str, partner: u64) -> v1::Schedule {
         v1::Schedule {

@@ -1,6 +1,6 @@
 //! Converts typed times to the forms that requests use.
 
-use holdfast_types::{Age, AsOf, ErrorCode, Fault, Hlc, Millis, Timestamp, parse_interval};
+use holdfast_types::{Age, AsOf, Fault, Hlc, Millis, Timestamp, parse_interval};
 
 use crate::zone::{Zone, moved, tidy};
 
@@ -31,13 +31,10 @@ impl Zone {
         }
         match self.read(&text, now)? {
             Some(time) => Ok(AsOf::Time(time)),
-            None => Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "\"{}\" is neither a timestamp, nor a decimal, nor an interval",
-                    text.escape_debug()
-                ),
-            )
+            None => Err(Fault::invalid(format!(
+                "\"{}\" is neither a timestamp, nor a decimal, nor an interval",
+                text.escape_debug()
+            ))
             .hint(
                 "write a time such as '2026-11-23 19:08:00', an offset from now such as '-10s', \
                  an exact position such as 1763924880500000.0000000000, or a PostgreSQL LSN such \
@@ -81,11 +78,10 @@ impl Zone {
         let time = match parse_interval(&text) {
             Some(micros @ 0..) => moved(now, micros),
             Some(_) => {
-                return Err(Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!("\"{}\" is in the past", text.escape_debug()),
-                )
-                .hint("write 'now', a time, or an offset from now such as '1h'"));
+                return Err(
+                    Fault::invalid(format!("\"{}\" is in the past", text.escape_debug()))
+                        .hint("write 'now', a time, or an offset from now such as '1h'"),
+                );
             }
             None => self.read(&text, now)?,
         };
@@ -100,10 +96,10 @@ impl Zone {
 pub fn ago(micros: i64, shown: &str) -> Result<AsOf, Fault> {
     match micros {
         ..0 => Ok(AsOf::Ago(Millis(micros.unsigned_abs().div_ceil(1000)))),
-        _ => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("interval value '{}' must be negative", shown.escape_debug()),
-        )
+        _ => Err(Fault::invalid(format!(
+            "interval value '{}' must be negative",
+            shown.escape_debug()
+        ))
         .hint("write '-10s' for ten seconds ago")),
     }
 }
@@ -129,6 +125,7 @@ fn position(text: &str) -> Option<AsOf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     fn now() -> Timestamp {
         "2026-12-22T05:30:00Z".parse().expect("a time")

@@ -1,6 +1,6 @@
 //! Time zones, and the parsing of human-readable times.
 
-use holdfast_types::{ErrorCode, Fault, Timestamp, parse_interval};
+use holdfast_types::{Fault, Timestamp, parse_interval};
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{AmbiguousOffset, TimeZone};
@@ -161,14 +161,11 @@ impl Zone {
             timestamp(time).map(|time| self.show(time))
         });
         let times: Vec<String> = times.collect();
-        Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "{} {what} in {}, because the clocks change then",
-                plain_form(shown),
-                self.0.iana_name().unwrap_or("this time zone")
-            ),
-        )
+        Err(Fault::invalid(format!(
+            "{} {what} in {}, because the clocks change then",
+            plain_form(shown),
+            self.0.iana_name().unwrap_or("this time zone")
+        ))
         .hint(format!("write {}", times.join(" or "))))
     }
 }
@@ -179,9 +176,7 @@ fn named_in_text(name: &str) -> Result<Zone, Fault> {
     let is_sure = name.contains('/') || UTC_NAMES.contains(&name.to_ascii_lowercase().as_str());
     let zone = is_sure.then(|| Zone::named(name)).flatten();
     zone.ok_or_else(|| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("\"{}\" is not a known time zone", name.escape_debug()),
+        Fault::invalid(format!("\"{}\" is not a known time zone", name.escape_debug()),
         )
         .hint("write hours from 00 to 23, followed by an offset such as +01:00 or a zone name such as Europe/Berlin")
     })
@@ -198,9 +193,10 @@ fn other_order(text: &str) -> Option<Fault> {
     let &[first, second, third] = parts.as_slice() else {
         return None;
     };
-    let orders = match first > 31 {
-        true => vec![(first, second, third)],
-        false => vec![(third, first, second), (third, second, first)],
+    let orders = if first > 31 {
+        vec![(first, second, third)]
+    } else {
+        vec![(third, first, second), (third, second, first)]
     };
     let forms = orders.into_iter().filter_map(|(year, month, day)| {
         let year = if year < 100 { year + 2000 } else { year };
@@ -210,10 +206,10 @@ fn other_order(text: &str) -> Option<Fault> {
     let mut forms: Vec<String> = forms.filter(|form| form != text).collect();
     forms.dedup();
     (!forms.is_empty()).then(|| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("\"{}\" is not in year-month-day order", text.escape_debug()),
-        )
+        Fault::invalid(format!(
+            "\"{}\" is not in year-month-day order",
+            text.escape_debug()
+        ))
         .hint(format!("write {}", forms.join(" or ")))
     })
 }
@@ -253,6 +249,7 @@ fn timestamp(time: jiff::Timestamp) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
     use proptest::prelude::*;
 
     fn berlin() -> Zone {

@@ -7,9 +7,10 @@ use holdfast_env::Env;
 use holdfast_proto::v1::control_server::{Control, ControlServer};
 use holdfast_proto::{fault_to_status, incoming};
 use holdfast_types::{ErrorCode, Fault};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
@@ -42,15 +43,15 @@ type RpcResult<T> = Result<Response<T>, Status>;
 
 impl Fake {
     async fn act<T>(&self, apply: impl FnOnce(&mut Ledger) -> T) -> RpcResult<T> {
-        let act = self.script.lock().expect("lock").pop_front();
+        let act = self.script.lock().pop_front();
         match act.unwrap_or(Act::Serve) {
-            Act::Serve => Ok(Response::new(apply(&mut self.ledger.lock().expect("lock")))),
+            Act::Serve => Ok(Response::new(apply(&mut self.ledger.lock()))),
             Act::NoLeader => Err(fault_to_status(&Fault::new(
                 ErrorCode::NoLeader,
                 "no leader",
             ))),
             Act::LoseAnswer => {
-                apply(&mut self.ledger.lock().expect("lock"));
+                apply(&mut self.ledger.lock());
                 Err(Status::unavailable("connection reset"))
             }
             Act::Hang => std::future::pending().await,
@@ -258,7 +259,7 @@ async fn a_submission_whose_answer_was_lost_makes_one_job() {
     let client = client(&env, &addresses);
     let answer = client.submit_backup(backup()).await.expect("in the end");
     assert!(answer.existed);
-    assert_eq!(ledger.lock().expect("lock").keys.len(), 1);
+    assert_eq!(ledger.lock().keys.len(), 1);
     // A new submission creates a new job.
     let other = client.submit_backup(backup()).await.expect("accepted");
     assert_ne!(other.job, answer.job);
@@ -278,7 +279,7 @@ async fn a_change_whose_answer_was_lost_is_unknown_and_not_repeated() {
         assert_eq!(fault.code, ErrorCode::Unknown, "{fault}");
         assert!(fault.hint.is_some());
     }
-    assert_eq!(ledger.lock().expect("lock").settings, 1);
+    assert_eq!(ledger.lock().settings, 1);
 }
 
 #[tokio::test]
@@ -293,7 +294,7 @@ async fn a_change_that_surely_did_not_arrive_is_repeated() {
         .set_setting("x", 1)
         .await
         .expect("done");
-    assert_eq!(ledger.lock().expect("lock").settings, 1);
+    assert_eq!(ledger.lock().settings, 1);
 }
 
 #[tokio::test]

@@ -39,9 +39,10 @@ pub(crate) fn serve(path: &str) -> Option<Response> {
     let (version, name) = path.strip_prefix("/assets/")?.split_once('/')?;
     let (_, kind, content) = ASSETS.into_iter().find(|asset| asset.0 == name)?;
     // During an upgrade, the page may come from a coordinator of another release.
-    let caching = match version == VERSION.as_str() {
-        true => "public, max-age=31536000, immutable",
-        false => "no-store",
+    let caching = if version == VERSION.as_str() {
+        "public, max-age=31536000, immutable"
+    } else {
+        "no-store"
     };
     let headers = [
         (header::CONTENT_TYPE, kind),

@@ -4,7 +4,7 @@ use axum::extract::FromRequestParts;
 use axum::response::Response;
 use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault, Role, Timestamp};
+use holdfast_types::{Fault, Role, Timestamp};
 use http::request::Parts;
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -132,9 +132,10 @@ impl Context {
     pub(crate) fn time(&self, time: impl MaybeTime) -> Markup {
         self.show(time, |time| {
             let is_this_year = self.zone.format(time, "%Y") == self.zone.format(self.now, "%Y");
-            match is_this_year {
-                true => self.zone.format(time, "%-d %b, %H:%M:%S"),
-                false => self.zone.format(time, "%-d %b %Y, %H:%M:%S"),
+            if is_this_year {
+                self.zone.format(time, "%-d %b, %H:%M:%S")
+            } else {
+                self.zone.format(time, "%-d %b %Y, %H:%M:%S")
             }
         })
     }
@@ -190,7 +191,7 @@ impl<S: Sync> FromRequestParts<S> for Context {
     type Rejection = PageError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, PageError> {
-        let missing = || Fault::new(ErrorCode::Internal, "the request has no caller");
+        let missing = || Fault::internal("the request has no caller");
         Ok(parts.extensions.remove().ok_or_else(missing)?)
     }
 }

@@ -46,9 +46,10 @@ fn summary(sources: &[SourceStatus], is_complete: bool) -> Markup {
         .iter()
         .filter(|it| it.state == SourceState::Protected);
     let Some(worst) = sources.first().filter(|_| is_complete) else {
-        return match is_complete {
-            true => html! { "Nothing is backed up yet" },
-            false => ui::status(Tone::Bad, "The state of the backups is unknown"),
+        return if is_complete {
+            html! { "Nothing is backed up yet" }
+        } else {
+            ui::status(Tone::Bad, "The state of the backups is unknown")
         };
     };
     let text = match (protected.count(), sources.len()) {

@@ -17,7 +17,7 @@ mod workers;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::{get, post};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use crate::context::Context;
 use crate::reply;
@@ -64,10 +64,10 @@ async fn choose_zone(cx: Context) -> Response {
 fn parse_id(kind: &str, text: &str) -> Result<u64, Fault> {
     text.parse().map_err(|_| {
         let message = format!("there is no such {kind}");
-        Fault::new(ErrorCode::NotFound, message).hint(format!("the id of a {kind} is a number"))
+        Fault::not_found(message).hint(format!("the id of a {kind} is a number"))
     })
 }
 
 fn no_such_action() -> Fault {
-    Fault::new(ErrorCode::NotFound, "the console has no such action")
+    Fault::not_found("the console has no such action")
 }

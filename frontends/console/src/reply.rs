@@ -57,9 +57,10 @@ fn show_direction_marks(page: String) -> String {
     for letter in page.chars() {
         // Users' text has these two escaped.
         is_in_tag = letter == '<' || is_in_tag && letter != '>';
-        match turns(letter) && !is_in_tag {
-            true => shown.extend(letter.escape_default()),
-            false => shown.push(letter),
+        if turns(letter) && !is_in_tag {
+            shown.extend(letter.escape_default())
+        } else {
+            shown.push(letter)
         }
     }
     shown

@@ -69,9 +69,10 @@ async fn choose_source(cx: Context) -> Reply {
             }
         }
     };
-    let list = match sources.is_empty() {
-        true => no_sources(&cx),
-        false => html! { (ui::table("Sources", &["Source", "Protected until"], rows)) (pager) },
+    let list = if sources.is_empty() {
+        no_sources(&cx)
+    } else {
+        html! { (ui::table("Sources", &["Source", "Protected until"], rows)) (pager) }
     };
     let subtitle = html! { "A restore never changes existing data." };
     let content = html! {

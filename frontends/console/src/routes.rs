@@ -166,15 +166,12 @@ async fn read_form(body: Incoming) -> Result<Bytes, (StatusCode, Fault)> {
             "the form did not arrive completely".to_owned(),
         ),
     };
-    let fault = Fault::new(ErrorCode::InvalidArgument, message).hint("nothing was changed");
+    let fault = Fault::invalid(message).hint("nothing was changed");
     Err((status, fault))
 }
 
 fn no_such_page() -> PageError {
-    PageError(Fault::new(
-        ErrorCode::NotFound,
-        "the console has no such page",
-    ))
+    PageError(Fault::not_found("the console has no such page"))
 }
 
 fn timed_out(browser: &Browser) -> Fault {
@@ -182,17 +179,19 @@ fn timed_out(browser: &Browser) -> Fault {
         "the cluster did not answer within {} seconds",
         PAGE_TIMEOUT.as_secs()
     );
-    match browser.is_get {
-        true => Fault::new(ErrorCode::DeadlineExceeded, message).hint("reload the page"),
-        false => Fault::new(ErrorCode::Unknown, message)
-            .hint("the change may have happened: check before you repeat it"),
+    if browser.is_get {
+        Fault::new(ErrorCode::DeadlineExceeded, message).hint("reload the page")
+    } else {
+        Fault::new(ErrorCode::Unknown, message)
+            .hint("the change may have happened: check before you repeat it")
     }
 }
 
 fn bare_error(status: StatusCode, fault: &Fault) -> Response {
-    let title = match status.is_server_error() {
-        true => "The cluster is not available",
-        false => "The request was refused",
+    let title = if status.is_server_error() {
+        "The cluster is not available"
+    } else {
+        "The request was refused"
     };
     let mut response = reply::html(layout::bare_page(title, &ui::fault(fault)));
     *response.status_mut() = status;

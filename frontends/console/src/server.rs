@@ -6,7 +6,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use holdfast_client::Logins;
 use holdfast_env::{Connection, Env, Listener, is_loopback};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use http::{HeaderMap, HeaderValue, Method, Request, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -73,7 +73,7 @@ impl ConsoleServer {
     pub async fn start(listen: &str, env: Env, logins: Arc<dyn Logins>) -> Result<Self, Fault> {
         let listener = env.net.listen(listen).await.map_err(|error| {
             let message = format!("cannot listen for the console on {listen}: {error}");
-            Fault::new(ErrorCode::Unavailable, message).hint("is another process using the port?")
+            Fault::unavailable(message).hint("is another process using the port?")
         })?;
         let address = listener.local_address();
         let closing = CancellationToken::new();
@@ -147,9 +147,10 @@ async fn serve(connection: Connection, console: &Console) {
         }
         let vary = HeaderValue::from_static("accept-encoding");
         response.headers_mut().insert(header::VARY, vary);
-        Ok::<_, Infallible>(match may_compress {
-            true => compress(response).await,
-            false => response,
+        Ok::<_, Infallible>(if may_compress {
+            compress(response).await
+        } else {
+            response
         })
     });
     let serving = http1::Builder::new()

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::Path;
 use axum::routing::get;
 use holdfast_client::{Health, SourceStatus, schedule_to_run, v1};
-use holdfast_types::{ErrorCode, Fault, Role};
+use holdfast_types::{Fault, Role};
 use maud::{Markup, html};
 
 use crate::context::Context;
@@ -23,7 +23,7 @@ pub(crate) fn routes() -> Router {
 pub(crate) fn find<'a>(sources: &'a [v1::Source], name: &str) -> Result<&'a v1::Source, Fault> {
     sources.iter().find(|it| it.name == name).ok_or_else(|| {
         let message = format!("there is no source {}", name.escape_debug());
-        Fault::new(ErrorCode::NotFound, message).hint("the overview lists the sources that you see")
+        Fault::not_found(message).hint("the overview lists the sources that you see")
     })
 }
 
@@ -49,9 +49,10 @@ async fn show(cx: Context, Path(name): Path<String>) -> Reply {
         (ui::live("source", top))
         (restore::form(&cx, source, &health.sources))
     };
-    let section = match cx.may_somewhere(Role::Restorer) {
-        true => Section::Restore,
-        false => Section::Overview,
+    let section = if cx.may_somewhere(Role::Restorer) {
+        Section::Restore
+    } else {
+        Section::Overview
     };
     Ok(cx.page(section, &name, content))
 }

@@ -46,11 +46,8 @@ impl MetricsServer {
     /// If the address cannot be bound.
     pub async fn start(listen: &str, env: Env, logins: Arc<dyn Logins>) -> Result<Self, Fault> {
         let listener = env.net.listen(listen).await.map_err(|error| {
-            Fault::new(
-                ErrorCode::Unavailable,
-                format!("cannot listen for metrics on {listen}: {error}"),
-            )
-            .hint("is another process using the port?")
+            Fault::unavailable(format!("cannot listen for metrics on {listen}: {error}"))
+                .hint("is another process using the port?")
         })?;
         let address = listener.local_address();
         let closing = CancellationToken::new();
@@ -150,12 +147,8 @@ async fn answer(
     match (method, path) {
         (&Method::GET, "/metrics") => {
             let taken = tokio::time::timeout(SCRAPE, scrape).await;
-            let taken = taken.unwrap_or_else(|_| {
-                Err(Fault::new(
-                    ErrorCode::Unavailable,
-                    "the cluster did not answer in time",
-                ))
-            });
+            let taken = taken
+                .unwrap_or_else(|_| Err(Fault::unavailable("the cluster did not answer in time")));
             let text = taken.map(|snapshot| snapshot.text());
             match text {
                 Ok(Ok(text)) => page(StatusCode::OK, OPEN_METRICS, text),

@@ -63,9 +63,12 @@ fn evaluate(page: &str, checks: &[Value]) {
 
 /// Returns the page of a healthy cluster, or of one that triggers every rule.
 fn page(is_well: bool) -> String {
-    let unless_well = |text: &str| match is_well {
-        true => String::new(),
-        false => text.to_owned(),
+    let unless_well = |text: &str| {
+        if is_well {
+            String::new()
+        } else {
+            text.to_owned()
+        }
     };
     let test_result = |passed| v1::RestoreTestResult {
         passed,

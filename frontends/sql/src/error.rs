@@ -181,7 +181,7 @@ mod tests {
             );
             assert_eq!(error.hint.as_deref(), Some("y"));
         }
-        let latest = Fault::new(ErrorCode::NotFound, "there is no finished full backup");
+        let latest = Fault::not_found("there is no finished full backup");
         assert_eq!(SqlError::from(latest).state, "58P01");
     }
 

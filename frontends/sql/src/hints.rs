@@ -59,9 +59,10 @@ fn in_options(text: &str) -> String {
         let name = other.map_or(name.as_str(), |(_, option)| *option);
         let tables = [&options::BACKUP, &options::RESTORE];
         let mut known = tables.into_iter().flat_map(|table| table.options);
-        match known.any(|option| option.name == name) {
-            true => options += name,
-            false => options = options + "--" + flag,
+        if known.any(|option| option.name == name) {
+            options += name
+        } else {
+            options = options + "--" + flag
         }
         options += rest;
     }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use holdfast_client::Logins;
 use holdfast_env::{Connection, Env, Listener};
 use holdfast_node::Tls;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -143,10 +143,10 @@ impl SqlServer {
             None => None,
         };
         let listener = env.net.listen(&options.listen).await.map_err(|error| {
-            Fault::new(
-                ErrorCode::Unavailable,
-                format!("cannot listen for SQL on {}: {error}", options.listen),
-            )
+            Fault::unavailable(format!(
+                "cannot listen for SQL on {}: {error}",
+                options.listen
+            ))
             .hint("is another process using the port?")
         })?;
         let address = listener.local_address();

@@ -99,9 +99,10 @@ pub(crate) fn as_of_text(
     let text = text.trim();
     let as_of = known.zone.as_of(text, known.now);
     let as_of = as_of.map_err(|fault| SqlError::from(fault.context(what)))?;
-    Ok(match text.parse::<AsOf>() == Ok(as_of) {
-        true => text.to_owned(),
-        false => as_of.to_string(),
+    Ok(if text.parse::<AsOf>() == Ok(as_of) {
+        text.to_owned()
+    } else {
+        as_of.to_string()
     })
 }
 

@@ -41,7 +41,7 @@ impl Apply<'_> {
             }
             AccessChange::RevokeToken(name) => {
                 let digest = self.token_named(name).ok_or_else(|| {
-                    Fault::new(ErrorCode::NotFound, "there is no token of that name")
+                    Fault::not_found("there is no token of that name")
                         .hint("list the tokens with `holdfast token list`")
                 })?;
                 self.ledger.access.tokens.remove(&digest).is_some()
@@ -56,9 +56,10 @@ impl Apply<'_> {
                 true
             }
         };
-        Ok(match changed {
-            true => Outcome::Done,
-            false => Outcome::NoOp,
+        Ok(if changed {
+            Outcome::Done
+        } else {
+            Outcome::NoOp
         })
     }
 
@@ -111,8 +112,7 @@ impl Apply<'_> {
         let kept = self.ledger.tokens().filter(|it| is_kept(it, self.at));
         if kept.filter(|it| it.user.is_none()).count() >= MAX_TOKENS {
             let message = format!("there are {MAX_TOKENS} tokens already");
-            return Err(Fault::new(ErrorCode::FailedPrecondition, message)
-                .hint("revoke one that is no longer used"));
+            return Err(Fault::precondition(message).hint("revoke one that is no longer used"));
         }
         Ok(())
     }
@@ -135,13 +135,12 @@ impl Apply<'_> {
         self.check_scope(store.source.as_ref())?;
         if store.prefix.len() > MAX_PREFIX {
             let message = format!("the prefix is longer than {MAX_PREFIX} bytes");
-            return Err(Fault::new(ErrorCode::InvalidArgument, message));
+            return Err(Fault::invalid(message));
         }
         let stores = &mut self.ledger.access.stores;
         if stores.len() >= MAX_STORES && !stores.contains(store) {
             let message = format!("{MAX_STORES} stores are allowed already");
-            return Err(Fault::new(ErrorCode::FailedPrecondition, message)
-                .hint("disallow one that is no longer used"));
+            return Err(Fault::precondition(message).hint("disallow one that is no longer used"));
         }
         Ok(stores.insert(store.clone()))
     }
@@ -202,5 +201,5 @@ fn is_kept(token: &TokenRecord, now: Timestamp) -> bool {
 
 fn too_many_grants() -> Fault {
     let message = format!("a user or token has at most {MAX_GRANTS} roles");
-    Fault::new(ErrorCode::FailedPrecondition, message).hint("grant the role on the cluster instead")
+    Fault::precondition(message).hint("grant the role on the cluster instead")
 }

@@ -1,6 +1,6 @@
 //! Validation of compactions, which merge consecutive layers of one line.
 
-use holdfast_types::{BackupSpec, ErrorCode, Fault};
+use holdfast_types::{BackupSpec, Fault};
 
 use super::Apply;
 
@@ -8,7 +8,7 @@ impl Apply<'_> {
     /// Checks a compaction. Its layers must be in the catalogue, so that the catalogue can tell
     /// merged layers from originals. The next incremental continues the original.
     pub(super) fn check_compaction(&self, spec: &BackupSpec) -> Result<(), Fault> {
-        let invalid = |what: &str| Err(Fault::new(ErrorCode::InvalidArgument, what));
+        let invalid = |what: &str| Err(Fault::invalid(what));
         let Some(parent) = &spec.parent else {
             return invalid("a compaction merges incrementals, and leaves the full as it is");
         };
@@ -29,9 +29,7 @@ impl Apply<'_> {
                     && layer.source == spec.source
             });
             let Some(layer) = layer else {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!(
+                return Err(Fault::precondition(format!(
                         "cannot merge the layer '{path}' in '{}': this cluster has no record of it",
                         spec.collection
                     ),
@@ -45,9 +43,10 @@ impl Apply<'_> {
                 end = layer.end;
             }
         }
-        match end == spec.end {
-            true => Ok(()),
-            false => invalid("a compaction ends where the last layer does that it merges"),
+        if end == spec.end {
+            Ok(())
+        } else {
+            invalid("a compaction ends where the last layer does that it merges")
         }
     }
 }

@@ -20,10 +20,9 @@ impl Apply<'_> {
     ) -> Result<Outcome, Fault> {
         let name = &connection.name;
         if connection.sealed.as_bytes().len() > MAX_BYTES {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the URI of connection {name} is longer than {MAX_BYTES} bytes"),
-            ));
+            return Err(Fault::invalid(format!(
+                "the URI of connection {name} is longer than {MAX_BYTES} bytes"
+            )));
         }
         match (self.ledger.connections.get(name), alter) {
             (None, true) => return Err(unknown(name)),
@@ -81,9 +80,7 @@ impl Apply<'_> {
     fn check_unused(&self, name: &ConnectionName, what: &str) -> Result<(), Fault> {
         let mut schedules = self.ledger.schedules.values();
         if let Some(schedule) = schedules.find(|it| it.template.access.connections.contains(name)) {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
+            return Err(Fault::precondition(format!(
                     "connection {name} cannot {what} while schedule {} uses it",
                     schedule.id
                 ),
@@ -98,9 +95,7 @@ impl Apply<'_> {
         };
         match self.ledger.attention.iter().find(|job| uses(job)) {
             None => Ok(()),
-            Some(job) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("connection {name} cannot {what} while job {job} uses it"),
+            Some(job) => Err(Fault::precondition(format!("connection {name} cannot {what} while job {job} uses it"),
             )
             .hint("wait for that job, or cancel it; secrets of a connection may be changed at any time")),
         }
@@ -108,9 +103,6 @@ impl Apply<'_> {
 }
 
 fn unknown(name: &ConnectionName) -> Fault {
-    Fault::new(
-        ErrorCode::NotFound,
-        format!("there is no connection {name}"),
-    )
-    .hint("list the connections with `holdfast connection show`")
+    Fault::not_found(format!("there is no connection {name}"))
+        .hint("list the connections with `holdfast connection show`")
 }

@@ -1,6 +1,6 @@
 //! Starting, pausing, resuming, cancelling and failing jobs.
 
-use holdfast_types::{ControlVerb, ErrorCode, EventOutcome, Fault, JobEvent, JobId, JobState};
+use holdfast_types::{ControlVerb, EventOutcome, Fault, JobEvent, JobId, JobState};
 
 use super::Apply;
 use crate::job::{FailureReason, JobError};
@@ -26,10 +26,9 @@ impl Apply<'_> {
         reason: Option<&str>,
     ) -> Result<Outcome, Fault> {
         if reason.is_some_and(|reason| reason.len() > MAX_REASON_BYTES) {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the reason is longer than {MAX_REASON_BYTES} bytes"),
-            ));
+            return Err(Fault::invalid(format!(
+                "the reason is longer than {MAX_REASON_BYTES} bytes"
+            )));
         }
         let event_outcome = self.fire(id, JobEvent::Control(verb))?;
         if matches!(event_outcome, EventOutcome::Move(_)) {

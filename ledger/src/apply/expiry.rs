@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_types::{ErrorCode, ExpireSpec, Fault, JobId, JobKind, JobSpec, JobState};
+use holdfast_types::{ExpireSpec, Fault, JobId, JobKind, JobSpec, JobState};
 
 use super::Apply;
 use crate::job_body::ExpiredChain;
@@ -12,7 +12,7 @@ impl Apply<'_> {
     /// Accepts an expiry only if none of its chains is in use. After that, nothing can start to use
     /// them.
     pub(super) fn check_expiry(&self, spec: &ExpireSpec) -> Result<(), Fault> {
-        let invalid = |what: String| Err(Fault::new(ErrorCode::InvalidArgument, what));
+        let invalid = |what: String| Err(Fault::invalid(what));
         if spec.chains.is_empty() {
             return invalid("the expiry names no chain".to_owned());
         }
@@ -30,13 +30,10 @@ impl Apply<'_> {
                 return invalid(format!("the expiry names chain '{chain}' twice"));
             }
             if let Some(what) = used.get(chain.as_str()) {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!(
-                        "the chain '{chain}' in '{}' cannot expire: {what}",
-                        spec.collection
-                    ),
-                )
+                return Err(Fault::precondition(format!(
+                    "the chain '{chain}' in '{}' cannot expire: {what}",
+                    spec.collection
+                ))
                 .hint("wait until the chain is no longer needed, then run the expiry again"));
             }
         }
@@ -52,9 +49,7 @@ impl Apply<'_> {
         for chain in spec.chains() {
             let mut jobs = self.ledger.unsettled_jobs();
             if let Some(job) = jobs.find(|job| job.is_to_expire(collection, chain)) {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!(
+                return Err(Fault::precondition(format!(
                         "the chain '{chain}' in '{collection}' is being removed by job {}: it has expired",
                         job.id
                     ),
@@ -74,10 +69,9 @@ impl Apply<'_> {
         let is_next = job.expiring().is_none() && job.next_to_expire() == Some(chain);
         let Some(expiry) = (job.expiry_mut()).filter(|_| state == JobState::Running && is_next)
         else {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {id} ({state}): chain '{chain}' is not to be removed now"),
-            ));
+            return Err(Fault::precondition(format!(
+                "job {id} ({state}): chain '{chain}' is not to be removed now"
+            )));
         };
         expiry.expiring = Some(chain.to_owned());
         self.moved.insert(id);
@@ -97,10 +91,9 @@ impl Apply<'_> {
         }
         let expiry = job.expiry_mut();
         let Some(expiry) = expiry.filter(|expiry| expiry.expiring.as_deref() == Some(chain)) else {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {id}: chain '{chain}' is not being removed"),
-            ));
+            return Err(Fault::precondition(format!(
+                "job {id}: chain '{chain}' is not being removed"
+            )));
         };
         expiry.expiring = None;
         expiry.expired.insert(chain.to_owned(), removed);

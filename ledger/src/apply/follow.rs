@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_types::{
-    ALL_DATABASES, BackupSpec, DatabaseName, ErrorCode, Fault, Hlc, HoldId, HoldUse, JobEvent,
-    JobId, JobOptions, JobSpec, JobState, LayerPath, LogReport, Millis, ParentLayer, RequestKey,
-    TaskId, Timestamp, fail_point, incremental_subdir, printable,
+    ALL_DATABASES, BackupSpec, DatabaseName, Fault, Hlc, HoldId, HoldUse, JobEvent, JobId,
+    JobOptions, JobSpec, JobState, LayerPath, LogReport, Millis, ParentLayer, RequestKey, TaskId,
+    Timestamp, fail_point, incremental_subdir, printable,
 };
 
 use super::Apply;
@@ -154,7 +154,7 @@ impl Apply<'_> {
         let member = job.tasks.member(task.index);
         let Some(body) = job.follow_mut() else {
             let message = format!("task {task} follows no log");
-            return Err(Fault::new(ErrorCode::Internal, message));
+            return Err(Fault::internal(message));
         };
         let databases = body.members.get_mut(member.unwrap_or_default() as usize);
         // The newest layer may lack the database, and the follower has yet to notice.
@@ -232,9 +232,10 @@ impl Apply<'_> {
         let owner = job.owner.clone();
         if let Some(body) = job.follow_mut() {
             body.last_layer = Some(id);
-            body.layers_in_a_row = match is_in_a_row {
-                true => body.layers_in_a_row.saturating_add(1),
-                false => 0,
+            body.layers_in_a_row = if is_in_a_row {
+                body.layers_in_a_row.saturating_add(1)
+            } else {
+                0
             };
         }
         if let Some(job) = self.known(id) {

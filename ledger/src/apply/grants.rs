@@ -79,9 +79,10 @@ impl Apply<'_> {
                 ),
             );
         };
-        let free = match self.ledger.is_follower(task) {
-            true => worker.free_followers(),
-            false => worker.free_slots(),
+        let free = if self.ledger.is_follower(task) {
+            worker.free_followers()
+        } else {
+            worker.free_slots()
         };
         if free == 0 {
             return refuse(

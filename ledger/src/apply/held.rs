@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_types::{ErrorCode, Fault, Relation, RelationId, TaskId};
+use holdfast_types::{Fault, Relation, RelationId, TaskId};
 
 use super::Apply;
 
@@ -20,7 +20,7 @@ impl Apply<'_> {
         let job = self.job_mut(task.job)?;
         let refuse = |what: &str| {
             let message = format!("relations of task {task} are refused: {what}");
-            Err(Fault::new(ErrorCode::Internal, message))
+            Err(Fault::internal(message))
         };
         if !job.settles(task.index) {
             return refuse("its span settles nothing");

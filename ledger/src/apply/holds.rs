@@ -226,17 +226,14 @@ impl Apply<'_> {
     /// Drops a chain's hold at an operator's request.
     pub(super) fn drop_hold(&mut self, id: HoldId) -> Result<Outcome, Fault> {
         let Some(hold) = self.ledger.holds.get(&id) else {
-            return Err(
-                Fault::new(ErrorCode::NotFound, format!("there is no hold {id}"))
-                    .hint("list the holds with: holdfast hold list"),
-            );
+            return Err(Fault::not_found(format!("there is no hold {id}"))
+                .hint("list the holds with: holdfast hold list"));
         };
         if self.is_used(hold) {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("hold {id} is needed by job {}", hold.job),
-            )
-            .hint("wait for the job, or cancel it"));
+            return Err(
+                Fault::precondition(format!("hold {id} is needed by job {}", hold.job))
+                    .hint("wait for the job, or cancel it"),
+            );
         }
         if hold.releasing.is_some() {
             return Ok(Outcome::NoOp);
@@ -272,10 +269,10 @@ impl Apply<'_> {
             return Ok(Outcome::NoOp);
         };
         let Some(releasing) = &mut hold.releasing else {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("hold {id} is still needed by job {}", hold.job),
-            ));
+            return Err(Fault::precondition(format!(
+                "hold {id} is still needed by job {}",
+                hold.job
+            )));
         };
         if !releasing.remove(member) {
             return Ok(Outcome::NoOp);

@@ -1,8 +1,8 @@
 //! Retention of schedules' chains, and when an expiry becomes due.
 
 use holdfast_types::{
-    ErrorCode, ExpireSpec, Fault, JobKind, KeepChange, Millis, RequestKey, ScheduleId,
-    ScheduledLayer, Timestamp,
+    ExpireSpec, Fault, JobKind, KeepChange, Millis, RequestKey, ScheduleId, ScheduledLayer,
+    Timestamp,
 };
 
 use super::Apply;
@@ -74,10 +74,9 @@ impl Apply<'_> {
     ) -> Result<Outcome, Fault> {
         let record = self.ledger.keeps.get_mut(&schedule);
         let Some(record) = record.filter(|record| record.due == Some(due)) else {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("no expiry of schedule {schedule} is due since {due}"),
-            ));
+            return Err(Fault::precondition(format!(
+                "no expiry of schedule {schedule} is due since {due}"
+            )));
         };
         record.due = None;
         record.last = Some((due, result.clone()));
@@ -101,14 +100,11 @@ impl Apply<'_> {
         });
         match other {
             None => Ok(()),
-            Some(job) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "job {} is already removing chains from '{}'",
-                    job.id(),
-                    spec.collection
-                ),
-            )
+            Some(job) => Err(Fault::precondition(format!(
+                "job {} is already removing chains from '{}'",
+                job.id(),
+                spec.collection
+            ))
             .hint("wait for that job to end, or resume or cancel it")),
         }
     }

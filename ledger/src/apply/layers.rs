@@ -32,20 +32,16 @@ impl Apply<'_> {
         let spec = Arc::clone(&job.spec);
         let sealed = job.sealed_part().filter(|(number, _)| *number == part);
         let (Some((_, entries)), Some(backup)) = (sealed, job.backup_mut()) else {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {id}: part {part} of the file list is not to be written"),
-            ));
+            return Err(Fault::precondition(format!(
+                "job {id}: part {part} of the file list is not to be written"
+            )));
         };
         if entries.len() as u64 != object.entries {
-            return Err(Fault::new(
-                ErrorCode::Corrupted,
-                format!(
-                    "job {id}: part {part} of the file list names {} objects instead of {}",
-                    object.entries,
-                    entries.len()
-                ),
-            ));
+            return Err(Fault::corrupted(format!(
+                "job {id}: part {part} of the file list names {} objects instead of {}",
+                object.entries,
+                entries.len()
+            )));
         }
         backup.list.written(object.clone());
         backup
@@ -70,10 +66,9 @@ impl Apply<'_> {
         let layer = layer(job, manifest, length, at);
         let backup = job.backup_mut().filter(|backup| backup.committing);
         let (Some(layer), Some(backup)) = (layer, backup) else {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {id}: its manifest is not to be written yet"),
-            ));
+            return Err(Fault::precondition(format!(
+                "job {id}: its manifest is not to be written yet"
+            )));
         };
         if backup.layer_expired {
             return Ok(Outcome::NoOp);
@@ -87,17 +82,15 @@ impl Apply<'_> {
             return if known {
                 Ok(Outcome::NoOp)
             } else {
-                Err(Fault::new(
-                    ErrorCode::Corrupted,
-                    format!("job {id} has committed another manifest before"),
-                ))
+                Err(Fault::corrupted(format!(
+                    "job {id} has committed another manifest before"
+                )))
             };
         }
         if backup.swept.is_some() {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {id} was swept: its manifest names objects that are gone"),
-            )
+            return Err(Fault::precondition(format!(
+                "job {id} was swept: its manifest names objects that are gone"
+            ))
             .hint("remove the manifest, or leave it: verify will report the layer as damaged"));
         }
         backup.committed = true;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_types::{
-    Epoch, ErrorCode, EventOutcome, Fault, IllegalTransition, JobEvent, JobId, JobKind, JobSpec,
-    JobState, Phase, TableName, Target, fail_point,
+    Epoch, EventOutcome, Fault, IllegalTransition, JobEvent, JobId, JobKind, JobSpec, JobState,
+    Phase, TableName, Target, fail_point,
 };
 
 use super::Apply;
@@ -288,7 +288,7 @@ fn missing_everywhere(job: &crate::job::Job) -> Option<Fault> {
                 "nothing of source {source} can be backed up: {}",
                 problem.text
             );
-            return Some(Fault::new(ErrorCode::FailedPrecondition, what));
+            return Some(Fault::precondition(what));
         }
         Target::Databases(names) => {
             let found: BTreeSet<_> = there.iter().map(|name| &name.database).collect();
@@ -317,27 +317,24 @@ fn missing_everywhere(job: &crate::job::Job) -> Option<Fault> {
         more => format!(" and {more} more"),
     };
     // A log-based source is read as of now, so the error gives no time.
-    let when = match spec.kind.is_logged() {
-        true => String::new(),
-        false => format!(" at {}", spec.end),
+    let when = if spec.kind.is_logged() {
+        String::new()
+    } else {
+        format!(" at {}", spec.end)
     };
     (!missing.is_empty()).then(|| {
-        Fault::new(
-            ErrorCode::NotFound,
-            format!(
-                "{what} {}{more} does not exist on any member of source {}{when}",
-                shown.join(", "),
-                spec.source,
-            ),
-        )
+        Fault::not_found(format!(
+            "{what} {}{more} does not exist on any member of source {}{when}",
+            shown.join(", "),
+            spec.source,
+        ))
         .hint("back up what there is: no member has this name, at least not as of that time")
     })
 }
 
 /// Builds the error for an illegal event, with a hint.
 fn explain(id: JobId, illegal: IllegalTransition) -> Fault {
-    let fault = Fault::new(ErrorCode::FailedPrecondition, illegal.to_string())
-        .context(format_args!("job {id}"));
+    let fault = Fault::precondition(illegal.to_string()).context(format_args!("job {id}"));
     let hint = match illegal.state {
         state if state.is_terminal() => "the job has ended: submit a new one if you still need it",
         JobState::PauseRequested => {

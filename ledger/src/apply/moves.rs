@@ -1,7 +1,7 @@
 //! Changes to sources whose servers have holds. A hold is released on the server that its member
 //! has left.
 
-use holdfast_types::{ErrorCode, Fault, HoldId, MemberName, MemberRecord, SourceRecord};
+use holdfast_types::{Fault, HoldId, MemberName, MemberRecord, SourceRecord};
 
 use super::Apply;
 use crate::hold::FormerHold;
@@ -21,9 +21,7 @@ impl Apply<'_> {
                 continue;
             }
             if let Some(member) = job.spec.members().into_iter().find(|member| !stays(member)) {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!(
+                return Err(Fault::precondition(format!(
                         "member {} of source {} cannot be moved or removed while job {} uses it",
                         member.name, source.name, job.id
                     ),

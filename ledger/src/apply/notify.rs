@@ -43,7 +43,7 @@ impl Apply<'_> {
         let name = &new.name;
         if new.sealed.as_bytes().len() + new.destination.len() > MAX_CHANNEL_BYTES {
             let message = format!("channel {name} is larger than {MAX_CHANNEL_BYTES} bytes");
-            return Err(Fault::new(ErrorCode::InvalidArgument, message));
+            return Err(Fault::invalid(message));
         }
         if let Some(source) = &new.source {
             self.registered(source)?;
@@ -57,8 +57,7 @@ impl Apply<'_> {
         }
         if old.is_none() && state.channels.len() >= MAX_CHANNELS {
             let message = format!("a cluster has at most {MAX_CHANNELS} notification channels");
-            return Err(Fault::new(ErrorCode::FailedPrecondition, message)
-                .hint("drop one with `holdfast notify drop`"));
+            return Err(Fault::precondition(message).hint("drop one with `holdfast notify drop`"));
         }
         let mut queue = old.map(|old| old.queue.clone()).unwrap_or_default();
         queue.retain(|message| {
@@ -196,7 +195,7 @@ fn message_of(notification: &Notification) -> QueuedMessage {
 fn check_text(text: &str) -> Result<(), Fault> {
     if text.len() > MAX_NOTIFICATION_TEXT {
         let message = format!("a notification's text has at most {MAX_NOTIFICATION_TEXT} bytes");
-        return Err(Fault::new(ErrorCode::InvalidArgument, message));
+        return Err(Fault::invalid(message));
     }
     Ok(())
 }

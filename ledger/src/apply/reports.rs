@@ -181,10 +181,9 @@ impl Apply<'_> {
                 | ReportBody::Collected(_)
                 | ReportBody::Done { .. },
                 _,
-            ) => Err(Fault::new(
-                ErrorCode::Internal,
-                format!("the report does not fit task {task}"),
-            )),
+            ) => Err(Fault::internal(format!(
+                "the report does not fit task {task}"
+            ))),
         }
     }
 
@@ -207,13 +206,10 @@ impl Apply<'_> {
             return Ok(());
         }
         if sequence > draft.next_sequence {
-            return Err(Fault::new(
-                ErrorCode::Internal,
-                format!(
-                    "batch {sequence} of the plan of task {task} came instead of batch {}",
-                    draft.next_sequence
-                ),
-            ));
+            return Err(Fault::internal(format!(
+                "batch {sequence} of the plan of task {task} came instead of batch {}",
+                draft.next_sequence
+            )));
         }
         draft
             .add(relations, spans, last, described)
@@ -406,9 +402,10 @@ pub(super) fn with_task_context(job: &Job, index: u32, fault: &Fault) -> Fault {
     let place = job.describe_task(index);
     // Most worker errors already name the member and the operation.
     let member = place.split(',').next().unwrap_or(&place);
-    match fault.message.contains(member) {
-        true => fault.clone(),
-        false => fault.clone().context(place),
+    if fault.message.contains(member) {
+        fault.clone()
+    } else {
+        fault.clone().context(place)
     }
 }
 
@@ -434,10 +431,9 @@ fn epoch_status(job: &Job, index: u32, epoch: Epoch) -> EpochStatus {
 /// Validates a checkpoint by the rules in the module's table. Returns `false` for a repeated one.
 fn validate_checkpoint(job: &Job, task: TaskId, checkpoint: &Checkpoint) -> Result<bool, Fault> {
     let refuse = |what: &str| {
-        Err(Fault::new(
-            ErrorCode::Internal,
-            format!("checkpoint of task {task} is refused: {what}"),
-        ))
+        Err(Fault::internal(format!(
+            "checkpoint of task {task} is refused: {what}"
+        )))
     };
     let place = job.tasks.locate(task.index);
     let end = place

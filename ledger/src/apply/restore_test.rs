@@ -64,7 +64,7 @@ impl Apply<'_> {
     fn restore_test_mut(&mut self, full: ScheduleId) -> Result<&mut RestoreTestRecord, Fault> {
         self.ledger.restore_tests.get_mut(&full).ok_or_else(|| {
             let message = format!("schedule {full} has no restore test");
-            Fault::new(ErrorCode::NotFound, message).hint(format!(
+            Fault::not_found(message).hint(format!(
                 "add one with --prove weekly, or in SQL with CREATE SCHEDULE FOR RESTORE TEST OF SCHEDULE {full}"
             ))
         })
@@ -73,9 +73,7 @@ impl Apply<'_> {
     fn run_restore_test(&mut self, full: ScheduleId) -> Result<Outcome, Fault> {
         self.restore_test_mut(full)?;
         let schedule = self.schedule_mut(full)?.clone();
-        let refuse = |message: String, hint: String| {
-            Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(hint))
-        };
+        let refuse = |message: String, hint: String| Err(Fault::precondition(message).hint(hint));
         if schedule.paused {
             return refuse(
                 format!("schedule {full} is paused, and so is its restore test"),
@@ -104,10 +102,9 @@ impl Apply<'_> {
         let at = self.at;
         let record = self.restore_test_mut(full)?;
         if record.next_run != due {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("no restore test of schedule {full} is due at {due}"),
-            ));
+            return Err(Fault::precondition(format!(
+                "no restore test of schedule {full} is due at {due}"
+            )));
         }
         record.last_due = Some(due);
         record.run_at(next);
@@ -138,8 +135,7 @@ impl Apply<'_> {
             return Ok(());
         };
         let message = format!("job {} is a restore test of schedule {full}", job.id);
-        Err(Fault::new(ErrorCode::FailedPrecondition, message)
-            .hint("wait for that job, or cancel it"))
+        Err(Fault::precondition(message).hint("wait for that job, or cancel it"))
     }
 
     /// Refuses to drop the scratch source of a restore test.
@@ -152,7 +148,7 @@ impl Apply<'_> {
         let message = format!(
             "source {source} cannot be dropped while the restore test of schedule {full} uses it"
         );
-        Err(Fault::new(ErrorCode::FailedPrecondition, message)
+        Err(Fault::precondition(message)
             .hint("give that restore test another scratch source, or remove it"))
     }
 
@@ -221,7 +217,7 @@ fn compare_rows(job: &Job) -> Result<(), Fault> {
         return Ok(());
     }
     let message = format!("{loaded} rows were loaded, but the scratch databases have {counted}");
-    Err(Fault::new(ErrorCode::Corrupted, message).hint("check the scratch source and the backup"))
+    Err(Fault::corrupted(message).hint("check the scratch source and the backup"))
 }
 
 /// Returns why a terminal job is not a pass.
@@ -235,13 +231,13 @@ fn failure(job: &Job) -> Option<Fault> {
                 1 => format!("the restore had a problem: {first}"),
                 _ => format!("the restore had several problems; the first: {first}"),
             };
-            Some(Fault::new(ErrorCode::FailedPrecondition, message))
+            Some(Fault::precondition(message))
         }
         JobState::RevertFailed => {
             let cause = job.fault().cloned().unwrap_or_else(cancelled).message;
             let message = format!("{cause}; its scratch databases could not be dropped");
             let hint = format!("in PostgreSQL, drop the databases named holdfast_restore_{id}_…");
-            Some(Fault::new(ErrorCode::FailedPrecondition, message).hint(hint))
+            Some(Fault::precondition(message).hint(hint))
         }
         _ => Some(job.fault().cloned().unwrap_or_else(cancelled)),
     }

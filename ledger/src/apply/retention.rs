@@ -1,6 +1,6 @@
 //! Clean-up of terminal jobs.
 
-use holdfast_types::{ByteCount, ErrorCode, Fault, JobId, Millis};
+use holdfast_types::{ByteCount, Fault, JobId, Millis};
 
 use super::Apply;
 use crate::job::Job;
@@ -22,10 +22,9 @@ impl Apply<'_> {
         let job = self.job_mut(id)?;
         let state = job.state;
         let Some(backup) = job.backup_mut().filter(|_| state.is_terminal()) else {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {id} ({state}) has nothing to sweep"),
-            ));
+            return Err(Fault::precondition(format!(
+                "job {id} ({state}) has nothing to sweep"
+            )));
         };
         if backup.swept.is_some() {
             return Ok(Outcome::NoOp);

@@ -109,7 +109,7 @@ impl Apply<'_> {
 
     pub(super) fn schedule_mut(&mut self, id: ScheduleId) -> Result<&mut ScheduleRecord, Fault> {
         self.ledger.schedules.get_mut(&id).ok_or_else(|| {
-            Fault::new(ErrorCode::NotFound, format!("there is no schedule {id}"))
+            Fault::not_found(format!("there is no schedule {id}"))
                 .hint("list the schedules with: holdfast schedule list")
         })
     }
@@ -145,17 +145,15 @@ impl Apply<'_> {
                 }
             }
             ScheduleVerb::RunNow if record.paused => {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!("schedule {id} is paused, so it cannot run now"),
-                )
+                return Err(Fault::precondition(format!(
+                    "schedule {id} is paused, so it cannot run now"
+                ))
                 .hint(format!("resume it first: holdfast schedule resume {id}")));
             }
             ScheduleVerb::RunNow if record.waits_for_full => {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!("schedule {id} waits for its first full backup"),
-                )
+                return Err(Fault::precondition(format!(
+                    "schedule {id} waits for its first full backup"
+                ))
                 .hint("run the schedule of its full backups"));
             }
             ScheduleVerb::RunNow => record.run_at(at),
@@ -236,9 +234,7 @@ impl Apply<'_> {
         if self.schedule_mut(incremental)?.former_keys.len() < MAX_FORMER_KEYS {
             return Ok(());
         }
-        Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!(
+        Err(Fault::precondition(format!(
                 "the keys of schedule {full} were changed {MAX_FORMER_KEYS} times since the last incremental, and the old keys must be kept until the next one"
             ),
         )
@@ -293,17 +289,16 @@ impl Apply<'_> {
             && let Some(other) = self.known(*job).and_then(|job| job.scheduled)
             && other != run
         {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {job} is another run, of schedule {}", other.schedule),
-            ));
+            return Err(Fault::precondition(format!(
+                "job {job} is another run, of schedule {}",
+                other.schedule
+            )));
         }
         let record = self.schedule_mut(id)?;
         if record.next_run != Some(due) {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("no run of schedule {id} is due at {due}"),
-            ));
+            return Err(Fault::precondition(format!(
+                "no run of schedule {id} is due at {due}"
+            )));
         }
         record.last_due = Some(due);
         record.run_at(next);
@@ -399,13 +394,10 @@ impl Apply<'_> {
         let mut all = self.ledger.schedules.values();
         match all.find(|schedule| schedule.template.source == *source) {
             None => self.check_not_scratch(source),
-            Some(schedule) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "source {source} cannot be dropped while schedule {} backs it up",
-                    schedule.id
-                ),
-            )
+            Some(schedule) => Err(Fault::precondition(format!(
+                "source {source} cannot be dropped while schedule {} backs it up",
+                schedule.id
+            ))
             .hint(format!(
                 "drop the schedule first: holdfast schedule drop {}",
                 schedule.id
@@ -458,10 +450,9 @@ fn taken(id: ScheduleId) -> Fault {
 
 fn check_label(label: &str) -> Result<(), Fault> {
     if label.is_empty() || label.len() > MAX_LABEL_BYTES {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("a schedule's label must have 1 to {MAX_LABEL_BYTES} bytes"),
-        ));
+        return Err(Fault::invalid(format!(
+            "a schedule's label must have 1 to {MAX_LABEL_BYTES} bytes"
+        )));
     }
     Ok(())
 }
@@ -469,10 +460,9 @@ fn check_label(label: &str) -> Result<(), Fault> {
 /// Checks only the length of a cadence. The proposer validates its meaning.
 pub(super) fn check_cron(cron: &str) -> Result<(), Fault> {
     if cron.is_empty() || cron.len() > MAX_CRON_BYTES {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("a schedule's cron expression must have 1 to {MAX_CRON_BYTES} bytes"),
-        ));
+        return Err(Fault::invalid(format!(
+            "a schedule's cron expression must have 1 to {MAX_CRON_BYTES} bytes"
+        )));
     }
     Ok(())
 }

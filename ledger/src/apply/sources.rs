@@ -37,9 +37,10 @@ impl Apply<'_> {
         if before == source {
             return Ok(Outcome::NoOp);
         }
-        match track_moves {
-            true => self.check_stays_for_jobs(&source)?,
-            false => self.check_idle(&source.name, "updated")?,
+        if track_moves {
+            self.check_stays_for_jobs(&source)?
+        } else {
+            self.check_idle(&source.name, "updated")?
         }
         self.check_keeps_held(&source)?;
         if track_moves {
@@ -77,11 +78,10 @@ impl Apply<'_> {
         if before.kind == source.kind {
             return Ok(());
         }
-        Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("source {} is of kind {}", source.name, before.kind),
+        Err(
+            Fault::invalid(format!("source {} is of kind {}", source.name, before.kind))
+                .hint("the kind of a source cannot change: register another source"),
         )
-        .hint("the kind of a source cannot change: register another source"))
     }
 
     /// Looks up a registered source.
@@ -99,7 +99,7 @@ impl Apply<'_> {
             } else {
                 format!("the registered sources are {}", known.join(", "))
             };
-            Fault::new(ErrorCode::NotFound, format!("there is no source {name}")).hint(hint)
+            Fault::not_found(format!("there is no source {name}")).hint(hint)
         })
     }
 
@@ -110,13 +110,10 @@ impl Apply<'_> {
         });
         match busy {
             None => Ok(()),
-            Some(job) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "source {name} cannot be {what} while job {} works on it",
-                    job.id
-                ),
-            )
+            Some(job) => Err(Fault::precondition(format!(
+                "source {name} cannot be {what} while job {} works on it",
+                job.id
+            ))
             .hint("wait for the job, or cancel it")),
         }
     }
@@ -132,13 +129,10 @@ impl Apply<'_> {
             let stays =
                 |name: &MemberName| source.members.iter().any(|member| member.name == *name);
             if let Some(gone) = chain.members.iter().find(|name| !stays(name)) {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!(
-                        "member {gone} of source {} keeps history for a chain of backups (hold {})",
-                        source.name, hold.id
-                    ),
-                )
+                return Err(Fault::precondition(format!(
+                    "member {gone} of source {} keeps history for a chain of backups (hold {})",
+                    source.name, hold.id
+                ))
                 .hint(format!("release it first: holdfast hold drop {}", hold.id)));
             }
         }
@@ -151,13 +145,10 @@ impl Apply<'_> {
             .find(|hold| hold.source == *name && hold.chain.is_some() && hold.releasing.is_none());
         match kept {
             None => Ok(()),
-            Some(hold) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "source {name} keeps history for a chain of backups (hold {})",
-                    hold.id
-                ),
-            )
+            Some(hold) => Err(Fault::precondition(format!(
+                "source {name} keeps history for a chain of backups (hold {})",
+                hold.id
+            ))
             .hint(format!("release it first: holdfast hold drop {}", hold.id))),
         }
     }
@@ -188,7 +179,7 @@ impl Apply<'_> {
 
 /// Validates a source's members, which must have unique names, and sorts them by name.
 fn checked(source: &SourceRecord) -> Result<SourceRecord, Fault> {
-    let refuse = |what: String| Err(Fault::new(ErrorCode::InvalidArgument, what));
+    let refuse = |what: String| Err(Fault::invalid(what));
     let mut source = source.clone();
     if source.members.is_empty() {
         return refuse(format!("source {} has no members", source.name));

@@ -52,8 +52,9 @@ impl Apply<'_> {
             }
             JobSpec::Follow(_) => {
                 let message = "a follow job cannot be submitted";
-                return Err(Fault::new(ErrorCode::InvalidArgument, message)
-                    .hint("take a backup with the option recovery_point"));
+                return Err(
+                    Fault::invalid(message).hint("take a backup with the option recovery_point")
+                );
             }
         };
         self.check_not_expiring(spec)?;
@@ -168,34 +169,33 @@ impl Apply<'_> {
     ) -> Result<(), Fault> {
         let record = self.registered(source)?;
         if record.kind != kind {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("source {source} is of kind {}, not {kind}", record.kind),
-            ));
+            return Err(Fault::invalid(format!(
+                "source {source} is of kind {}, not {kind}",
+                record.kind
+            )));
         }
         let mut seen = BTreeSet::new();
         for member in members {
             if !record.members.iter().any(|known| known.name == member.name) {
-                return Err(Fault::new(
-                    ErrorCode::NotFound,
-                    format!("source {source} has no member {}", member.name),
-                )
+                return Err(Fault::not_found(format!(
+                    "source {source} has no member {}",
+                    member.name
+                ))
                 .hint(format!(
                     "see its members with: holdfast source show {source}"
                 )));
             }
             if !seen.insert(&member.name) {
-                return Err(Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!("member {} is named twice", member.name),
-                ));
+                return Err(Fault::invalid(format!(
+                    "member {} is named twice",
+                    member.name
+                )));
             }
         }
         if seen.is_empty() {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("no member of source {source} is named"),
-            ));
+            return Err(Fault::invalid(format!(
+                "no member of source {source} is named"
+            )));
         }
         Ok(())
     }
@@ -209,23 +209,21 @@ impl Apply<'_> {
             spec.members.iter().map(|m| &m.member),
         )?;
         if spec.path.incremental.is_some() != spec.parent.is_some() {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "'{}' is the place of {}",
-                    spec.path,
-                    if spec.parent.is_some() {
-                        "a full backup, and this one is incremental"
-                    } else {
-                        "an incremental backup, and this one is full"
-                    }
-                ),
-            ));
+            return Err(Fault::invalid(format!(
+                "'{}' is the place of {}",
+                spec.path,
+                if spec.parent.is_some() {
+                    "a full backup, and this one is incremental"
+                } else {
+                    "an incremental backup, and this one is full"
+                }
+            )));
         }
         self.check_target_free(spec)?;
-        match spec.is_compaction() {
-            true => self.check_compaction(spec)?,
-            false => self.check_chain(spec)?,
+        if spec.is_compaction() {
+            self.check_compaction(spec)?
+        } else {
+            self.check_chain(spec)?
         }
         self.check_hold(spec)?;
         Ok(spec.parent.as_ref().map_or(spec.end, |parent| parent.end))
@@ -256,9 +254,7 @@ impl Apply<'_> {
             }
             if job.state.is_terminal() {
                 if job.may_have_manifest() {
-                    return Err(Fault::new(
-                        ErrorCode::FailedPrecondition,
-                        format!(
+                    return Err(Fault::precondition(format!(
                             "job {} ended while it was writing the manifest of '{}' in '{}'",
                             job.id, other.path, spec.collection
                         ),
@@ -274,11 +270,10 @@ impl Apply<'_> {
             } else {
                 format!("the chain '{}' in '{}'", spec.path.full, spec.collection)
             };
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {} is writing to {what}", job.id),
-            )
-            .hint("wait for that job, or cancel it"));
+            return Err(
+                Fault::precondition(format!("job {} is writing to {what}", job.id))
+                    .hint("wait for that job, or cancel it"),
+            );
         }
         Ok(())
     }
@@ -344,10 +339,7 @@ impl Apply<'_> {
 
 fn check_layers(layers: usize) -> Result<(), Fault> {
     if layers == 0 {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            "the job names no layer to read",
-        ));
+        return Err(Fault::invalid("the job names no layer to read"));
     }
     Ok(())
 }

@@ -14,10 +14,9 @@ impl Apply<'_> {
     pub(super) fn put_user(&mut self, user: &UserRecord, alter: bool) -> Result<Outcome, Fault> {
         let name = &user.name;
         if user.sealed.as_bytes().len() > MAX_BYTES {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the verifier of user {name} is longer than {MAX_BYTES} bytes"),
-            ));
+            return Err(Fault::invalid(format!(
+                "the verifier of user {name} is longer than {MAX_BYTES} bytes"
+            )));
         }
         let before = self.ledger.users.get(name);
         let created_at = match (before, alter) {
@@ -64,6 +63,6 @@ impl Apply<'_> {
 }
 
 pub(super) fn unknown(name: &UserName) -> Fault {
-    Fault::new(ErrorCode::NotFound, format!("there is no user {name}"))
+    Fault::not_found(format!("there is no user {name}"))
         .hint("list the users with `holdfast user list`")
 }

@@ -19,11 +19,8 @@ impl Apply<'_> {
         version: &str,
     ) -> Result<Outcome, Fault> {
         if !(1..=MAX_SLOTS).contains(&slots) {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("worker {id} offers {slots} slots"),
-            )
-            .hint(format!("offer 1 to {MAX_SLOTS}")));
+            return Err(Fault::invalid(format!("worker {id} offers {slots} slots"))
+                .hint(format!("offer 1 to {MAX_SLOTS}")));
         }
         let mut record = WorkerRecord {
             id: id.clone(),
@@ -50,10 +47,9 @@ impl Apply<'_> {
             let held = u32::try_from(before.leases.len()).unwrap_or(u32::MAX);
             let held = held.saturating_sub(before.following);
             if slots < held {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!("worker {id} holds {held} tasks and offers {slots} slots"),
-                )
+                return Err(Fault::precondition(format!(
+                    "worker {id} holds {held} tasks and offers {slots} slots"
+                ))
                 .hint("release leases before offering fewer slots"));
             }
             record.registered_at = before.registered_at;

@@ -42,9 +42,10 @@ pub(super) fn check_job(ledger: &Ledger, job: &Job, findings: &mut Violations) {
         let layer = ledger.catalogue.layer(&spec.collection, &spec.path);
         findings.expect(
             InvariantId::J6,
-            match backup.layer_expired {
-                true => layer.is_none_or(|layer| layer.job != id),
-                false => layer.is_some_and(|layer| layer.job == id && layer.objects == written),
+            if backup.layer_expired {
+                layer.is_none_or(|layer| layer.job != id)
+            } else {
+                layer.is_some_and(|layer| layer.job == id && layer.objects == written)
             },
             || format!("the layer of job {id} is not in the catalogue, or counts other objects"),
         );

@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use holdfast_types::{
-    ConnectionRecord, ErrorCode, Fault, Findings, JobId, Notification, RequestKey, RoleGrant,
-    SourceRecord, UserName, UserRecord,
+    ConnectionRecord, Fault, Findings, JobId, Notification, RequestKey, RoleGrant, SourceRecord,
+    UserName, UserRecord,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -35,8 +35,8 @@ impl Ledger {
     /// Reads a snapshot that [`Ledger::write_snapshot`] wrote, in this version or an earlier one.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`], with the section's name, for truncated or damaged bytes.
-    /// [`ErrorCode::Unsupported`] for a newer version. [`ErrorCode::Unavailable`] if the reader
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted), with the section's name, for truncated or damaged bytes.
+    /// [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) for a newer version. [`ErrorCode::Unavailable`](holdfast_types::ErrorCode::Unavailable) if the reader
     /// fails.
     pub fn read_snapshot(input: impl Read) -> Result<Self, Fault> {
         let mut reader = SectionReader { input, next: 0 };
@@ -100,9 +100,7 @@ impl<R: Read> SectionReader<R> {
         match u16::from_le_bytes(version) {
             known @ 1..=SNAPSHOT_VERSION => Ok(known),
             0 => Err(corrupted("the ledger snapshot has an unknown version")),
-            newer => Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
+            newer => Err(Fault::unsupported(format!(
                     "the ledger snapshot has version {newer}, and this build reads up to {SNAPSHOT_VERSION}"
                 ),
             )
@@ -183,13 +181,10 @@ impl<R: Read> SectionReader<R> {
     }
 
     fn failed(&self, error: &io::Error, what: &str) -> Fault {
-        Fault::new(
-            ErrorCode::Unavailable,
-            format!(
-                "section {} ({what}) of the ledger snapshot cannot be read: {error}",
-                self.next
-            ),
-        )
+        Fault::unavailable(format!(
+            "section {} ({what}) of the ledger snapshot cannot be read: {error}",
+            self.next
+        ))
     }
 }
 
@@ -353,5 +348,5 @@ fn check_complete(ledger: &Ledger) -> Result<(), Fault> {
 }
 
 fn corrupted(what: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::Corrupted, what)
+    Fault::corrupted(what)
 }

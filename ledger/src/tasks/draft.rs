@@ -176,10 +176,7 @@ impl PlanDraft {
 }
 
 fn malformed(relation: RelationId, what: String) -> Fault {
-    Fault::new(
-        ErrorCode::Internal,
-        format!("the plan is malformed: relation {relation} {what}"),
-    )
+    Fault::internal(format!("the plan is malformed: relation {relation} {what}"))
 }
 
 fn gap(relation: RelationId) -> Fault {

@@ -195,7 +195,7 @@ fn unknown_things_are_named() {
     let mut world = World::new();
     let fault = world.refused(Action::FailJob {
         job: JobId(404),
-        fault: holdfast_types::Fault::new(ErrorCode::Internal, "x"),
+        fault: holdfast_types::Fault::internal("x"),
     });
     assert_eq!(fault.code, ErrorCode::NotFound);
     assert!(fault.message.contains("404"));

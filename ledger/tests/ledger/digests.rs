@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{Action, Outcome, Setting, encode_command, encode_outcome};
 use holdfast_types::{
-    AsOf, ControlVerb, Digest, ErrorCode, Fault, JobSpec, ScheduleId, ScheduleVerb, Timestamp,
+    AsOf, ControlVerb, Digest, Fault, JobSpec, ScheduleId, ScheduleVerb, Timestamp,
 };
 
 use crate::specs;
@@ -40,7 +40,7 @@ fn reworded_refusals_keep_the_digest_of_level_0() {
         verb,
         reason: None,
     };
-    let fault = Fault::new(ErrorCode::Internal, "late");
+    let fault = Fault::internal("late");
     for (action, end) in [
         (
             control(ControlVerb::Pause),

@@ -116,7 +116,7 @@ fn what_cannot_be_removed_ends_the_job() {
         world.done(Action::StartJob { job });
         begin(&mut world, job, "full-000010");
         verb.map(|verb| world.control(job, verb));
-        let fault = Fault::new(ErrorCode::FailedPrecondition, "the bucket is gone");
+        let fault = Fault::precondition("the bucket is gone");
         world.apply(Action::FailJob { job, fault });
         assert_eq!(world.state(job), end, "{verb:?}");
         assert_eq!(world.ledger.pending_effects(), []);

@@ -181,7 +181,7 @@ fn a_failed_incremental_is_not_repeated_at_once() {
     let mut chain = FollowedChain::new();
     chain.report(25, true);
     let job = chain.backup().expect("an incremental").id();
-    let fault = Fault::new(ErrorCode::Internal, "broken");
+    let fault = Fault::internal("broken");
     chain.world.apply(Action::FailJob { job, fault });
     chain.world.now = chain.world.now.plus(Millis(590_000));
     chain.report(26, true);
@@ -260,7 +260,7 @@ fn a_paused_follower_ends_with_its_hold() {
 #[test]
 fn a_follower_outlasts_a_permanent_error() {
     let mut chain = FollowedChain::new();
-    let fault = Fault::new(ErrorCode::FailedPrecondition, "wrong password");
+    let fault = Fault::precondition("wrong password");
     let body = ReportBody::FailedBy { party: None, fault };
     chain.world.accepted(&chain.tasks[0], body);
     assert_eq!(chain.world.state(chain.job), JobState::Running);

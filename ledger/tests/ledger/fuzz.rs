@@ -94,7 +94,7 @@ impl Fuzz {
             },
             5 if b.is_multiple_of(12) => Action::FailJob {
                 job: self.job(a),
-                fault: Fault::new(ErrorCode::Internal, "outside of any task"),
+                fault: Fault::internal("outside of any task"),
             },
             5 | 6 => self.grant(a, b),
             1 | 7..=10 | 20..=23 => self.good_report(a, b)?,
@@ -148,7 +148,7 @@ impl Fuzz {
                 job: self.job(a),
                 member: (b.is_multiple_of(4)).then_some(u32::from(b / 4 % 3)),
                 party: party(b / 16).unwrap_or(Party::Worker),
-                fault: Fault::new(ErrorCode::Unavailable, "a store is away"),
+                fault: Fault::unavailable("a store is away"),
             },
             _ => {
                 let effect = pick(self.ledger().pending_effects(), a)?;
@@ -275,12 +275,13 @@ impl Fuzz {
                     ErrorCode::HistoryGone,
                 ];
                 let fault = Fault::new(codes[usize::from(b / 16 % 4)], "a failure");
-                match (b / 64).is_multiple_of(2) {
-                    true => ReportBody::Failed { fault },
-                    false => ReportBody::FailedBy {
+                if (b / 64).is_multiple_of(2) {
+                    ReportBody::Failed { fault }
+                } else {
+                    ReportBody::FailedBy {
                         party: party(b / 128),
                         fault,
-                    },
+                    }
                 }
             }
             2 => ReportBody::Notes {
@@ -420,7 +421,7 @@ impl Fuzz {
                     result: Box::new(match b % 8 {
                         0 => RunResult::Skipped,
                         1 => RunResult::Refused(Fault::new(ErrorCode::ChainRule, "broken")),
-                        2 => RunResult::Refused(Fault::new(ErrorCode::Unavailable, "no store")),
+                        2 => RunResult::Refused(Fault::unavailable("no store")),
                         _ => RunResult::Job(self.job(b / 8)),
                     }),
                     opened_by: (!b.is_multiple_of(3)).then_some(u32::from(b / 3 % 3)),

@@ -82,7 +82,7 @@ fn a_failed_incremental_leaves_the_hold_where_it_was() {
     let job = world.submit(JobSpec::Backup(on(&base, hold, 20)));
     world.done(Action::StartJob { job });
     let plan = world.lease_all(job).remove(0);
-    let fault = Fault::new(ErrorCode::Corrupted, "as the test wishes");
+    let fault = Fault::corrupted("as the test wishes");
     world.accepted(&plan, ReportBody::Failed { fault });
     world.run_to_end();
     assert_eq!(world.state(job), JobState::Failed);
@@ -99,7 +99,7 @@ fn a_hold_that_is_given_up_waits_for_the_last_worker_and_no_longer() {
     let job = world.submit(JobSpec::Backup(on(&base, hold, 20)));
     world.done(Action::StartJob { job });
     let plans = world.lease_all(job);
-    let fault = Fault::new(ErrorCode::Corrupted, "as the test wishes");
+    let fault = Fault::corrupted("as the test wishes");
     world.accepted(&plans[0], ReportBody::Failed { fault });
     assert_eq!(world.state(job), JobState::Failed);
     world.done(Action::DropHold { hold });

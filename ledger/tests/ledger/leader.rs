@@ -77,9 +77,8 @@ pub(crate) fn perform(world: &World, effect: &Effect) -> Option<Action> {
         Effect::ExpireChain { job, chain } => {
             let (job, chain) = (*job, chain.clone());
             let found = world.ledger.job(job)?;
-            Some(match found.expiring() == Some(chain.as_str()) {
-                false => Action::BeginExpiry { job, chain },
-                true => Action::ChainExpired {
+            Some(if found.expiring() == Some(chain.as_str()) {
+                Action::ChainExpired {
                     job,
                     chain,
                     removed: ExpiredChain {
@@ -88,7 +87,9 @@ pub(crate) fn perform(world: &World, effect: &Effect) -> Option<Action> {
                         refused: 0,
                     },
                     note: None,
-                },
+                }
+            } else {
+                Action::BeginExpiry { job, chain }
             })
         }
         Effect::SweepJob { job } => Some(Action::JobSwept {

@@ -289,7 +289,7 @@ fn of_two_incrementals_at_once_the_second_is_refused() {
 fn a_full_that_fails_or_is_cancelled_keeps_nothing_and_one_that_starts_no_chain_neither() {
     let fail = |world: &mut World, job: JobId| {
         let view = world.lease_all(job).remove(0);
-        let fault = Fault::new(ErrorCode::FailedPrecondition, "as the test wishes");
+        let fault = Fault::precondition("as the test wishes");
         world.accepted(&view, ReportBody::Failed { fault });
     };
     let cancel = |world: &mut World, job: JobId| {

@@ -303,7 +303,7 @@ fn a_job_without_a_worker_waits_for_one() {
         job: id,
         member,
         party: Party::Worker,
-        fault: Fault::new(ErrorCode::Unavailable, "no live worker"),
+        fault: Fault::unavailable("no live worker"),
     };
     world.expire("eu", 1, false);
     world.apply(none(Some(0)));
@@ -335,7 +335,7 @@ fn a_job_that_cannot_be_taken_up_waits_too() {
             job: id,
             member: None,
             party: Party::Store(0),
-            fault: Fault::new(ErrorCode::Unavailable, "no answer"),
+            fault: Fault::unavailable("no answer"),
         });
         world.now = world.now.plus(MINUTE);
     }
@@ -352,7 +352,7 @@ fn a_job_that_rests_waits_for_nobody() {
         job: id,
         member: None,
         party: Party::Store(0),
-        fault: Fault::new(ErrorCode::Unavailable, "no answer"),
+        fault: Fault::unavailable("no answer"),
     };
     assert_eq!(world.apply(away), Outcome::State(JobState::Paused));
     assert!(!job(&world, id).may_wait());
@@ -368,7 +368,7 @@ fn a_party_is_found_by_whatever_name_it_was_blamed() {
         member: None,
         // The collection has only one store.
         party: Party::Store(7),
-        fault: Fault::new(ErrorCode::Unavailable, "no answer"),
+        fault: Fault::unavailable("no answer"),
     });
     let record = job(&world, id);
     for party in [Party::Store(7), Party::Store(0), Party::Member] {

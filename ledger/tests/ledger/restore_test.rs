@@ -53,7 +53,7 @@ pub(crate) fn drawn(ledger: &Ledger, now: Timestamp, a: u16, b: u16) -> Action {
         _ => RestoreTestChange::Fire {
             due: ledger.restore_test(schedule).map_or(now, |it| it.next_run),
             next,
-            error: (b % 8 == 5).then(|| Fault::new(ErrorCode::NotFound, "no chain")),
+            error: (b % 8 == 5).then(|| Fault::not_found("no chain")),
         },
     };
     change(schedule, drawn)
@@ -136,7 +136,7 @@ pub(crate) fn commands() -> Vec<Command> {
     world.done(change(FULL, set("@daily", world.now, Some("app"))));
     world.apply(change(FULL, RestoreTestChange::RunNow));
     pass(&mut world);
-    fire(&mut world, Some(Fault::new(ErrorCode::NotFound, "gone")));
+    fire(&mut world, Some(Fault::not_found("gone")));
     let (_, finish) = loaded(&mut world);
     complete(&mut world, &finish);
     world.log.into_iter().map(|(_, command)| command).collect()
@@ -193,7 +193,7 @@ fn a_problem_a_missing_row_and_a_cancellation_are_no_pass() {
     drop_scratch(&mut world, job);
     assert_eq!(code(&world), Some(ErrorCode::Cancelled));
 
-    fire(&mut world, Some(Fault::new(ErrorCode::NotFound, "gone")));
+    fire(&mut world, Some(Fault::not_found("gone")));
     assert_eq!(code(&world), Some(ErrorCode::NotFound));
     let last_pass = record(&world).last_pass.and_then(|it| it.restore);
     assert_eq!(last_pass.map(|it| it.job), Some(passed));

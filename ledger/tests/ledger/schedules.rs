@@ -257,7 +257,7 @@ fn what_follows_a_failure_is_as_wished() {
         };
         alter(&mut world, INCREMENTAL, change);
         world.now = at(30);
-        let fault = Fault::new(ErrorCode::Unavailable, "no store");
+        let fault = Fault::unavailable("no store");
         let run = fire(FULL, at(10), at(100), RunResult::Refused(fault));
         world.done(run);
         let failed = record(&world, FULL);

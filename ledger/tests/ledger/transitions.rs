@@ -98,7 +98,7 @@ fn bring(state: JobState, cannot_succeed: bool) -> Option<(World, JobId)> {
     let job = world.submit(specs::restore("app", &["eu"]));
     let fail = Action::FailJob {
         job,
-        fault: Fault::new(ErrorCode::Internal, "a reason"),
+        fault: Fault::internal("a reason"),
     };
     if state == JobState::Pending {
         return (!cannot_succeed).then_some((world, job));
@@ -130,7 +130,7 @@ fn bring(state: JobState, cannot_succeed: bool) -> Option<(World, JobId)> {
                 JobState::RevertFailed => world.accepted(
                     &revert,
                     ReportBody::Failed {
-                        fault: Fault::new(ErrorCode::Internal, "it does not go"),
+                        fault: Fault::internal("it does not go"),
                     },
                 ),
                 _ => {}

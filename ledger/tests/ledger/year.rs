@@ -273,9 +273,10 @@ fn play(seed: u64) {
         let step = 30 * MINUTE;
         let now = year.world.now;
         let soon = now.plus(Millis(MINUTE / 2 + year.dice.below(step)));
-        year.world.now = match next > now {
-            true => soon.min(next.plus(Millis(500))),
-            false => now.plus(Millis(MINUTE / 4)),
+        year.world.now = if next > now {
+            soon.min(next.plus(Millis(500)))
+        } else {
+            now.plus(Millis(MINUTE / 4))
         };
         if year.world.now >= year.dead_until {
             year.tick_schedules();

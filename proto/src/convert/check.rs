@@ -125,9 +125,10 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
                 },
                 (0, false) => {
                     let spec = restore_from_wire(&wire.restore)?;
-                    match wire.definitions {
-                        true => CheckWhat::Definitions(spec, wire.restore_member),
-                        false => CheckWhat::Restore(spec, wire.restore_member),
+                    if wire.definitions {
+                        CheckWhat::Definitions(spec, wire.restore_member)
+                    } else {
+                        CheckWhat::Restore(spec, wire.restore_member)
                     }
                 }
                 (hold, _) => CheckWhat::Hold(HoldId(hold)),
@@ -139,9 +140,10 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
 /// Encodes a specification, paired with its job options if it has any. A worker that does not know
 /// the options then rejects it.
 fn restore_to_wire(spec: &RestoreSpec) -> Bytes {
-    match spec.job_options.is_default() {
-        true => to_json(spec),
-        false => to_json(&(spec, &spec.job_options)),
+    if spec.job_options.is_default() {
+        to_json(spec)
+    } else {
+        to_json(&(spec, &spec.job_options))
     }
 }
 
@@ -190,7 +192,7 @@ impl From<v1::CheckDone> for CheckAnswer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_types::{ErrorCode, Locality};
+    use holdfast_types::Locality;
 
     fn restore() -> RestoreSpec {
         RestoreSpec {
@@ -256,7 +258,7 @@ mod tests {
             let back = CheckOrder::try_from(v1::CheckOrder::from(&order));
             assert_eq!(back, Ok(order));
         }
-        let fault = Fault::new(ErrorCode::Unavailable, "nobody answers").hint("start it");
+        let fault = Fault::unavailable("nobody answers").hint("start it");
         let report = CheckReport {
             report: Bytes::from_static(b"{}"),
             holds: vec![v1::HoldStanding {

@@ -147,9 +147,10 @@ impl TryFrom<v1::TaskGrant> for Grant {
                 start: wire_to_sealed(&span.start),
                 end: wire_to_sealed(&span.end),
                 frontier: wire_to_sealed(&span.frontier),
-                record: match span.relation_record.is_empty() {
-                    true => None,
-                    false => Some(from_json(&span.relation_record, "span.relation_record")?),
+                record: if span.relation_record.is_empty() {
+                    None
+                } else {
+                    Some(from_json(&span.relation_record, "span.relation_record")?)
                 },
                 settles: span.settles,
                 planned: span

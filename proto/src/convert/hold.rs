@@ -85,8 +85,9 @@ impl TryFrom<v1::HoldOrderDone> for HoldAnswer {
 }
 
 fn position_from_wire(wire: &[u8], field: &str) -> Result<Option<Position>, Fault> {
-    match wire.is_empty() {
-        true => Ok(None),
-        false => from_json(wire, field).map(Some),
+    if wire.is_empty() {
+        Ok(None)
+    } else {
+        from_json(wire, field).map(Some)
     }
 }

@@ -213,9 +213,10 @@ impl TryFrom<v1::TaskReport> for LeaseReport {
                 read: ByteCount(checkpoint.bytes_read),
                 written: ByteCount(checkpoint.bytes_written),
                 rows: RowCount(checkpoint.rows),
-                settled: match checkpoint.settled.is_empty() {
-                    true => None,
-                    false => Some(from_json(&checkpoint.settled, "checkpoint.settled")?),
+                settled: if checkpoint.settled.is_empty() {
+                    None
+                } else {
+                    Some(from_json(&checkpoint.settled, "checkpoint.settled")?)
                 },
                 findings: Findings {
                     objects: checkpoint.damaged_objects,
@@ -224,9 +225,10 @@ impl TryFrom<v1::TaskReport> for LeaseReport {
             },
             Some(Wire::Done(done)) => LeaseReportBody::Done {
                 rows: RowCount(done.rows),
-                fingerprint: match done.fingerprint.is_empty() {
-                    true => None,
-                    false => Some(digest_from_wire(&done.fingerprint, "done.fingerprint")?),
+                fingerprint: if done.fingerprint.is_empty() {
+                    None
+                } else {
+                    Some(digest_from_wire(&done.fingerprint, "done.fingerprint")?)
                 },
             },
             Some(Wire::Notes(said)) => {

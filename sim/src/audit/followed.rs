@@ -55,9 +55,10 @@ impl Audit<'_> {
             Ok(answer) => answer.job,
             Err(fault) => return Ok(Err(fault)),
         };
-        match self.is_refused_by_name(job).await? {
-            true => self.script.progress.mark("instants refused by name"),
-            false => self.compare(job, &request, at).await?,
+        if self.is_refused_by_name(job).await? {
+            self.script.progress.mark("instants refused by name")
+        } else {
+            self.compare(job, &request, at).await?
         }
         Ok(Ok(()))
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_postgres::log::changes::ChangePosition;
 use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
-use holdfast_types::{ErrorCode, Fault, MemberEnd, Relation, RelationId, TableName, Timestamp};
+use holdfast_types::{Fault, MemberEnd, Relation, RelationId, TableName, Timestamp};
 use holdfast_types::{Hlc, Position};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -70,17 +70,13 @@ pub(super) struct DatabasePlan {
 
 /// Encodes a value as JSON.
 pub(super) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Fault> {
-    serde_json::to_vec(value).map_err(|error| Fault::new(ErrorCode::Internal, error.to_string()))
+    serde_json::to_vec(value).map_err(|error| Fault::internal(error.to_string()))
 }
 
 /// Decodes a value from JSON.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
-    serde_json::from_slice(bytes).map_err(|error| {
-        Fault::new(
-            ErrorCode::Corrupted,
-            format!("the model's catalog: {error}"),
-        )
-    })
+    serde_json::from_slice(bytes)
+        .map_err(|error| Fault::corrupted(format!("the model's catalog: {error}")))
 }
 
 /// Returns a table's relation id. [`Oid`] zero stands for the database itself.

@@ -70,10 +70,7 @@ impl SourceFactory for ModelFactory {
         member: &MemberRecord,
     ) -> Result<Arc<dyn LoggedSource>, Fault> {
         let server = self.servers.get(&member.address).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::Unsupported,
-                format!("there is no {kind} server at {}", member.address),
-            )
+            Fault::unsupported(format!("there is no {kind} server at {}", member.address))
         })?;
         Ok(Arc::new(ModelClient {
             server: server.clone(),
@@ -195,10 +192,7 @@ impl LoggedSource for ModelClient {
         let mut waited = Duration::ZERO;
         while !self.is(Mutant::HoldDoesNotWait) && !self.server.unseen().is_disjoint(&unseen) {
             if waited > LONGEST_WAIT {
-                return Err(Fault::new(
-                    ErrorCode::Unavailable,
-                    "a transaction did not end",
-                ));
+                return Err(Fault::unavailable("a transaction did not end"));
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
             waited += Duration::from_millis(5);
@@ -402,6 +396,6 @@ pub(super) fn room(env: &Env) -> Result<String, Fault> {
     let path = format!("fold-{:016x}", generator(env).random::<u64>());
     env.disk
         .create_dir_all(&path)
-        .map_err(|error| Fault::new(ErrorCode::Unavailable, error.to_string()))?;
+        .map_err(|error| Fault::unavailable(error.to_string()))?;
     Ok(path)
 }

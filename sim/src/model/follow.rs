@@ -71,7 +71,7 @@ impl LogFollower for ModelFollower {
         self.server.gate().await?;
         if self.server.confirmed(self.hold)? > self.position {
             let message = "another follower or a newer layer has advanced the slot";
-            return Err(Fault::new(ErrorCode::Unavailable, message));
+            return Err(Fault::unavailable(message));
         }
         let records = self.server.records(self.position..end);
         for record in &records {
@@ -111,7 +111,7 @@ async fn read(
     let bytes = chunks.try_collect::<Vec<Bytes>>().await?.concat();
     let mut records = Vec::new();
     for record in serde_json::Deserializer::from_slice(&bytes).into_iter::<LogRecord>() {
-        let record = record.map_err(|error| Fault::new(ErrorCode::Corrupted, error.to_string()))?;
+        let record = record.map_err(|error| Fault::corrupted(error.to_string()))?;
         if window.contains(&record.commit) {
             window.start = record.commit.plus(1);
             records.push(record);
@@ -124,7 +124,8 @@ async fn read(
 /// rest from the slot.
 pub(super) async fn take_over(
     server: &ModelServer,
-    (log, hold): (&dyn LogReader, HoldId),
+    log: &dyn LogReader,
+    hold: HoldId,
     mut window: Range<Lsn>,
 ) -> Result<Vec<LogRecord>, Fault> {
     let mut records = Vec::new();
@@ -169,7 +170,7 @@ impl CollectedCommits {
         let last = log.last_segment(database);
         let Some(last) = last.filter(|last| reached >= Some(last.end)) else {
             let message = "the collected log does not reach the restore point";
-            return Err(Fault::new(ErrorCode::Corrupted, message));
+            return Err(Fault::corrupted(message));
         };
         let (description, _) = log.description(database, last).await?;
         let mut records = read(log, segments, start..Lsn(last.end)).await?;

@@ -70,7 +70,8 @@ impl Heap {
     /// row retains its old large value. Returns whether the row moved to another page.
     pub(super) fn put(
         &mut self,
-        (old_key, key): (u64, u64),
+        old_key: u64,
+        key: u64,
         mut row: ModelRow,
         keeps: bool,
         rng: &mut StdRng,
@@ -83,9 +84,10 @@ impl Heap {
         let numbered = self.pages.iter().enumerate();
         let roomy = numbered.filter(|(_, rows)| rows.len() < PAGE_ROWS);
         let roomy: Vec<usize> = roomy.map(|(page, _)| page).collect();
-        let place = match roomy.is_empty() || rng.random_bool(0.02) {
-            true => self.pages.len(),
-            false => roomy[rng.random_range(0..roomy.len())],
+        let place = if roomy.is_empty() || rng.random_bool(0.02) {
+            self.pages.len()
+        } else {
+            roomy[rng.random_range(0..roomy.len())]
         };
         if place == self.pages.len() {
             self.pages.push(Vec::new());

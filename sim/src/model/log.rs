@@ -221,9 +221,10 @@ impl LogRecord {
                 Write::Rewrite { .. } | Write::AddColumn { .. } | Write::DropColumn { .. } => {}
             }
         }
-        match events.len() == before {
-            true => drop(events.pop()),
-            false => events.push(Event::Commit(transaction)),
+        if events.len() == before {
+            drop(events.pop())
+        } else {
+            events.push(Event::Commit(transaction))
         }
         Ok(())
     }

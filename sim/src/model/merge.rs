@@ -54,13 +54,10 @@ impl RestoreLayers {
                 if let Some(before) = catalogs.last()
                     && before.end != catalog.start
                 {
-                    return Err(Fault::new(
-                        ErrorCode::Corrupted,
-                        format!(
-                            "a layer starts at {}, but the previous one ended at {}",
-                            catalog.start, before.end
-                        ),
-                    ));
+                    return Err(Fault::corrupted(format!(
+                        "a layer starts at {}, but the previous one ended at {}",
+                        catalog.start, before.end
+                    )));
                 }
                 if !catalog.is_whole_at(restore.as_of) {
                     upto = catalog.commit_after(restore.as_of);
@@ -96,10 +93,7 @@ impl RestoreLayers {
     /// names these tables.
     fn check(&self) -> Result<(), Fault> {
         if self.catalogs.is_empty() {
-            return Err(Fault::new(
-                ErrorCode::NotFound,
-                "no layer ends by that time",
-            ));
+            return Err(Fault::not_found("no layer ends by that time"));
         }
         let unknown = self.entries().filter(|entry| match &self.collected {
             Some(collected) => !collected.covers(entry),
@@ -300,10 +294,7 @@ fn over(
             match start.find(entry.version.relation, &key)? {
                 Some(Op::Put { row: before, .. }) => *row = row.filled_from(&before)?,
                 Some(Op::Delete) => {
-                    return Err(Fault::new(
-                        ErrorCode::Corrupted,
-                        "a changed row has no earlier version",
-                    ));
+                    return Err(Fault::corrupted("a changed row has no earlier version"));
                 }
                 None => *origin = Some(key),
             }
@@ -334,8 +325,5 @@ fn heirs(client: &ModelClient, changed: &NetChanges) -> Result<ChangedKeys, Faul
 }
 
 fn duplicate_row_error(table: Oid, number: u64) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("row {number} of table {table} appears twice"),
-    )
+    Fault::corrupted(format!("row {number} of table {table} appears twice"))
 }

@@ -3,7 +3,7 @@
 use holdfast_postgres::log::key::Key;
 use holdfast_postgres::server::layout::{Column, FileNode, Handling, Layout, Oid, WholeReason};
 use holdfast_postgres::server::tuple::{Field, Tuple};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 /// A row, including a large value that updates need not log.
@@ -97,10 +97,7 @@ pub(crate) fn row(tuple: &Tuple) -> Result<(u64, ModelRow), Fault> {
 }
 
 fn malformed() -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        "a row does not have the model's format",
-    )
+    Fault::corrupted("a row does not have the model's format")
 }
 
 /// The number of permanent columns in every table.

@@ -6,10 +6,11 @@ use holdfast_postgres::log::changes::Event;
 use holdfast_postgres::server::layout::{FileNode, Layout, Lsn, Oid};
 use holdfast_postgres::server::tuple::Tuple;
 use holdfast_types::{ErrorCode, Fault, HoldId, JobId, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use self::state::{ServerState, file_of};
@@ -51,7 +52,7 @@ impl ModelServer {
     }
 
     fn lock(&self) -> MutexGuard<'_, ServerState> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         state.see(trace::now());
         state
     }
@@ -64,12 +65,12 @@ impl ModelServer {
             (state.rng.random_range(1..=25), state.rng.random_bool(loss))
         };
         tokio::time::sleep(Duration::from_millis(delay)).await;
-        match is_lost {
-            true => Err(Fault::new(
-                ErrorCode::Unavailable,
+        if is_lost {
+            Err(Fault::unavailable(
                 "the connection to the model's server was lost",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -254,7 +255,8 @@ impl ModelServer {
     pub(crate) fn changes(
         &self,
         hold: HoldId,
-        (from, to): (Lsn, Lsn),
+        from: Lsn,
+        to: Lsn,
         planned: &BTreeMap<Oid, Arc<Layout>>,
     ) -> Result<Vec<Event>, Fault> {
         let from = from.max(self.confirmed(hold)?);
@@ -396,7 +398,7 @@ mod tests {
         assert_eq!(seen(&server), [1]);
         assert_eq!(server.present()[&TABLE][&1].ballast, b"big");
         let events = server
-            .changes(hold, (slot.confirmed, server.end()), &planned)
+            .changes(hold, slot.confirmed, server.end(), &planned)
             .expect("a slot");
         let rows: Vec<_> = events
             .iter()
@@ -408,13 +410,13 @@ mod tests {
         assert_eq!(rows, [true, false]);
         server.confirm(hold, server.end());
         let none = server
-            .changes(hold, (slot.confirmed, server.end()), &planned)
+            .changes(hold, slot.confirmed, server.end(), &planned)
             .expect("a slot");
         assert!(none.is_empty(), "confirmed log is left out without a word");
         server.drop_slot(hold);
         assert!(
             server
-                .changes(hold, (slot.confirmed, server.end()), &planned)
+                .changes(hold, slot.confirmed, server.end(), &planned)
                 .is_err()
         );
     }
@@ -461,7 +463,7 @@ mod tests {
         let narrow = server.read_pages(&plain, 0, None).expect("good rows");
         let narrow = narrow.expect("its columns are there");
         assert!(narrow.iter().all(|tuple| tuple.fields().count() == COLUMNS));
-        let events = server.changes(hold, (slot.confirmed, server.end()), &planned);
+        let events = server.changes(hold, slot.confirmed, server.end(), &planned);
         let is_reshaped = |event: &Event| matches!(event, Event::Reshaped { .. });
         assert!(events.expect("a slot").iter().any(is_reshaped));
         server.commit(vec![Write::DropColumn { table }]);

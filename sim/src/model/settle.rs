@@ -67,21 +67,17 @@ pub(super) async fn settle(
             other => return other,
         }
     }
-    Err(Fault::new(
-        ErrorCode::Unavailable,
+    Err(Fault::unavailable(
         "the model's tables keep being truncated",
     ))
 }
 
 /// Builds the error for a table that was truncated or rewritten after the final snapshot.
 fn stale_snapshot_error(layout: &Layout) -> Fault {
-    Fault::new(
-        ErrorCode::NotFound,
-        format!(
-            "table {} was truncated or rewritten after the final snapshot",
-            layout.name
-        ),
-    )
+    Fault::not_found(format!(
+        "table {} was truncated or rewritten after the final snapshot",
+        layout.name
+    ))
 }
 
 async fn attempt(
@@ -99,10 +95,10 @@ async fn attempt(
     let server = &client.server;
     let mut events = match &backup.log {
         Some(log) => {
-            let records = take_over(server, (log.as_ref(), backup.hold), plan.start..f).await?;
+            let records = take_over(server, log.as_ref(), backup.hold, plan.start..f).await?;
             server.decode(&records, plan.start, planned)?
         }
-        None => server.changes(backup.hold, (plan.start, f), planned)?,
+        None => server.changes(backup.hold, plan.start, f, planned)?,
     };
     for event in &events {
         if let Event::Commit(transaction) = event {
@@ -112,9 +108,10 @@ async fn attempt(
     if client.is(Mutant::FoldByArrival) {
         shuffle_commit_order(&mut events);
     }
-    let history = match backup.history && plan.continues {
-        true => Some(keep_all(client, &events)?),
-        false => None,
+    let history = if backup.history && plan.continues {
+        Some(keep_all(client, &events)?)
+    } else {
+        None
     };
     let directory = room(&client.env)?;
     let mut fold = Fold::new(
@@ -151,9 +148,10 @@ async fn attempt(
         redefined.filter(|(oid, entry)| definitions.get(*oid) != Some(&entry.definition));
     let redefined = redefined.map(|(oid, _)| *oid).collect();
     let whole = replaced(planned, &snapshot_relations, &folded, &redefined);
-    let rows = match client.is(Mutant::FixUpReadsNow) {
-        true => Arc::unwrap_or_clone(client.server.present()),
-        false => client.server.at(f),
+    let rows = if client.is(Mutant::FixUpReadsNow) {
+        Arc::unwrap_or_clone(client.server.present())
+    } else {
+        client.server.at(f)
     };
     let truncated = folded.truncated().clone();
     let folded = fix_up(client, folded, &whole, &snapshot_relations, &rows, f)?;
@@ -313,9 +311,10 @@ impl<'a> ObjectWriter<'a> {
     async fn add(&mut self, rows: Vec<Row>) -> Result<(), Fault> {
         self.part += rows.iter().map(Row::logical_len).sum::<usize>() as u64;
         self.batch.extend(rows);
-        match self.part >= self.part_size {
-            true => self.close().await,
-            false => Ok(()),
+        if self.part >= self.part_size {
+            self.close().await
+        } else {
+            Ok(())
         }
     }
 
@@ -390,10 +389,9 @@ fn fix_up(
             }
             _ if client.is(Mutant::FixUpReadsNow) => continue,
             _ => {
-                return Err(Fault::new(
-                    ErrorCode::Internal,
-                    format!("row {number} was changed before the final snapshot, but is not in it"),
-                ));
+                return Err(Fault::internal(format!(
+                    "row {number} was changed before the final snapshot, but is not in it"
+                )));
             }
         };
         // This sorts after every commit before the final snapshot, and before all others.

@@ -33,9 +33,10 @@ const KEYS: u64 = 40;
 
 /// Returns a run's tables and their names.
 pub(crate) fn tables(config: &Config) -> &'static [(Oid, &'static str)] {
-    match config.more_tables {
-        true => &TABLES,
-        false => &TABLES[..BASE_TABLE_COUNT],
+    if config.more_tables {
+        &TABLES
+    } else {
+        &TABLES[..BASE_TABLE_COUNT]
     }
 }
 
@@ -161,13 +162,14 @@ impl ServerWorkload {
     /// Draws a write that adds or drops a column.
     fn schema_change(&mut self) -> Write {
         let table = TABLES[self.rng.random_range(0..BASE_TABLE_COUNT)].0;
-        match self.rng.random_bool(0.6) {
-            true => Write::AddColumn {
+        if self.rng.random_bool(0.6) {
+            Write::AddColumn {
                 table,
                 attnum: 0,
                 value: self.rng.random(),
-            },
-            false => Write::DropColumn { table },
+            }
+        } else {
+            Write::DropColumn { table }
         }
     }
 
@@ -239,10 +241,13 @@ impl ServerWorkload {
                 vec![Write::Truncate { table: JOURNAL }, after]
             }
             982..990 => vec![Write::Truncate { table: JOURNAL }],
-            _ => match self.rng.random_bool(0.3) {
-                true => vec![Write::Rewrite { table: ACCOUNTS }],
-                false => vec![Write::Rewrite { table: JOURNAL }],
-            },
+            _ => {
+                if self.rng.random_bool(0.3) {
+                    vec![Write::Rewrite { table: ACCOUNTS }]
+                } else {
+                    vec![Write::Rewrite { table: JOURNAL }]
+                }
+            }
         }
     }
 }

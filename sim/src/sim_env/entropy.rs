@@ -1,9 +1,9 @@
 //! Randomness from a seed.
 
 use holdfast_env::Entropy;
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use std::sync::{Mutex, PoisonError};
 
 /// The entropy of one incarnation of a host.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ impl SeededEntropy {
 
 impl Entropy for SeededEntropy {
     fn fill(&self, buffer: &mut [u8]) {
-        let mut rng = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rng = self.0.lock();
         rng.fill_bytes(buffer);
     }
 }

@@ -15,9 +15,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use holdfast_types::{
-    ByteCount, DatabaseName, ErrorCode, Fault, HoldId, JobId, JobOptions, KeyRange, Position,
-    Relation, RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase, TableName, Target,
-    Timestamp,
+    ByteCount, DatabaseName, Fault, HoldId, JobId, JobOptions, KeyRange, Position, Relation,
+    RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase, TableName, Target, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
@@ -378,8 +377,7 @@ pub trait LoggedSource: Debug + Send + Sync {
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<SettledDatabase, Fault> {
         let _ = (compaction, database, layer_reader, layer_writer);
-        Err(Fault::new(
-            ErrorCode::Unsupported,
+        Err(Fault::unsupported(
             "layers of this kind of source cannot be merged",
         ))
     }
@@ -403,8 +401,7 @@ pub trait LoggedSource: Debug + Send + Sync {
         layer_reader: &dyn LayerReader,
     ) -> Result<Box<dyn LogFollower>, Fault> {
         let _ = (follow, layer_reader);
-        Err(Fault::new(
-            ErrorCode::Unsupported,
+        Err(Fault::unsupported(
             "the log of this kind of source cannot be followed",
         ))
     }
@@ -435,8 +432,7 @@ pub trait LoggedSource: Debug + Send + Sync {
         layer_reader: &dyn LayerReader,
     ) -> Result<MemberCheck, Fault> {
         let _ = (restore, layer_reader);
-        Err(Fault::new(
-            ErrorCode::Unsupported,
+        Err(Fault::unsupported(
             "this kind of source does not support a dry run of a restore",
         ))
     }
@@ -448,8 +444,7 @@ pub trait LoggedSource: Debug + Send + Sync {
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<ObjectDefinition>, Fault> {
         let _ = layer_reader;
-        Err(Fault::new(
-            ErrorCode::Unsupported,
+        Err(Fault::unsupported(
             "backups of this kind of source have no definitions",
         ))
     }

@@ -1,8 +1,9 @@
 //! Notes for the user about a job that continues.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
+use parking_lot::{Mutex, MutexGuard};
 use std::cmp::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The maximum number of pending notes. Further notes are dropped, and one last note reports that.
 const MAX_PENDING_NOTES: usize = 200;
@@ -44,7 +45,7 @@ impl Notes {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Note>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     /// Whether a problem is an error.
@@ -73,7 +74,7 @@ impl Notes {
 
     fn tell(&self, what: String, remedy: Option<&str>, is_problem: bool) -> Result<(), Fault> {
         if self.is_strict {
-            let fault = Fault::new(ErrorCode::FailedPrecondition, what);
+            let fault = Fault::precondition(what);
             return Err(match remedy {
                 Some(remedy) => fault.hint(remedy),
                 None => fault,

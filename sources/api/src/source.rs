@@ -215,13 +215,10 @@ pub trait SourceFactory: Debug + Send + Sync {
         kind: SourceKind,
         member: &MemberRecord,
     ) -> Result<Arc<dyn LoggedSource>, Fault> {
-        Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
-                "member {} is of kind {kind}, which this build does not support",
-                member.name
-            ),
-        ))
+        Err(Fault::unsupported(format!(
+            "member {} is of kind {kind}, which this build does not support",
+            member.name
+        )))
     }
 }
 

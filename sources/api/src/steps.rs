@@ -1,7 +1,8 @@
 //! Progress reporting for work that is not measured in rows.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The maximum number of running steps that are listed by name.
 const MAX_NAMED_STEPS: usize = 8;
@@ -54,7 +55,7 @@ pub struct Steps(Arc<Mutex<StepsState>>);
 
 impl Steps {
     fn lock(&self) -> MutexGuard<'_, StepsState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn change(&self, change: impl FnOnce(&mut StepProgress)) {

@@ -9,8 +9,8 @@ use holdfast_env::{Env, PlaintextPolicy};
 use holdfast_mvcc::{LocalMember, MvccStore, RemoteMember, StoreOptions, serve};
 use holdfast_source::{Change, ReadRequest, RestoreTable, Row, Source};
 use holdfast_types::{
-    ByteCount, ErrorCode, Fault, Hlc, JobId, KeyRange, Position, Relation, RelationId, TableName,
-    Target, Window,
+    ByteCount, Fault, Hlc, JobId, KeyRange, Position, Relation, RelationId, TableName, Target,
+    Window,
 };
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ async fn scan(env: &Env, source: &dyn Source, job: JobId, what: &str) -> Result<
     let relations = source.describe(&target, at).await?;
     let relation = relations
         .first()
-        .ok_or_else(|| Fault::new(ErrorCode::NotFound, "the table does not exist"))?;
+        .ok_or_else(|| Fault::not_found("the table does not exist"))?;
     let window = Window {
         after: None,
         upto: at,
@@ -129,7 +129,7 @@ async fn main() -> Result<(), Fault> {
     let bytes = mebibytes * 1024 * 1024;
     let env = Env::system();
     let directory = tempfile::tempdir()
-        .map_err(|error| Fault::new(ErrorCode::Unavailable, format!("no directory: {error}")))?;
+        .map_err(|error| Fault::unavailable(format!("no directory: {error}")))?;
     let path = directory.path().display().to_string();
     let store = MvccStore::open(env.clone(), &path, StoreOptions::default()).await?;
     let local = LocalMember::new(store.clone());
@@ -147,13 +147,13 @@ async fn main() -> Result<(), Fault> {
     let file = env
         .disk
         .open(&format!("{path}/copy"))
-        .map_err(|error| Fault::new(ErrorCode::Unavailable, format!("no file: {error}")))?;
+        .map_err(|error| Fault::unavailable(format!("no file: {error}")))?;
     for index in 0..mebibytes {
         let written = file.write_all_at(index * 1024 * 1024, &data);
-        written.map_err(|error| Fault::new(ErrorCode::Unavailable, error.to_string()))?;
+        written.map_err(|error| Fault::unavailable(error.to_string()))?;
     }
     let synced = file.sync();
-    synced.map_err(|error| Fault::new(ErrorCode::Unavailable, error.to_string()))?;
+    synced.map_err(|error| Fault::unavailable(error.to_string()))?;
     report(
         "plain file, written and synced",
         bytes,

@@ -162,15 +162,13 @@ impl Catalogue {
     pub(crate) fn loadable_table(&self, job: JobId, name: &TableName) -> Result<RelationId, Fault> {
         match self.live_table(name) {
             Some((id, record)) if record.visibility == Visibility::Restoring(job) => Ok(id),
-            Some((_, record)) if record.restored_by == Some(job) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
+            Some((_, record)) if record.restored_by == Some(job) => Err(Fault::precondition(
                 format!("table \"{name}\" has already been published by job {job}"),
             )),
-            _ => Err(Fault::new(
-                ErrorCode::NotFound,
-                format!("job {job} has not prepared table \"{name}\""),
-            )
-            .hint("prepare the restore first; a restore that was undone cannot continue")),
+            _ => Err(
+                Fault::not_found(format!("job {job} has not prepared table \"{name}\""))
+                    .hint("prepare the restore first; a restore that was undone cannot continue"),
+            ),
         }
     }
 
@@ -241,10 +239,9 @@ impl Catalogue {
                 Visibility::Online | Visibility::Discarded => None,
             });
         if let Some(job) = restoring {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("job {job} is restoring tables into database \"{name}\""),
-            )
+            return Err(Fault::precondition(format!(
+                "job {job} is restoring tables into database \"{name}\""
+            ))
             .hint("wait for the job, or cancel it"));
         }
         for record in self.relations.values_mut() {
@@ -278,14 +275,11 @@ impl Catalogue {
             Target::Databases(names) => {
                 let present = self.databases_at(at);
                 if let Some(name) = names.iter().find(|name| !present.contains(name)) {
-                    return Err(Fault::new(
-                        ErrorCode::NotFound,
-                        format!(
-                            "database \"{}\" does not exist at {}",
-                            name.escape_debug(),
-                            at.wall
-                        ),
-                    )
+                    return Err(Fault::not_found(format!(
+                        "database \"{}\" does not exist at {}",
+                        name.escape_debug(),
+                        at.wall
+                    ))
                     .hint(LIST));
                 }
             }
@@ -374,14 +368,11 @@ impl Catalogue {
         match record {
             Some(record) if into_existing && record.visibility == Visibility::Online => Ok(()),
             Some(record) if record.restored_by == Some(job) => Ok(()),
-            _ if into_existing => Err(Fault::new(
-                ErrorCode::NotFound,
-                format!(
-                    "there is no database \"{}\" to restore table \"{}\" into",
-                    name.escape_debug(),
-                    table.table.escape_debug()
-                ),
-            )
+            _ if into_existing => Err(Fault::not_found(format!(
+                "there is no database \"{}\" to restore table \"{}\" into",
+                name.escape_debug(),
+                table.table.escape_debug()
+            ))
             .hint("create the database, or restore into another one")),
             Some(_) => Err(database_exists(name).hint("restore it under another name, or drop it")),
             None => {
@@ -474,10 +465,10 @@ impl Catalogue {
             })
             .copied()
             .ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::NotFound,
-                    format!("database \"{}\" does not exist", name.escape_debug()),
-                )
+                Fault::not_found(format!(
+                    "database \"{}\" does not exist",
+                    name.escape_debug()
+                ))
                 .hint(LIST)
             })
     }
@@ -514,13 +505,10 @@ impl Catalogue {
 const LIST: &str = "list a member's contents with `holdfast mvcc status --member HOST:PORT`";
 
 fn no_table(name: &TableName) -> Fault {
-    Fault::new(
-        ErrorCode::NotFound,
-        format!(
-            "table \"{}\" does not exist",
-            name.to_string().escape_debug()
-        ),
-    )
+    Fault::not_found(format!(
+        "table \"{}\" does not exist",
+        name.to_string().escape_debug()
+    ))
     .hint(LIST)
 }
 
@@ -542,10 +530,9 @@ fn check_definition(name: &TableName, definition: &[u8]) -> Result<(), Fault> {
     if definition.len() <= MAX_DEFINITION_LENGTH {
         return Ok(());
     }
-    Err(Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("the definition of table \"{name}\" is longer than {MAX_DEFINITION_LENGTH} bytes"),
-    ))
+    Err(Fault::invalid(format!(
+        "the definition of table \"{name}\" is longer than {MAX_DEFINITION_LENGTH} bytes"
+    )))
 }
 
 fn check_name(what: &str, name: &str, more: &str) -> Result<(), Fault> {
@@ -557,10 +544,10 @@ fn check_name(what: &str, name: &str, more: &str) -> Result<(), Fault> {
         return Ok(());
     }
     let shown: String = name.chars().take(MAX_NAME_LENGTH).collect();
-    Err(Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("{what} \"{}\" is not a valid name", shown.escape_debug()),
-    )
+    Err(Fault::invalid(format!(
+        "{what} \"{}\" is not a valid name",
+        shown.escape_debug()
+    ))
     .hint(format!(
         "use 1 to {MAX_NAME_LENGTH} letters, digits or '_{more}'"
     )))

@@ -5,7 +5,7 @@
 //!   exposed after a later *bound* is durable, and a restarted clock starts at that bound.
 //! * No caller can push the clock more than [`MAX_CLOCK_OFFSET`] ahead of the local wall clock.
 
-use holdfast_types::{ErrorCode, Fault, Hlc, Millis, Timestamp};
+use holdfast_types::{Fault, Hlc, Millis, Timestamp};
 
 /// How far ahead of the local wall clock a caller may push the member's clock. CockroachDB
 /// tolerates the same offset between its nodes.
@@ -64,13 +64,10 @@ impl HybridClock {
         if at_least <= self.last || at_least.wall <= wall.plus(MAX_CLOCK_OFFSET) {
             return Ok(());
         }
-        Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!(
-                "position {at_least} is {} ahead of the member's clock, which shows {wall}",
-                at_least.wall.since(wall)
-            ),
-        )
+        Err(Fault::precondition(format!(
+            "position {at_least} is {} ahead of the member's clock, which shows {wall}",
+            at_least.wall.since(wall)
+        ))
         .hint(format!(
             "synchronise the clocks to within {MAX_CLOCK_OFFSET}, or choose a time that has passed"
         )))
@@ -80,6 +77,7 @@ impl HybridClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     fn wall(millis: u64) -> Timestamp {
         Timestamp::from_millis(millis)

@@ -8,10 +8,11 @@
 
 use holdfast_source::{Change, Row};
 use holdfast_types::{ErrorCode, Fault, Hlc, JobId, RelationId, TableName};
+use parking_lot::Mutex;
 use redb::{CursorError, ReadableTable, WriteTransaction};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::catalogue::Catalogue;
@@ -78,15 +79,12 @@ impl Default for CommitQueue {
 
 impl CommitQueue {
     fn push(&self, pending: PendingCommit) {
-        self.waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push_back(pending);
+        self.waiting.lock().push_back(pending);
     }
 
     /// Takes the next group, skipping the requests of cancelled callers.
     fn take_group(&self) -> Vec<PendingCommit> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         let (mut group, mut length) = (Vec::new(), 0);
         while group.len() < MAX_GROUP_REQUESTS
             && let Some(next) = waiting.front()
@@ -115,7 +113,7 @@ pub(crate) async fn submit(
         .room
         .acquire_many(kib)
         .await
-        .map_err(|_| Fault::new(ErrorCode::Unavailable, "the member is shutting down"))?;
+        .map_err(|_| Fault::unavailable("the member is shutting down"))?;
     let (answer, mut result) = oneshot::channel();
     inner.queue.push(PendingCommit {
         request,
@@ -246,13 +244,10 @@ impl<'t> GroupCommit<'t> {
         if let Some(since) = unless_changed_since {
             for (mutation, relation) in mutations.iter().zip(&relations) {
                 if self.changed_since(*relation, &mutation.key, since)? {
-                    let fault = Fault::new(
-                        ErrorCode::FailedPrecondition,
-                        format!(
-                            "a row of table \"{}\" has changed since {}",
-                            mutation.table, since.wall
-                        ),
-                    );
+                    let fault = Fault::precondition(format!(
+                        "a row of table \"{}\" has changed since {}",
+                        mutation.table, since.wall
+                    ));
                     return Ok(Err(fault.hint("read the row again and retry")));
                 }
             }

@@ -2,9 +2,9 @@
 //! the source's side.
 
 use holdfast_types::{ByteCount, RelationId, RowCount};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The counters of one relation since the process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -54,8 +54,6 @@ impl Counters {
     }
 
     fn relations(&self) -> MutexGuard<'_, BTreeMap<RelationId, RelationCount>> {
-        self.relations
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.relations.lock()
     }
 }

@@ -120,10 +120,9 @@ impl Directory {
 }
 
 fn unknown_format(format: u64) -> StepError {
-    holdfast_types::Fault::new(
-        holdfast_types::ErrorCode::Unsupported,
-        format!("the member's store has format {format}; this version reads format {FORMAT}"),
-    )
+    holdfast_types::Fault::unsupported(format!(
+        "the member's store has format {format}; this version reads format {FORMAT}"
+    ))
     .hint("use the version of holdfast that wrote it")
     .into()
 }

@@ -7,11 +7,12 @@
 
 use holdfast_env::{BlockFile, Disk, RedbFile};
 use holdfast_types::{ByteCount, ErrorCode, Fault};
+use parking_lot::RwLock;
 use redb::{Database, ReadTransaction, ReadableDatabase, WriteTransaction};
 use std::fmt;
 use std::io;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 
 /// The options for opening a store.
 #[derive(Debug, Clone, Copy)]
@@ -93,10 +94,7 @@ impl Engine {
 
     /// Drops the database, which may be unusable after an I/O error, and opens it again.
     pub(crate) fn reopen(&self) -> Result<(), Fault> {
-        let mut slot = self
-            .database
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.database.write();
         // Drop the old handle first, because it holds the file lock.
         *slot = None;
         *slot = Some(self.open_database()?);
@@ -105,12 +103,7 @@ impl Engine {
 
     /// Returns the file's size in bytes.
     pub(crate) fn stored_bytes(&self) -> Result<u64, Fault> {
-        let file = self
-            .file
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .as_ref()
-            .and_then(Weak::upgrade);
+        let file = self.file.read().as_ref().and_then(Weak::upgrade);
         match file {
             Some(file) => file
                 .len()
@@ -137,7 +130,7 @@ impl Engine {
         work: impl Fn(&Database) -> Result<T, redb::Error>,
     ) -> Result<T, Fault> {
         {
-            let slot = self.database.read().unwrap_or_else(PoisonError::into_inner);
+            let slot = self.database.read();
             if let Some(database) = slot.as_ref() {
                 match work(database) {
                     Err(redb::Error::PreviousIo | redb::Error::DatabaseClosed) => {}
@@ -146,7 +139,7 @@ impl Engine {
             }
         }
         self.reopen()?;
-        let slot = self.database.read().unwrap_or_else(PoisonError::into_inner);
+        let slot = self.database.read();
         match slot.as_ref() {
             Some(database) => work(database).map_err(|error| self.fault(error)),
             None => Err(self.fault(redb::Error::DatabaseClosed)),
@@ -158,7 +151,7 @@ impl Engine {
             .disk
             .open(&self.path)
             .map_err(|error| self.fault(redb::Error::Io(error)))?;
-        *self.file.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::downgrade(&file));
+        *self.file.write() = Some(Arc::downgrade(&file));
         // redb may panic on a file that was modified externally.
         std::panic::catch_unwind(AssertUnwindSafe(|| {
             redb::Builder::new()
@@ -178,11 +171,8 @@ impl Engine {
 
 /// Builds the error for malformed stored data.
 pub(crate) fn corrupted(what: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("the member's store holds a malformed {what}"),
-    )
-    .hint("restore the member from a backup")
+    Fault::corrupted(format!("the member's store holds a malformed {what}"))
+        .hint("restore the member from a backup")
 }
 
 fn fault(path: &str, error: &redb::Error) -> Fault {
@@ -193,32 +183,24 @@ fn fault(path: &str, error: &redb::Error) -> Fault {
                 format!("the disk of the member's store {path} is full"),
             )
             .hint("free or add disk space; nothing that was acknowledged is lost"),
-            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => Fault::new(
-                ErrorCode::Corrupted,
-                format!("the member's store {path} is damaged: {error}"),
-            )
-            .hint("restore the member from a backup"),
-            io::ErrorKind::WouldBlock => Fault::new(
-                ErrorCode::Unavailable,
-                format!("the member's store {path} is in use by another process"),
-            ),
-            _ => Fault::new(
-                ErrorCode::Unavailable,
-                format!("the member's store {path} cannot be read or written: {error}"),
-            ),
+            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+                Fault::corrupted(format!("the member's store {path} is damaged: {error}"))
+                    .hint("restore the member from a backup")
+            }
+            io::ErrorKind::WouldBlock => Fault::unavailable(format!(
+                "the member's store {path} is in use by another process"
+            )),
+            _ => Fault::unavailable(format!(
+                "the member's store {path} cannot be read or written: {error}"
+            )),
         },
-        redb::Error::Corrupted(_) => Fault::new(
-            ErrorCode::Corrupted,
-            format!("the member's store {path} is damaged: {error}"),
-        )
-        .hint("restore the member from a backup"),
-        redb::Error::PreviousIo | redb::Error::DatabaseClosed => Fault::new(
-            ErrorCode::Unavailable,
-            format!("the member's store {path} is being reopened after an I/O error"),
-        ),
-        other => Fault::new(
-            ErrorCode::Internal,
-            format!("the member's store {path}: {other}"),
-        ),
+        redb::Error::Corrupted(_) => {
+            Fault::corrupted(format!("the member's store {path} is damaged: {error}"))
+                .hint("restore the member from a backup")
+        }
+        redb::Error::PreviousIo | redb::Error::DatabaseClosed => Fault::unavailable(format!(
+            "the member's store {path} is being reopened after an I/O error"
+        )),
+        other => Fault::internal(format!("the member's store {path}: {other}")),
     }
 }

@@ -2,9 +2,10 @@
 
 use holdfast_env::Net;
 use holdfast_source::{Source, SourceFactory};
-use holdfast_types::{ErrorCode, Fault, MemberRecord, SourceKind};
+use holdfast_types::{Fault, MemberRecord, SourceKind};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tonic::transport::Channel;
 
 use crate::link::open_channel;
@@ -39,7 +40,7 @@ impl MvccFactory {
     }
 
     fn channel(&self, address: &str) -> Result<Channel, Fault> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         channels.uses += 1;
         let now = channels.uses;
         if let Some((channel, used)) = channels.by_address.get_mut(address) {
@@ -71,10 +72,9 @@ impl SourceFactory for MvccFactory {
                 let name = member.name.as_str();
                 Ok(Arc::new(RemoteMember::over(channel, name, &member.address)))
             }
-            other => Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!("this build does not support sources of kind {other}"),
-            )),
+            other => Err(Fault::unsupported(format!(
+                "this build does not support sources of kind {other}"
+            ))),
         }
     }
 }

@@ -45,11 +45,8 @@ pub(crate) fn open_channel(net: Arc<dyn Net>, address: &str) -> Result<Channel, 
         ..ChannelOptions::default()
     };
     channel(net, address, options).map_err(|_| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("\"{}\" is not an address", address.escape_debug()),
-        )
-        .hint("write it as host:port")
+        Fault::invalid(format!("\"{}\" is not an address", address.escape_debug()))
+            .hint("write it as host:port")
     })
 }
 
@@ -167,10 +164,10 @@ impl MemberConnection {
             match self.next(messages).await? {
                 None if rows.is_empty() => return Ok(None),
                 None => {
-                    return Err(Fault::new(
-                        ErrorCode::Unavailable,
-                        format!("{} ended a read in the middle of a key", self.label),
-                    ));
+                    return Err(Fault::unavailable(format!(
+                        "{} ended a read in the middle of a key",
+                        self.label
+                    )));
                 }
                 Some(batch) => {
                     rows.extend(batch.rows.into_iter().map(|row| {
@@ -179,10 +176,10 @@ impl MemberConnection {
                         row
                     }));
                     if length > MAX_BATCH_LENGTH {
-                        return Err(Fault::new(
-                            ErrorCode::FailedPrecondition,
-                            format!("{} sent too much data for one key", self.label),
-                        ));
+                        return Err(Fault::precondition(format!(
+                            "{} sent too much data for one key",
+                            self.label
+                        )));
                     }
                     if !batch.continues && !rows.is_empty() {
                         return Ok(Some(rows));

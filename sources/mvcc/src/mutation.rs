@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_source::Change;
-use holdfast_types::{ErrorCode, Fault, TableName};
+use holdfast_types::{Fault, TableName};
 use std::fmt;
 
 /// The maximum key length, in bytes. Keys are repeated in the change index and in span bounds.
@@ -89,11 +89,7 @@ pub(crate) fn check_row(table: &TableName, key: &[u8], value: Option<&[u8]>) -> 
     } else {
         return Ok(());
     };
-    Err(Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("a row of table \"{table}\" {problem}"),
-    )
-    .hint(hint))
+    Err(Fault::invalid(format!("a row of table \"{table}\" {problem}")).hint(hint))
 }
 
 /// Checks a transaction against the size limits, and returns its size in bytes.
@@ -108,10 +104,9 @@ pub(crate) fn check_transaction(mutations: &[Mutation]) -> Result<usize, Fault> 
         total += mutation.logical_len();
     }
     if total > MAX_TRANSACTION_LENGTH {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("the transaction has {total} bytes; the limit is {MAX_TRANSACTION_LENGTH}"),
-        )
+        return Err(Fault::invalid(format!(
+            "the transaction has {total} bytes; the limit is {MAX_TRANSACTION_LENGTH}"
+        ))
         .hint("split it"));
     }
     Ok(total)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream;
 use holdfast_source::{Row, RowStream, successor};
-use holdfast_types::{ErrorCode, Fault, Hlc, KeyRange, Position, RelationId, TableName, Window};
+use holdfast_types::{Fault, Hlc, KeyRange, Position, RelationId, TableName, Window};
 use redb::ReadTransaction;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -28,10 +28,9 @@ const MAX_KEYS_LOOKED_UP: usize = 50_000;
 pub(crate) fn hlc(position: Position) -> Result<Hlc, Fault> {
     match position {
         Position::Hlc(hlc) => Ok(hlc),
-        other => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("{other} is not a position of an mvcc source"),
-        )),
+        other => Err(Fault::invalid(format!(
+            "{other} is not a position of an mvcc source"
+        ))),
     }
 }
 
@@ -78,10 +77,10 @@ impl MvccStore {
         let upto = hlc(window.upto)?;
         let after = window.after.map(hlc).transpose()?;
         if after.is_some_and(|after| after > upto) {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the window ends at {}, before it starts", upto.wall),
-            ));
+            return Err(Fault::invalid(format!(
+                "the window ends at {}, before it starts",
+                upto.wall
+            )));
         }
         self.settled(Some(upto)).await?;
         let directory = self.inner.shared.directory();
@@ -96,10 +95,10 @@ impl MvccStore {
                 None => record.is_visible(upto),
             })
             .ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::NotFound,
-                    format!("relation {relation} does not exist at {}", upto.wall),
-                )
+                Fault::not_found(format!(
+                    "relation {relation} does not exist at {}",
+                    upto.wall
+                ))
             })?;
         Ok(View {
             relation,
@@ -229,7 +228,7 @@ fn stream_rows(inner: Arc<Inner>, view: View, range: KeyRange) -> RowStream {
                     Ok(Ok(batch)) => batch,
                     Ok(Err(fault)) => return Some((Err(fault), None)),
                     Err(_) => {
-                        let fault = Fault::new(ErrorCode::Internal, "reading a batch panicked");
+                        let fault = Fault::internal("reading a batch panicked");
                         return Some((Err(fault), None));
                     }
                 };

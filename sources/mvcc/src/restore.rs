@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_source::{Change, RestoreTable, Row};
-use holdfast_types::{ErrorCode, Fault, Hlc, JobId, KeyRange, RowSum, TableName, Timestamp};
+use holdfast_types::{Fault, Hlc, JobId, KeyRange, RowSum, TableName, Timestamp};
 
 use crate::catalogue::Visibility;
 use crate::commit::{CommitRequest, submit};
@@ -66,10 +66,9 @@ impl MvccStore {
             match &row.change {
                 Change::Put(value) => check_row(table, &row.key, Some(value))?,
                 Change::Delete => {
-                    return Err(Fault::new(
-                        ErrorCode::InvalidArgument,
-                        format!("a deletion cannot be loaded into table \"{table}\""),
-                    ));
+                    return Err(Fault::invalid(format!(
+                        "a deletion cannot be loaded into table \"{table}\""
+                    )));
                 }
             }
         }
@@ -186,10 +185,9 @@ impl MvccStore {
                 .live_table(table)
                 .filter(|(_, record)| record.restored_by == Some(job));
             let Some((relation, record)) = found else {
-                return Err(Fault::new(
-                    ErrorCode::NotFound,
-                    format!("job {job} has not prepared table \"{table}\""),
-                ));
+                return Err(Fault::not_found(format!(
+                    "job {job} has not prepared table \"{table}\""
+                )));
             };
             if record.visibility == Visibility::Restoring(job) {
                 return Ok(View {

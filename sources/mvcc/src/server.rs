@@ -2,7 +2,7 @@
 
 use holdfast_env::{Env, PlaintextPolicy};
 use holdfast_proto::{NodesOnly, incoming};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -59,11 +59,8 @@ pub async fn serve(
     plaintext: PlaintextPolicy,
 ) -> Result<ServeHandle, Fault> {
     let listener = env.net.listen(listen).await.map_err(|error| {
-        Fault::new(
-            ErrorCode::Unavailable,
-            format!("cannot listen on {listen}: {error}"),
-        )
-        .hint("choose another address, or port 0 for a free one")
+        Fault::unavailable(format!("cannot listen on {listen}: {error}"))
+            .hint("choose another address, or port 0 for a free one")
     })?;
     let address = listener.local_address();
     let (stop, stopped) = oneshot::channel::<()>();

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use holdfast_env::Env;
 use holdfast_source::{Change, Row};
 use holdfast_types::{
-    ByteCount, ErrorCode, Fault, Hlc, HoldId, KeyRange, Millis, Position, Relation, RelationId,
-    TableName, Target,
+    ByteCount, Fault, Hlc, HoldId, KeyRange, Millis, Position, Relation, RelationId, TableName,
+    Target,
 };
 use std::sync::Arc;
 use tokio::sync::Mutex as AsyncMutex;
@@ -91,10 +91,9 @@ impl MvccStore {
         let (engine, writer) = env
             .blocking(move || {
                 disk.create_dir_all(&directory).map_err(|error| {
-                    Fault::new(
-                        ErrorCode::Unavailable,
-                        format!("the directory {directory} cannot be created: {error}"),
-                    )
+                    Fault::unavailable(format!(
+                        "the directory {directory} cannot be created: {error}"
+                    ))
                 })?;
                 let path = format!("{directory}/member.redb");
                 let engine = Arc::new(Engine::open(disk, path, &options)?);

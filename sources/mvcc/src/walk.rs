@@ -189,9 +189,7 @@ impl BatchSink {
 impl Sink for BatchSink {
     fn take(&mut self, key: &[u8], position: Hlc, value: Option<&[u8]>) -> StepResult<()> {
         if self.length() > MAX_KEY_HISTORY {
-            return Err(holdfast_types::Fault::new(
-                holdfast_types::ErrorCode::FailedPrecondition,
-                format!(
+            return Err(holdfast_types::Fault::precondition(format!(
                     "one key has more than {MAX_KEY_HISTORY} bytes of versions in the window up to {position}"
                 ),
             )

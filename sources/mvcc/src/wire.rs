@@ -4,8 +4,8 @@ use bytes::Bytes;
 use holdfast_proto::v1;
 use holdfast_source::{Change, Row};
 use holdfast_types::{
-    ByteCount, Digest, ErrorCode, Fault, Hlc, HoldId, KeyRange, Millis, Position, Relation,
-    RelationId, RowCount, RowSum, TableName, Target, Timestamp, Window,
+    ByteCount, Digest, Fault, Hlc, HoldId, KeyRange, Millis, Position, Relation, RelationId,
+    RowCount, RowSum, TableName, Target, Timestamp, Window,
 };
 
 use crate::counters::RelationCount;
@@ -15,10 +15,7 @@ use crate::store::{MemberStatus, RelationStatus};
 
 /// Builds the error for a message that lacks a required field.
 pub(crate) fn missing(what: &str) -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("the message lacks {what}"),
-    )
+    Fault::invalid(format!("the message lacks {what}"))
 }
 
 pub(crate) fn position_to_wire(position: Hlc) -> v1::MvccPosition {
@@ -110,8 +107,7 @@ pub(crate) fn target_from_wire(
             .map(|name| table_from_wire(Some(name)))
             .collect::<Result<_, _>>()
             .map(Target::Tables),
-        (false, false) => Err(Fault::new(
-            ErrorCode::InvalidArgument,
+        (false, false) => Err(Fault::invalid(
             "a target can name databases or tables, but not both",
         )),
     }

@@ -14,9 +14,10 @@
 
 use holdfast_env::Clock;
 use holdfast_types::{ErrorCode, Fault, Hlc, RelationId, Timestamp};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use redb::{ReadableTable, WriteTransaction};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 
 use crate::clock::HybridClock;
 use crate::counters::Counters;
@@ -36,12 +37,7 @@ pub(crate) struct SharedState {
 impl SharedState {
     /// Returns the catalogue, holds, threshold and settings as of the last commit.
     pub(crate) fn directory(&self) -> Arc<Directory> {
-        Arc::clone(
-            &self
-                .directory
-                .read()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
+        Arc::clone(&self.directory.read())
     }
 
     /// Returns the position up to which every transaction is durable and visible, and no more can
@@ -51,7 +47,7 @@ impl SharedState {
     }
 
     fn lock_stable(&self) -> MutexGuard<'_, Hlc> {
-        self.stable.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stable.lock()
     }
 }
 
@@ -221,11 +217,7 @@ impl Writer {
             };
         }
         if let Some(directory) = outcome.directory {
-            let mut slot = self
-                .shared
-                .directory
-                .write()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut slot = self.shared.directory.write();
             *slot = Arc::new(directory);
         }
         *self.shared.lock_stable() = self.clock.last();

@@ -43,7 +43,8 @@ mod wal_watch;
 
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault, HoldId};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use crate::layer::scratch_dirs::ScratchDirs;
@@ -158,10 +159,9 @@ impl PostgresMember {
     ) -> Result<Self, Fault> {
         let tag = tag.into();
         if tag.len() > LONGEST_TAG {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("a member's tag can have at most {LONGEST_TAG} characters"),
-            ));
+            return Err(Fault::invalid(format!(
+                "a member's tag can have at most {LONGEST_TAG} characters"
+            )));
         }
         HoldNames::new(&tag, Oid(0))?;
         let restorer = Restorer::new(env.clone(), dsn.clone(), Arc::clone(&scratch_dirs))
@@ -211,7 +211,7 @@ impl PostgresMember {
 
     /// Finds a pg_dump on this worker that supports a server of this major version.
     async fn dump_tool(&self, major: u32) -> Result<DumpTool, Fault> {
-        let known = || self.tool.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || self.tool.lock();
         if let Some((of, tool)) = &*known()
             && *of == major
         {

@@ -1,8 +1,9 @@
 //! Creates clients of members from their records.
 
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault, MemberLimits, MemberRecord, Secret};
-use std::sync::{Arc, Mutex, PoisonError};
+use holdfast_types::{Fault, MemberLimits, MemberRecord, Secret};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 use crate::backup::{Limits, PostgresMember, ScratchDirs};
 use crate::server::dsn::Dsn;
@@ -68,7 +69,7 @@ impl PostgresFactory {
         record: &MemberRecord,
         password: Option<Secret>,
     ) -> Result<PostgresMember, Fault> {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         let is_same_client = |client: &Client| {
             client.name == record.name.as_str()
                 && client.address == record.address
@@ -131,13 +132,10 @@ impl PostgresFactory {
 /// `InvalidArgument`. The error does not quote the address.
 pub fn address(name: &str, text: &str) -> Result<Dsn, Fault> {
     let refused = |what: &str| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "the address of member {} contains {what}",
-                name.escape_debug()
-            ),
-        )
+        Fault::invalid(format!(
+            "the address of member {} contains {what}",
+            name.escape_debug()
+        ))
     };
     let dsn: Dsn = text.parse().map_err(|fault: Fault| {
         fault.context(format_args!(
@@ -163,6 +161,7 @@ pub fn address(name: &str, text: &str) -> Result<Dsn, Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
     use holdfast_types::{Locality, MemberName};
 
     fn record(address: &str) -> MemberRecord {

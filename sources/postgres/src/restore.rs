@@ -27,9 +27,10 @@ mod select;
 
 use holdfast_env::Env;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{ErrorCode, Fault, JobId};
+use holdfast_types::{Fault, JobId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::layer::scratch_dirs::ScratchDirs;
@@ -97,8 +98,8 @@ pub struct Restorer {
     scratch_dirs: Arc<ScratchDirs>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
+    mutex.lock()
 }
 
 /// The destination of one database's contents.
@@ -200,7 +201,7 @@ impl Restorer {
     /// Waits for a free stream to the server.
     async fn stream(&self) -> Result<SemaphorePermit<'_>, Fault> {
         let permit = self.streams.acquire().await;
-        permit.map_err(|_| Fault::new(ErrorCode::Internal, "the restorer was closed"))
+        permit.map_err(|_| Fault::internal("the restorer was closed"))
     }
 
     /// Returns the restore's selection from its layers, which is read once and cached.

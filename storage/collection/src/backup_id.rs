@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_types::{ErrorCode, Fault, LayerPath, Timestamp, full_subdir};
+use holdfast_types::{Fault, LayerPath, Timestamp, full_subdir};
 use std::fmt;
 use std::str::FromStr;
 
@@ -80,10 +80,7 @@ impl FromStr for BackupId {
             .filter(|id| id.to_string() == text)
             .ok_or_else(|| {
                 let text = text.escape_debug();
-                Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!("\"{text}\" is not a backup id"),
-                )
+                Fault::invalid(format!("\"{text}\" is not a backup id"))
             })
     }
 }

@@ -1,6 +1,6 @@
 //! The claim that reserves a layer's directory for one job.
 
-use holdfast_types::{ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath};
+use holdfast_types::{ClusterId, Digest, Fault, JobId, LayerPath};
 
 /// The job that writes a layer. The claim is a short text, stored once before any other object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,20 +37,17 @@ impl Claim {
             };
             (claim.encode().as_bytes() == bytes).then_some(claim)
         };
-        parse().ok_or_else(|| Fault::new(ErrorCode::Corrupted, "a layer's claim is damaged"))
+        parse().ok_or_else(|| Fault::corrupted("a layer's claim is damaged"))
     }
 
     /// Builds the error for a layer that another job has claimed.
     pub(crate) fn taken(&self, path: &LayerPath) -> Fault {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!(
-                "layer {path} is claimed by job {} of cluster {} (object {path}/{})",
-                self.job,
-                self.cluster,
-                crate::layout::CLAIM
-            ),
-        )
+        Fault::precondition(format!(
+            "layer {path} is claimed by job {} of cluster {} (object {path}/{})",
+            self.job,
+            self.cluster,
+            crate::layout::CLAIM
+        ))
         .hint("two backups cannot share a directory: start the backup again with a later time")
     }
 }

@@ -12,7 +12,7 @@ mod s3;
 
 use holdfast_env::{Clock, Env};
 use holdfast_http::{CONNECT_TIMEOUT, GuardedConnector, READ_TIMEOUT};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
@@ -66,11 +66,8 @@ impl ClientContext {
         if let Some(pem) = &self.options.certificates {
             let found = Certificate::from_pem_bundle(pem);
             let found = found.map_err(|_| {
-                Fault::new(
-                    ErrorCode::InvalidArgument,
-                    "the additional store certificates are not in PEM format",
-                )
-                .hint("see --store-ca")
+                Fault::invalid("the additional store certificates are not in PEM format")
+                    .hint("see --store-ca")
             })?;
             for certificate in found {
                 options = options.with_root_certificate(certificate);
@@ -87,21 +84,19 @@ impl ClientContext {
 
     /// Checks that credentials may come from the process's environment.
     fn check_implicit(&self) -> Result<(), Fault> {
-        match self.options.implicit_credentials {
-            true => Ok(()),
-            false => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                "AUTH=implicit is disabled for this process",
+        if self.options.implicit_credentials {
+            Ok(())
+        } else {
+            Err(Fault::precondition("AUTH=implicit is disabled for this process",
             )
-            .hint("give credentials in the URI, or start without --external-io-disable-implicit-credentials")),
+            .hint("give credentials in the URI, or start without --external-io-disable-implicit-credentials"))
         }
     }
 
     /// Checks that a custom endpoint is allowed, if one is given.
     fn check_endpoint(&self, endpoint: Option<&str>) -> Result<(), Fault> {
         match endpoint {
-            Some(_) if !self.options.custom_endpoints => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
+            Some(_) if !self.options.custom_endpoints => Err(Fault::precondition(
                 "custom endpoints are disabled for this process",
             )
             .hint("remove the endpoint, or start without --external-io-disable-http")),
@@ -117,9 +112,10 @@ fn is_plain(endpoint: &str) -> bool {
 
 /// Refuses a value that would end the host name that it is part of, and so choose another host.
 fn check_host_part(name: &str, value: &str) -> Result<(), Fault> {
-    match value.contains(['/', '\\', '?', '#', '@']) {
-        true => Err(invalid(format!("{name} must not contain / \\ ? # or @"))),
-        false => Ok(()),
+    if value.contains(['/', '\\', '?', '#', '@']) {
+        Err(invalid(format!("{name} must not contain / \\ ? # or @")))
+    } else {
+        Ok(())
     }
 }
 
@@ -161,16 +157,16 @@ pub(crate) fn open(
         Scheme::Google => Arc::new(google::open(uri, context)?),
         Scheme::Azure => Arc::new(azure::open(uri, context)?),
         other @ (Scheme::File | Scheme::NodeLocal | Scheme::Memory) => {
-            return Err(Fault::new(
-                ErrorCode::Internal,
-                format!("a {other}: store is not a cloud store"),
-            ));
+            return Err(Fault::internal(format!(
+                "a {other}: store is not a cloud store"
+            )));
         }
     };
     let prefix = Path::from(uri.prefix());
-    Ok(match prefix.as_ref().is_empty() {
-        true => store,
-        false => Arc::new(PrefixStore::new(store, prefix)),
+    Ok(if prefix.as_ref().is_empty() {
+        store
+    } else {
+        Arc::new(PrefixStore::new(store, prefix))
     })
 }
 
@@ -191,19 +187,13 @@ fn is_implicit(parameters: &Parameters, given: &[&str]) -> Result<bool, Fault> {
 
 /// Builds the error for a valid URI that lacks credentials.
 fn missing(uri: &CollectionUri, needed: &str) -> Fault {
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!("{uri} has no credentials: {needed}"),
-    )
-    .hint("docs/STORAGE.md explains how to give credentials, and which ones AUTH=implicit uses")
+    Fault::precondition(format!("{uri} has no credentials: {needed}"))
+        .hint("docs/STORAGE.md explains how to give credentials, and which ones AUTH=implicit uses")
 }
 
 /// Converts an error of an `object_store` builder. Such errors name settings, but never their
 /// values.
 fn refused(uri: &CollectionUri, error: &object_store::Error) -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("{uri} cannot be opened: {error}"),
-    )
-    .hint("docs/STORAGE.md lists every scheme with its parameters")
+    Fault::invalid(format!("{uri} cannot be opened: {error}"))
+        .hint("docs/STORAGE.md lists every scheme with its parameters")
 }

@@ -114,15 +114,14 @@ impl EntryCursor {
             .map_err(|fault| fault.context(&open.at))?;
         // An encrypted part's length and digest refer to the stored bytes, which the tags of the
         // chunks already authenticate.
-        let is_named = match open.store.envelope().is_sealed() {
-            true => found.entries == open.part.entries,
-            false => {
-                let found = PartRef {
-                    store: open.part.store,
-                    ..found.part_ref(open.part.name.clone())
-                };
-                found == open.part
-            }
+        let is_named = if open.store.envelope().is_sealed() {
+            found.entries == open.part.entries
+        } else {
+            let found = PartRef {
+                store: open.part.store,
+                ..found.part_ref(open.part.name.clone())
+            };
+            found == open.part
         };
         if is_named {
             Ok(())

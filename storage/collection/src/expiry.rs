@@ -79,8 +79,7 @@ impl ExpiryMark {
             };
             (mark.encode().as_bytes() == bytes).then_some(mark)
         };
-        parse()
-            .ok_or_else(|| Fault::new(ErrorCode::Corrupted, "the chain's expiry marker is damaged"))
+        parse().ok_or_else(|| Fault::corrupted("the chain's expiry marker is damaged"))
     }
 
     /// Encodes the record that remains after the chain is removed.
@@ -186,13 +185,10 @@ impl CollectionStore {
             ),
             Ok(None) | Err(_) => String::new(),
         };
-        Err(Fault::new(
-            ErrorCode::NotFound,
-            format!(
-                "the chain {full} in {} has expired{who}: it is being removed",
-                self.uri()
-            ),
-        )
+        Err(Fault::not_found(format!(
+            "the chain {full} in {} has expired{who}: it is being removed",
+            self.uri()
+        ))
         .hint("use a newer chain; list them with `holdfast backups list`"))
     }
 
@@ -353,16 +349,13 @@ impl CollectionStore {
         let mark = self.expiry_mark(full).await?;
         match mark.filter(|mark| mark.stores > self.stores()) {
             None => Ok(()),
-            Some(mark) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "the chain {full} in {} is being removed from {} stores, but the location \
+            Some(mark) => Err(Fault::precondition(format!(
+                "the chain {full} in {} is being removed from {} stores, but the location \
                      lists {}",
-                    self.uri(),
-                    mark.stores,
-                    self.stores()
-                ),
-            )
+                self.uri(),
+                mark.stores,
+                self.stores()
+            ))
             .hint("give the URIs of all its stores")),
         }
     }

@@ -26,12 +26,13 @@ impl CollectionStore {
             let at = layout::keys(full).join(name.to_string());
             let parse = |bytes: Bytes| {
                 let info = KeyInfo::decode(&bytes)?;
-                match info.full == full && info.number == name.0 {
-                    true => Ok(info),
-                    false => Err(damaged(
+                if info.full == full && info.number == name.0 {
+                    Ok(info)
+                } else {
+                    Err(damaged(
                         &at,
                         "it belongs to another chain, or its number does not match its name",
-                    )),
+                    ))
                 }
             };
             match self.get_parsed(&at, parse).await {

@@ -101,7 +101,7 @@ impl CollectionStore {
     ) -> Result<ObjectRef, Fault> {
         if summary.needs_encryption && !self.envelope().is_sealed() {
             let message = format!("object {name} was written for an encrypted chain");
-            return Err(Fault::new(ErrorCode::Internal, message));
+            return Err(Fault::internal(message));
         }
         let object = summary.object_ref(name.to_string());
         self.put_object(path, ObjectKind::Tuples, chunks, object)
@@ -131,10 +131,10 @@ impl CollectionStore {
         object: ObjectRef,
     ) -> Result<ObjectRef, Fault> {
         if object.kind() != kind {
-            return Err(Fault::new(
-                ErrorCode::Internal,
-                format!("the kind of object {} does not match its name", object.name),
-            ));
+            return Err(Fault::internal(format!(
+                "the kind of object {} does not match its name",
+                object.name
+            )));
         }
         let at = layout::data(path).join(object.name.as_str());
         let sealed = self.seal(&at, chunks, object.digest).await?;
@@ -187,14 +187,11 @@ impl CollectionStore {
             let found = store.head(&at).await?;
             match found {
                 Some(meta) if meta.size == part.length.0 => Ok(()),
-                found => Err(Fault::new(
-                    ErrorCode::Corrupted,
-                    format!(
-                        "object {at} has {} bytes and should have {}",
-                        found.map_or(0, |meta| meta.size),
-                        part.length.0
-                    ),
-                )),
+                found => Err(Fault::corrupted(format!(
+                    "object {at} has {} bytes and should have {}",
+                    found.map_or(0, |meta| meta.size),
+                    part.length.0
+                ))),
             }
         });
         futures::stream::iter(checks)
@@ -242,16 +239,14 @@ impl CollectionStore {
         let full = LayerPath::full(path.full.clone());
         let is_there = path.incremental.is_none()
             || (self.default_store().head(&layout::manifest(&full)).await?).is_some();
-        match is_there {
-            true => Ok(()),
-            false => Err(Fault::new(
-                ErrorCode::NotFound,
-                format!(
-                    "the full backup in {full} of {} is gone, but {path} depends on it",
-                    self.uri()
-                ),
-            )
-            .hint("take a full backup")),
+        if is_there {
+            Ok(())
+        } else {
+            Err(Fault::not_found(format!(
+                "the full backup in {full} of {} is gone, but {path} depends on it",
+                self.uri()
+            ))
+            .hint("take a full backup"))
         }
     }
 
@@ -262,10 +257,10 @@ impl CollectionStore {
     /// elsewhere.
     pub async fn load_layer(&self, path: &LayerPath) -> Result<Layer, Fault> {
         self.find_layer(path).await?.ok_or_else(|| {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!("there is no finished backup at {path} in {}", self.uri()),
-            )
+            Fault::not_found(format!(
+                "there is no finished backup at {path} in {}",
+                self.uri()
+            ))
             .hint("list the backups with `holdfast backups list`")
         })
     }
@@ -293,10 +288,9 @@ impl CollectionStore {
         if layer.digest == digest {
             Ok(layer)
         } else {
-            Err(Fault::new(
-                ErrorCode::Corrupted,
-                format!("the manifest of layer {path} is not the expected one"),
-            )
+            Err(Fault::corrupted(format!(
+                "the manifest of layer {path} is not the expected one"
+            ))
             .hint("it was replaced; put the original object back, or take a new full backup"))
         }
     }
@@ -318,13 +312,10 @@ impl CollectionStore {
                 self.placements().note(&layer.manifest);
                 Ok(Some(layer))
             }
-            Ok(layer) => Err(Fault::new(
-                ErrorCode::Corrupted,
-                format!(
-                    "object {at} is the manifest of layer {}",
-                    layer.manifest.path
-                ),
-            )),
+            Ok(layer) => Err(Fault::corrupted(format!(
+                "object {at} is the manifest of layer {}",
+                layer.manifest.path
+            ))),
             Err(fault) if fault.code == ErrorCode::NotFound => Ok(None),
             Err(fault) => Err(fault),
         }
@@ -342,12 +333,11 @@ impl CollectionStore {
         };
         let bytes = self.get_exactly(&at, stored).await?;
         let envelope = self.envelope().clone();
-        match envelope.is_sealed() {
-            true => {
-                let open = move || envelope.open(at.as_ref(), bytes);
-                self.env().blocking(open).await
-            }
-            false => envelope.open(at.as_ref(), bytes),
+        if envelope.is_sealed() {
+            let open = move || envelope.open(at.as_ref(), bytes);
+            self.env().blocking(open).await
+        } else {
+            envelope.open(at.as_ref(), bytes)
         }
     }
 

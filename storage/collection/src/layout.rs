@@ -97,9 +97,12 @@ pub(crate) fn latest(full: &str, end: Hlc) -> Path {
 
 /// Returns the key of the description in a store that holds a locality's part of a layer.
 pub(crate) fn descriptor(path: &LayerPath, number: usize, tier: &Tier) -> Path {
-    let safe = |c: char| match c.is_ascii_alphanumeric() || "=-.".contains(c) {
-        true => c,
-        false => '_',
+    let safe = |c: char| {
+        if c.is_ascii_alphanumeric() || "=-.".contains(c) {
+            c
+        } else {
+            '_'
+        }
     };
     let tier: String = tier.to_string().chars().map(safe).collect();
     layer(path).join(format!("{PART}{number}_{tier}"))

@@ -43,17 +43,15 @@ const LATEST: &str = "LATEST";
 
 /// Builds the error for a collection or subdirectory without a full.
 fn no_full(message: String) -> Fault {
-    Fault::new(ErrorCode::NotFound, message)
-        .hint("check the location, or take a full backup into it first")
+    Fault::not_found(message).hint("check the location, or take a full backup into it first")
 }
 
 /// Builds the error for a backup that does not exist.
 fn no_backup(id: BackupId, place: &str) -> Fault {
     let chain = id.full();
-    Fault::new(
-        ErrorCode::NotFound,
-        format!("there is no backup {id} in {place}: it would belong to the chain {chain}"),
-    )
+    Fault::not_found(format!(
+        "there is no backup {id} in {place}: it would belong to the chain {chain}"
+    ))
     .hint(
         "list the collection's backups to see their ids; the backups of an expired chain are gone",
     )
@@ -135,9 +133,10 @@ impl CollectionStore {
         };
         let last = layers.last().unwrap_or(full);
         let clear = self.load_layer_unless_sealed(last).await?;
-        let first = match last == full {
-            true => None,
-            false => self.load_layer_unless_sealed(full).await?,
+        let first = if last == full {
+            None
+        } else {
+            self.load_layer_unless_sealed(full).await?
         };
         let end = match &clear {
             Some(layer) => layer.manifest.end,
@@ -206,13 +205,10 @@ impl CollectionStore {
     /// `NotFound` if the full does not exist or has expired. Otherwise the store's error.
     pub async fn list_layers(&self, full: &str) -> Result<Vec<LayerPath>, Fault> {
         if !is_full_subdir(full) {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "\"{}\" is not the directory of a full backup",
-                    full.escape_debug()
-                ),
-            )
+            return Err(Fault::invalid(format!(
+                "\"{}\" is not the directory of a full backup",
+                full.escape_debug()
+            ))
             .hint("write it as YYYY/MM/DD-HHMMSS.ss, or LATEST"));
         }
         self.check_not_expired(full).await?;
@@ -393,13 +389,10 @@ impl CollectionStore {
         }
         let full = text.trim_matches('/');
         if !is_full_subdir(full) {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "\"{}\" is not the directory of a full backup",
-                    text.escape_debug()
-                ),
-            )
+            return Err(Fault::invalid(format!(
+                "\"{}\" is not the directory of a full backup",
+                text.escape_debug()
+            ))
             .hint("write it as YYYY/MM/DD-HHMMSS.ss, or LATEST"));
         }
         self.check_not_expired(full).await?;

@@ -14,9 +14,7 @@ mod upload;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_format::{CatalogFile, Segment};
-use holdfast_types::{
-    ByteCount, ErrorCode, Fault, LayerPath, ObjectRef, RelationId, SegmentId, Timestamp,
-};
+use holdfast_types::{ByteCount, Fault, LayerPath, ObjectRef, RelationId, SegmentId, Timestamp};
 use object_store::path::Path;
 
 use crate::deadline::within;
@@ -219,9 +217,10 @@ impl DatabaseLog {
             Segment::decode(&CatalogFile::decode(&file)?)
         };
         let segment = self.store.get_small(&at, parse).await?;
-        match (segment.member, segment.database, segment.id) == (self.member, self.database, *id) {
-            true => Ok(segment),
-            false => Err(damaged(&at, "it is another segment than its name says")),
+        if (segment.member, segment.database, segment.id) == (self.member, self.database, *id) {
+            Ok(segment)
+        } else {
+            Err(damaged(&at, "it is another segment than its name says"))
         }
     }
 
@@ -232,7 +231,7 @@ impl DatabaseLog {
     pub async fn data(&self, object: &ObjectRef) -> Result<Bytes, Fault> {
         if object.name.parse::<DataName>().is_err() {
             let message = format!("a segment in {} names a foreign object", self.directory);
-            return Err(Fault::new(ErrorCode::Corrupted, message));
+            return Err(Fault::corrupted(message));
         }
         let at = self.data_key(&object.name);
         let expected = StoredObject {

@@ -2,7 +2,7 @@
 //! leaves such traces: index entries, and the incrementals or log of a missing full.
 
 use holdfast_format::Chain;
-use holdfast_types::{ErrorCode, Fault, Hlc, LayerPath};
+use holdfast_types::{Fault, Hlc, LayerPath};
 use object_store::path::Path;
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ impl LostLayer {
         let hint = "copy it from the original collection, with its MANIFEST";
         Self {
             end,
-            fault: Fault::new(ErrorCode::Corrupted, message).hint(hint),
+            fault: Fault::corrupted(message).hint(hint),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Builds and parses the names of objects and directories.
 
-use holdfast_types::{Epoch, ErrorCode, Fault, JobId, LayerPath, ObjectKind, TaskId, Timestamp};
+use holdfast_types::{Epoch, Fault, JobId, LayerPath, ObjectKind, TaskId, Timestamp};
 use std::fmt;
 use std::str::FromStr;
 
@@ -85,10 +85,10 @@ impl fmt::Display for PartName {
 }
 
 fn illegal(what: &str, text: &str) -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("\"{}\" is not the name of a {what}", text.escape_debug()),
-    )
+    Fault::invalid(format!(
+        "\"{}\" is not the name of a {what}",
+        text.escape_debug()
+    ))
 }
 
 impl FromStr for DataName {

@@ -1,6 +1,6 @@
 //! A process's restrictions on store access, and its local storage directory.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -103,9 +103,7 @@ impl FromStr for StoreLimit {
             })
         };
         parse().ok_or_else(|| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("\"{}\" is not a valid store limit", text.escape_debug()),
+            Fault::invalid(format!("\"{}\" is not a valid store limit", text.escape_debug()),
             )
             .hint("write s3:read=100MiB, s3:write=50MiB or s3:requests=200; limits are per second, for the whole process")
         })

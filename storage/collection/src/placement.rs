@@ -10,8 +10,9 @@ use holdfast_format::Manifest;
 use holdfast_types::{
     ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath, Locality, Tier, fail_point,
 };
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::OnceCell;
 
 use crate::claim::Claim;
@@ -42,15 +43,12 @@ impl Description {
 
     /// Builds the error for a store that already has another layer's description.
     fn taken(&self, store: &CollectionStore) -> Fault {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!(
-                "{} already holds the {} part of another layer in {}",
-                store.store_uri(),
-                self.tier,
-                self.path
-            ),
-        )
+        Fault::precondition(format!(
+            "{} already holds the {} part of another layer in {}",
+            store.store_uri(),
+            self.tier,
+            self.path
+        ))
         .hint(
             "two collections cannot share a locality's store: give each collection its own path \
              in it",
@@ -102,14 +100,14 @@ impl Placements {
                 .collect(),
             found: OnceCell::new(),
         };
-        let mut noted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut noted = self.0.lock();
         noted
             .entry(manifest.path.clone())
             .or_insert_with(|| Arc::new(placement));
     }
 
     fn of(&self, path: &LayerPath) -> Option<Arc<Placement>> {
-        let noted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let noted = self.0.lock();
         noted.get(path).map(Arc::clone)
     }
 }
@@ -123,10 +121,10 @@ impl CollectionStore {
     pub fn for_locality(&self, place: &Locality) -> Result<Self, Fault> {
         let tiers = self.location().tiers();
         if tiers.len() + 1 != self.stores() {
-            return Err(Fault::new(
-                ErrorCode::Internal,
-                format!("{} was opened read-only", self.uri()),
-            ));
+            return Err(Fault::internal(format!(
+                "{} was opened read-only",
+                self.uri()
+            )));
         }
         let found = place
             .most_specific(tiers.iter())
@@ -159,10 +157,7 @@ impl CollectionStore {
         let find = || self.find_parts(path, &placement.expected);
         let found = placement.found.get_or_try_init(find).await?;
         let place = found.get(at).copied().ok_or_else(|| {
-            Fault::new(
-                ErrorCode::Corrupted,
-                format!("layer {path} has no store number {number}"),
-            )
+            Fault::corrupted(format!("layer {path} has no store number {number}"))
         })?;
         self.numbered(place)
     }
@@ -186,14 +181,11 @@ impl CollectionStore {
                 }
             }
             found.push(place.ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::NotFound,
-                    format!(
-                        "the {} part of layer {path} is not in any of the {} given stores",
-                        description.tier,
-                        self.stores()
-                    ),
-                )
+                Fault::not_found(format!(
+                    "the {} part of layer {path} is not in any of the {} given stores",
+                    description.tier,
+                    self.stores()
+                ))
                 .hint(
                     "give the URIs of all the collection's stores, starting with the default store",
                 )
@@ -211,9 +203,12 @@ impl CollectionStore {
         at: usize,
     ) -> Result<bool, Fault> {
         let key = layout::descriptor(path, number, &description.tier);
-        let whole = |bytes: Bytes| match is_whole(&bytes) {
-            true => Ok(bytes),
-            false => Err(damaged(&key, "its digest does not match")),
+        let whole = |bytes: Bytes| {
+            if is_whole(&bytes) {
+                Ok(bytes)
+            } else {
+                Err(damaged(&key, "its digest does not match"))
+            }
         };
         match self.numbered(at)?.get_small(&key, whole).await {
             Ok(bytes) => Ok(bytes == description.encode().as_bytes()),

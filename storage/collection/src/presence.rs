@@ -2,7 +2,7 @@
 
 use futures::TryStreamExt;
 use holdfast_format::{Layer, Manifest, ManifestEntry};
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault};
+use holdfast_types::{ByteCount, Digest, Fault};
 
 use crate::layout;
 use crate::names::DataName;
@@ -41,10 +41,7 @@ impl Presence<'_> {
                     &at,
                     &format!("it has {size} bytes and should have {}", object.length.0),
                 )),
-                None => Some(Fault::new(
-                    ErrorCode::NotFound,
-                    format!("object {at} is missing"),
-                )),
+                None => Some(Fault::not_found(format!("object {at} is missing"))),
             };
             report.objects += 1;
             match fault {

@@ -95,9 +95,7 @@ impl CollectionStore {
                 if let Err(fault) = self.remove(at).await {
                     tracing::warn!(store = %self.store_uri(), %fault, "cannot remove the test object of a store check");
                 }
-                Err(Fault::new(
-                    ErrorCode::Unsupported,
-                    format!(
+                Err(Fault::unsupported(format!(
                         "{} ignores conditional writes (If-None-Match): it accepted a second write to {at} instead of refusing it",
                         self.store_uri()
                     ),
@@ -133,12 +131,13 @@ impl CollectionStore {
 
 fn key(name: &str) -> Result<Path, Fault> {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    match !name.is_empty() && name.len() <= 200 && name.chars().all(is_legal) {
-        true => Ok(Path::from(layout::PROBES).join(name)),
-        false => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("\"{}\" is not a valid probe name", name.escape_debug()),
-        )),
+    if !name.is_empty() && name.len() <= 200 && name.chars().all(is_legal) {
+        Ok(Path::from(layout::PROBES).join(name))
+    } else {
+        Err(Fault::invalid(format!(
+            "\"{}\" is not a valid probe name",
+            name.escape_debug()
+        )))
     }
 }
 

@@ -1,14 +1,15 @@
 //! Opens real stores. The simulator has its own provider.
 
 use holdfast_env::{Disk, Env, PathUse};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use crate::cloud;
 use crate::confined_store::ConfinedStore;
@@ -114,10 +115,9 @@ impl SystemStores {
                 let path = format!("{}/{}", root.trim_end_matches('/'), uri.place());
                 self.allowed(&path).map(Some)
             }
-            (Scheme::NodeLocal, None) => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("{uri}: this process has no directory configured for nodelocal://"),
-            )
+            (Scheme::NodeLocal, None) => Err(Fault::precondition(format!(
+                "{uri}: this process has no directory configured for nodelocal://"
+            ))
             .hint(
                 "start every process with --external-io-dir, on a file system that they all share",
             )),
@@ -133,7 +133,7 @@ impl SystemStores {
         match self.env.disk.create_shared_dir_all(path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 let message = format!("{path} is a file, and a collection is a directory");
-                return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(
+                return Err(Fault::precondition(message).hint(
                     "name the directory of the backups; a file from pg_dump needs pg_restore or psql",
                 ));
             }
@@ -150,7 +150,7 @@ impl SystemStores {
     /// Returns the cached client for a URI, which keeps its connections, sessions and certificates.
     fn open_cloud(&self, uri: &CollectionUri) -> Result<Arc<dyn ObjectStore>, Fault> {
         let key = uri.clone().without_locality();
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         if let Some(client) = clients.get(&key) {
             return Ok(Arc::clone(client));
         }
@@ -177,7 +177,7 @@ impl StoreProvider for SystemStores {
             Some(path) => self.open_directory(&path)?,
             None if uri.scheme().is_cloud() => self.open_cloud(uri)?,
             None => {
-                let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut memory = self.memory.lock();
                 let store = memory.entry(uri.place().to_owned()).or_default();
                 Arc::<InMemory>::clone(store)
             }
@@ -196,7 +196,7 @@ impl StoreProvider for SystemStores {
         if uri.scheme().is_cloud() {
             return Ok(true);
         }
-        let memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        let memory = self.memory.lock();
         Ok(memory.contains_key(uri.place()))
     }
 
@@ -208,8 +208,7 @@ impl StoreProvider for SystemStores {
         // A rename onto itself changes nothing, and syncs the directory. The content was synced
         // before it got its name.
         match self.env.disk.rename(&path, &path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Fault::new(
-                ErrorCode::Unavailable,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Fault::unavailable(
                 format!("object {key} disappeared while it was being compared"),
             )),
             other => other.map_err(|error| Self::fault("writing", &path, error)),

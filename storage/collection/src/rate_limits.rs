@@ -10,9 +10,10 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta,
     ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Display};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::options::{LimitKind, StoreLimit};
@@ -80,10 +81,7 @@ impl TokenBucket {
     fn claim(&self, amount: u64, now: Duration) -> Duration {
         const BURST: Duration = Duration::from_secs(1);
         let cost = Duration::from_nanos(nanos(amount, self.per_second));
-        let mut paid = self
-            .paid_until
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut paid = self.paid_until.lock();
         let start = (*paid).max(now.saturating_sub(BURST));
         *paid = start.saturating_add(cost);
         start.saturating_sub(now)

@@ -117,7 +117,7 @@ impl CollectionStore {
             let store = self.numbered(place)?;
             let directory = layout::data(&manifest.path);
             for (name, bytes) in store.list_objects::<DataName>(&directory).await? {
-                self.found_data(layer, (name, bytes), place, &expected, report);
+                self.found_data(layer, name, bytes, place, &expected, report);
                 if expected.get(&name).is_some_and(|(at, _)| *at == place) {
                     found.insert(name, bytes);
                 }
@@ -152,7 +152,8 @@ impl CollectionStore {
     fn found_data(
         &self,
         layer: &Layer,
-        (name, bytes): (DataName, u64),
+        name: DataName,
+        bytes: u64,
         place: usize,
         expected: &BTreeMap<DataName, (usize, usize)>,
         report: &mut ResidencyReport,

@@ -188,9 +188,6 @@ fn slice(bytes: &Bytes, start: u64, block: &Block) -> Result<Bytes, Fault> {
     if range.end <= bytes.len() {
         Ok(bytes.slice(range))
     } else {
-        Err(Fault::new(
-            holdfast_types::ErrorCode::Corrupted,
-            "a block extends past the end of its file",
-        ))
+        Err(Fault::corrupted("a block extends past the end of its file"))
     }
 }

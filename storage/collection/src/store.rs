@@ -159,11 +159,8 @@ impl CollectionStore {
         };
         match env.blocking(looking).await? {
             None => Self::open_all(provider, location, env).await,
-            Some(uri) => Err(Fault::new(
-                ErrorCode::NotFound,
-                format!("collection {uri} does not exist"),
-            )
-            .hint("check the location; the first backup into a collection creates it")),
+            Some(uri) => Err(Fault::not_found(format!("collection {uri} does not exist"))
+                .hint("check the location; the first backup into a collection creates it")),
         }
     }
 
@@ -211,20 +208,18 @@ impl CollectionStore {
     /// # Errors
     /// `FailedPrecondition` if there is no store with this number.
     pub fn numbered(&self, number: usize) -> Result<Self, Fault> {
-        match number < self.stores() {
-            true => Ok(Self {
+        if number < self.stores() {
+            Ok(Self {
                 at: number,
                 ..self.clone()
-            }),
-            false => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "{} was opened with {} stores, but store number {number} is needed",
-                    self.uri(),
-                    self.stores()
-                ),
-            )
-            .hint("give the URIs of all its stores")),
+            })
+        } else {
+            Err(Fault::precondition(format!(
+                "{} was opened with {} stores, but store number {number} is needed",
+                self.uri(),
+                self.stores()
+            ))
+            .hint("give the URIs of all its stores"))
         }
     }
 
@@ -496,9 +491,10 @@ impl CollectionStore {
         let put = self
             .retrying(|| {
                 let options = PutOptions {
-                    mode: match fail_point::is_active("overwrites") {
-                        true => PutMode::Overwrite,
-                        false => PutMode::Create,
+                    mode: if fail_point::is_active("overwrites") {
+                        PutMode::Overwrite
+                    } else {
+                        PutMode::Create
                     },
                     attributes: attributes.clone(),
                     ..PutOptions::default()
@@ -515,13 +511,10 @@ impl CollectionStore {
                     ErrorCode::Corrupted => other_content(at),
                     // The object is gone again or never existed. Some stores answer a concurrent
                     // write with "already exists".
-                    ErrorCode::NotFound => self.own(Fault::new(
-                        ErrorCode::Unavailable,
-                        format!(
-                            "writing {at}: the store reports that the object exists, but cannot \
+                    ErrorCode::NotFound => self.own(Fault::unavailable(format!(
+                        "writing {at}: the store reports that the object exists, but cannot \
                              find it"
-                        ),
-                    )),
+                    ))),
                     _ => fault,
                 })?;
                 let (provider, uri) = (Arc::clone(&self.inner.provider), self.store_uri().clone());
@@ -570,11 +563,8 @@ impl CollectionStore {
 
 /// Builds the error for an object that does not match its manifest.
 pub(crate) fn damaged(at: &Path, why: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("object {at} is damaged: {why}"),
-    )
-    .hint("`holdfast verify` finds all damaged objects of a chain")
+    Fault::corrupted(format!("object {at} is damaged: {why}"))
+        .hint("`holdfast verify` finds all damaged objects of a chain")
 }
 
 /// Checks that an object has the expected length.

@@ -81,10 +81,10 @@ impl TupleObject {
         decoder: TupleDecoder,
     ) -> Result<(TupleRows, TupleDecoder), Fault> {
         // A failed attempt drops the decoder's buffers, and the next one allocates new ones.
-        let buffers = std::sync::Mutex::new(Some(decoder));
+        let buffers = parking_lot::Mutex::new(Some(decoder));
         self.store
             .retrying(|| async {
-                let held = buffers.lock().ok().and_then(|mut held| held.take());
+                let held = buffers.lock().take();
                 let mut decoder = held.unwrap_or_default();
                 let stored = self.get(&block).await?;
                 let (index, block) = (Arc::clone(&self.index), block.clone());

@@ -7,7 +7,7 @@ mod reference;
 pub use location::Location;
 pub use reference::Reference;
 
-use holdfast_types::{ErrorCode, Fault, Tier};
+use holdfast_types::{Fault, Tier};
 use percent_encoding::percent_decode_str;
 use std::fmt;
 use std::str::FromStr;
@@ -79,28 +79,23 @@ impl Scheme {
                 text,
                 "a backup that is discarded cannot be restored",
             )),
-            "external" => Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                "only a cluster can resolve an external: URI",
-            )
-            .hint("use a cluster (without --local), or give the connection's own URI")),
-            other => Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
-                    "collections on \"{}\" are not supported",
-                    other.escape_debug()
-                ),
-            )
+            "external" => Err(
+                Fault::invalid("only a cluster can resolve an external: URI")
+                    .hint("use a cluster (without --local), or give the connection's own URI"),
+            ),
+            other => Err(Fault::unsupported(format!(
+                "collections on \"{}\" are not supported",
+                other.escape_debug()
+            ))
             .hint(SCHEMES)),
         }
     }
 }
 
 fn unsupported(scheme: &str, why: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Unsupported,
-        format!("collections on \"{scheme}\" are not supported: {why}"),
-    )
+    Fault::unsupported(format!(
+        "collections on \"{scheme}\" are not supported: {why}"
+    ))
     .hint(SCHEMES)
 }
 
@@ -269,9 +264,10 @@ impl CollectionUri {
 }
 
 fn with_query(bare: String, query: &str) -> String {
-    match query.is_empty() {
-        true => bare,
-        false => format!("{bare}?{query}"),
+    if query.is_empty() {
+        bare
+    } else {
+        format!("{bare}?{query}")
     }
 }
 
@@ -291,12 +287,13 @@ fn encoded(path: &str) -> String {
 fn components(path: &str) -> Result<String, Fault> {
     let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
     let is_legal = |part: &str| part != "." && part != ".." && !part.chars().any(char::is_control);
-    match parts.iter().all(|part| is_legal(part)) {
-        true => Ok(parts.join("/")),
-        false => Err(invalid(format!(
+    if parts.iter().all(|part| is_legal(part)) {
+        Ok(parts.join("/"))
+    } else {
+        Err(invalid(format!(
             "collection path \"{}\" must not contain ., .. or control characters",
             path.escape_debug()
-        ))),
+        )))
     }
 }
 
@@ -337,9 +334,7 @@ fn place_of(scheme: Scheme, url: &Url) -> Result<String, Fault> {
     }
     let (host, path) = host_and_path(url)?;
     match scheme {
-        Scheme::NodeLocal if host != "self" => Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
+        Scheme::NodeLocal if host != "self" => Err(Fault::unsupported(format!(
                 "nodelocal://{}: a process cannot access another process's files",
                 host.escape_debug()
             ),
@@ -385,11 +380,7 @@ impl FromStr for CollectionUri {
     /// is opened, because a bare address is also a valid URI.
     fn from_str(text: &str) -> Result<Self, Fault> {
         let url = Url::parse(text.trim()).map_err(|error| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("the collection's location is not a URI: {error}"),
-            )
-            .hint(SCHEMES)
+            Fault::invalid(format!("the collection's location is not a URI: {error}")).hint(SCHEMES)
         })?;
         let scheme = Scheme::read(url.scheme())?;
         check_bare(&url)?;

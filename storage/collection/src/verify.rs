@@ -116,7 +116,7 @@ impl CollectionStore {
     ) -> Result<(), Fault> {
         let at = data_key(path, entry);
         let object = &entry.object;
-        let missing = || Fault::new(ErrorCode::NotFound, format!("object {at} is missing"));
+        let missing = || Fault::not_found(format!("object {at} is missing"));
         match depth {
             Depth::Length => match self.head(&at).await? {
                 None => Err(missing()),

@@ -6,7 +6,7 @@
 //! ```
 
 use bytes::Bytes;
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, ObjectRef, RowCount};
+use holdfast_types::{ByteCount, Digest, Fault, ObjectRef, RowCount};
 
 use crate::indexed_file::compressor;
 use crate::wire::{Decoder, Encoder, corrupted};
@@ -44,13 +44,10 @@ impl CatalogFile {
     /// `Unsupported` if the content is too large, `InvalidArgument` if zstd rejects the level.
     pub fn encode(content: &[u8], level: Option<i32>) -> Result<Self, Fault> {
         if content.len() > Self::MAX_CONTENT {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
-                    "a catalog of {} bytes exceeds the size limit of a catalog file",
-                    content.len()
-                ),
-            )
+            return Err(Fault::unsupported(format!(
+                "a catalog of {} bytes exceeds the size limit of a catalog file",
+                content.len()
+            ))
             .hint("back up fewer relations at once"));
         }
         let frame = match level {
@@ -58,10 +55,7 @@ impl CatalogFile {
             Some(level) => {
                 let packed = compressor(level)?.compress(content);
                 let packed = packed.map_err(|error| {
-                    Fault::new(
-                        ErrorCode::Internal,
-                        format!("cannot compress a catalog: {error}"),
-                    )
+                    Fault::internal(format!("cannot compress a catalog: {error}"))
                 })?;
                 Some(packed).filter(|packed| packed.len() < content.len())
             }
@@ -99,12 +93,9 @@ impl CatalogFile {
         let form = decoder.u8()?;
         let rest = decoder.raw(3)?;
         if version != VERSION || flags != 0 || rest != [0; 3] || form > ZSTD {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
-                    "{WHAT} has format version {version}, and this build reads up to {VERSION}"
-                ),
-            )
+            return Err(Fault::unsupported(format!(
+                "{WHAT} has format version {version}, and this build reads up to {VERSION}"
+            ))
             .hint("use the version of holdfast that wrote it, or a newer one"));
         }
         let length = usize::try_from(decoder.u64()?).unwrap_or(usize::MAX);
@@ -141,6 +132,7 @@ impl CatalogFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     #[test]
     fn every_truncation_and_every_flipped_bit_is_found() {

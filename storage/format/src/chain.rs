@@ -12,7 +12,7 @@ mod point;
 mod presence;
 mod restore;
 
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hlc, LayerPath, MemberName, Position};
+use holdfast_types::{ByteCount, Digest, Fault, Hlc, LayerPath, MemberName, Position};
 
 use crate::manifest::Manifest;
 
@@ -94,29 +94,20 @@ impl Chain {
         let full = match (fulls.next(), fulls.next()) {
             (Some(full), None) => full,
             (None, _) => {
-                return Err(Fault::new(
-                    ErrorCode::NotFound,
-                    "the chain has no full backup",
-                ));
+                return Err(Fault::not_found("the chain has no full backup"));
             }
             (Some(one), Some(other)) => {
-                return Err(Fault::new(
-                    ErrorCode::Corrupted,
-                    format!(
-                        "layers {} and {} both claim to be the chain's full backup",
-                        one.manifest.path, other.manifest.path
-                    ),
-                ));
+                return Err(Fault::corrupted(format!(
+                    "layers {} and {} both claim to be the chain's full backup",
+                    one.manifest.path, other.manifest.path
+                )));
             }
         };
         if !full.manifest.is_full() {
-            return Err(Fault::new(
-                ErrorCode::Corrupted,
-                format!(
-                    "layer {} is stored as a full backup, but has a parent",
-                    full.manifest.path
-                ),
-            ));
+            return Err(Fault::corrupted(format!(
+                "layer {} is stored as a full backup, but has a parent",
+                full.manifest.path
+            )));
         }
         rest.sort_by_key(|layer| (layer.manifest.end, layer.manifest.start()));
         let mut chain = Self {
@@ -180,10 +171,10 @@ impl Chain {
 
     fn find_parent(&self, child: &Manifest) -> Result<usize, Fault> {
         let broken = |why: String| {
-            Fault::new(
-                ErrorCode::Corrupted,
-                format!("the chain is broken at layer {}: {why}", child.path),
-            )
+            Fault::corrupted(format!(
+                "the chain is broken at layer {}: {why}",
+                child.path
+            ))
             .hint("restore to a time before that layer, and take a new full backup")
         };
         let Some(claimed) = &child.parent else {
@@ -236,7 +227,7 @@ impl Chain {
 }
 
 fn no_layer() -> Fault {
-    Fault::new(ErrorCode::NotFound, "the chain has no layers")
+    Fault::not_found("the chain has no layers")
 }
 
 fn members(manifest: &Manifest) -> impl Iterator<Item = &MemberName> + '_ {

@@ -19,7 +19,7 @@ pub use frame::Frame;
 pub use sealing::FramedObject;
 
 use bytes::{Buf, Bytes};
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault};
+use holdfast_types::{ByteCount, Digest, Fault};
 
 use self::frame::{CHUNK, HEAD_LENGTH, MAGIC, STORED_CHUNK};
 
@@ -140,9 +140,7 @@ impl Envelope {
 
 /// Builds the error for an encrypted object that is read without a key.
 fn needs_key(path: &str) -> Fault {
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!("object {path} is encrypted, and no key was given"),
+    Fault::precondition(format!("object {path} is encrypted, and no key was given"),
     )
     .hint("give the backup's passphrase with --passphrase-file, or one of its KMS keys with --kms; `holdfast keys show` lists its keys")
 }

@@ -1,7 +1,7 @@
 //! The common layout of indexed files: a header, blocks with checksums, a footer that describes
 //! them, and a trailer with a digest.
 
-use holdfast_types::{Digest, ErrorCode, Fault, Hasher};
+use holdfast_types::{Digest, Fault, Hasher};
 use std::ops::Range;
 
 use crate::wire::{Decoder, Encoder, corrupted};
@@ -47,13 +47,10 @@ impl FileForm {
         if (1..=self.newest).contains(&version) {
             return Ok(());
         }
-        Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
-                "{} has format version {version}, and this build reads up to {}",
-                self.what, self.newest
-            ),
-        )
+        Err(Fault::unsupported(format!(
+            "{} has format version {version}, and this build reads up to {}",
+            self.what, self.newest
+        ))
         .hint("use the version of holdfast that wrote it, or a newer one"))
     }
 
@@ -123,13 +120,10 @@ impl FileForm {
     }
 
     pub(crate) fn unknown_feature(&self) -> Fault {
-        Fault::new(
-            ErrorCode::Unsupported,
-            format!(
-                "{} uses a feature that this build does not support",
-                self.what
-            ),
-        )
+        Fault::unsupported(format!(
+            "{} uses a feature that this build does not support",
+            self.what
+        ))
         .hint("use a newer version of holdfast")
     }
 
@@ -153,10 +147,10 @@ impl FileForm {
     ) -> Result<Vec<u8>, Fault> {
         let length = u32::try_from(footer.len()).unwrap_or(u32::MAX);
         if length as usize > MAX_FOOTER_LENGTH {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!("the index of {} grew to {length} bytes", self.what),
-            )
+            return Err(Fault::unsupported(format!(
+                "the index of {} grew to {length} bytes",
+                self.what
+            ))
             .hint("choose a smaller part size"));
         }
         let mut trailer = Encoder::default();
@@ -202,12 +196,8 @@ impl Codec {
 /// # Errors
 /// `InvalidArgument` if zstd rejects the level.
 pub(crate) fn compressor(level: i32) -> Result<zstd::bulk::Compressor<'static>, Fault> {
-    zstd::bulk::Compressor::new(level).map_err(|error| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("invalid compression level {level}: {error}"),
-        )
-    })
+    zstd::bulk::Compressor::new(level)
+        .map_err(|error| Fault::invalid(format!("invalid compression level {level}: {error}")))
 }
 
 /// Returns a block's checksum: the first half of its BLAKE3 digest.

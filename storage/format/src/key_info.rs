@@ -4,7 +4,7 @@
 //! new object with the next number.
 
 use bytes::Bytes;
-use holdfast_types::{Digest, ErrorCode, Fault, KeyId};
+use holdfast_types::{Digest, Fault, KeyId};
 use std::fmt;
 use std::str::FromStr;
 
@@ -155,13 +155,10 @@ impl KeyWrap {
     fn encode(&self, out: &mut Encoder) -> Result<(), Fault> {
         let too_long = self.label.len() > MAX_LABEL || self.wrapped.len() > MAX_WRAPPED;
         if too_long || self.kdf.is_some() != (self.kind == WrapKind::Passphrase) {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "the name or wrapped value of key {} exceeds the size limit",
-                    self.label
-                ),
-            ));
+            return Err(Fault::invalid(format!(
+                "the name or wrapped value of key {} exceeds the size limit",
+                self.label
+            )));
         }
         out.u8(self.kind.code()).text(&self.label);
         match self.kdf {
@@ -259,14 +256,11 @@ impl KeyInfo {
         wraps: Vec<KeyWrap>,
     ) -> Result<Self, Fault> {
         if wraps.is_empty() || wraps.len() > Self::MAX_WRAPS {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "a chain must have 1 to {} keys, not {}",
-                    Self::MAX_WRAPS,
-                    wraps.len()
-                ),
-            ));
+            return Err(Fault::invalid(format!(
+                "a chain must have 1 to {} keys, not {}",
+                Self::MAX_WRAPS,
+                wraps.len()
+            )));
         }
         let mut info = Self {
             key: key.id(),
@@ -322,10 +316,9 @@ impl KeyInfo {
         }
         let (version, flags) = (decoder.u16()?, decoder.u16()?);
         if (version, flags) != (VERSION, 0) {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!("{WHAT} has format version {version}, and this build reads {VERSION}"),
-            )
+            return Err(Fault::unsupported(format!(
+                "{WHAT} has format version {version}, and this build reads {VERSION}"
+            ))
             .hint("use the version of holdfast that wrote it, or a newer one"));
         }
         let key = KeyId(decoder.array()?);
@@ -378,13 +371,10 @@ impl FromStr for KeyInfoName {
         let number = text.strip_suffix(".hfk").and_then(|text| text.parse().ok());
         let name = number.filter(|number| *number > 0).map(Self);
         name.filter(|name| name.to_string() == text).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "\"{}\" is not the name of a key info object",
-                    text.escape_debug()
-                ),
-            )
+            Fault::invalid(format!(
+                "\"{}\" is not the name of a key info object",
+                text.escape_debug()
+            ))
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Merging the layers of a chain into final rows, newest first, in bounded memory.
 
 use bytes::Bytes;
-use holdfast_types::{ErrorCode, Fault, Position, PositionKind};
+use holdfast_types::{Fault, Position, PositionKind};
 use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};
 use std::fmt;
@@ -157,14 +157,10 @@ impl Merger {
                 order(key, *position, &entry.key, entry.position).is_lt()
             });
             if !in_order {
-                return Err(Fault::new(
-                    ErrorCode::Corrupted,
-                    "the rows of a layer are out of order",
-                ));
+                return Err(Fault::corrupted("the rows of a layer are out of order"));
             }
             if *self.kind.get_or_insert(entry.position.kind()) != entry.position.kind() {
-                return Err(Fault::new(
-                    ErrorCode::Corrupted,
+                return Err(Fault::corrupted(
                     "the layers have positions of different kinds",
                 ));
             }
@@ -182,6 +178,7 @@ impl Merger {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
     use holdfast_types::{Hlc, Timestamp};
     use proptest::prelude::*;
     use std::collections::BTreeMap;

@@ -6,8 +6,7 @@
 
 use bytes::Bytes;
 use holdfast_types::{
-    ByteCount, Digest, ErrorCode, Fault, Hasher, KeyRange, ObjectKind, ObjectRef, RelationId,
-    RowCount,
+    ByteCount, Digest, Fault, Hasher, KeyRange, ObjectKind, ObjectRef, RelationId, RowCount,
 };
 
 use crate::MAX_KEY_LENGTH;
@@ -125,13 +124,10 @@ impl PartWriter {
     pub fn push(&mut self, entry: &ManifestEntry) -> Result<(), Fault> {
         let (range, object) = (&entry.range, &entry.object);
         if range.start.len().max(range.end.len()) > MAX_KEY_LENGTH || object.name.len() > MAX_NAME {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "the bounds or name of object {} exceed the size limit",
-                    object.name
-                ),
-            ));
+            return Err(Fault::invalid(format!(
+                "the bounds or name of object {} exceed the size limit",
+                object.name
+            )));
         }
         let shared = shared_prefix(&self.context.name, &object.name);
         let suffix = object.name.get(shared..).unwrap_or_default();
@@ -348,12 +344,9 @@ impl PartReader {
         }
         let (version, flags) = (decoder.u16()?, decoder.u16()?);
         if version != VERSION || flags != 0 {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
-                    "a part of a file list has format version {version}, and this build reads {VERSION}"
-                ),
-            )
+            return Err(Fault::unsupported(format!(
+                "a part of a file list has format version {version}, and this build reads {VERSION}"
+            ))
             .hint("use the version of holdfast that wrote it, or a newer one"));
         }
         self.hasher.update(header);

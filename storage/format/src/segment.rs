@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use holdfast_types::{
-    ByteCount, ErrorCode, Fault, Hlc, LogGap, ObjectRef, RelationId, RowCount, SegmentId, Timestamp,
+    ByteCount, Fault, Hlc, LogGap, ObjectRef, RelationId, RowCount, SegmentId, Timestamp,
 };
 
 use crate::catalog_file::CatalogFile;
@@ -87,7 +87,7 @@ impl Segment {
         let (version, flags) = (input.u16()?, input.u16()?);
         if (version, flags) != (VERSION, 0) {
             let message = format!("a segment has version {version} and flags {flags}");
-            return Err(Fault::new(ErrorCode::Unsupported, message)
+            return Err(Fault::unsupported(message)
                 .hint("use the version of Holdfast that wrote it, or a newer one"));
         }
         let segment = Self {
@@ -137,6 +137,7 @@ mod tests {
     use holdfast_types::{Digest, Epoch, JobId};
 
     use super::*;
+    use holdfast_types::ErrorCode;
 
     /// The first version, as hexadecimal digits. Every later release must read it.
     const VERSION_1: &str = include_str!("../../../tests/compat/segment-v1.hex");

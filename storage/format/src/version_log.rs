@@ -2,7 +2,7 @@
 //! list of relations as the description.
 
 use bytes::{Buf, Bytes, BytesMut};
-use holdfast_types::{ErrorCode, Fault, Relation, RelationId};
+use holdfast_types::{Fault, Relation, RelationId};
 
 use crate::entry::{Change, Entry};
 use crate::manifest::codec::{read_relation, write_relation};
@@ -89,7 +89,7 @@ pub fn decode_relations(bytes: &[u8]) -> Result<Vec<Relation>, Fault> {
     let version = input.u16()?;
     if version != VERSION {
         let message = format!("the log has a description of version {version}");
-        return Err(Fault::new(ErrorCode::Unsupported, message)
+        return Err(Fault::unsupported(message)
             .hint("use the version of Holdfast that wrote it, or a newer one"));
     }
     let relations = input.list(read_relation)?;
@@ -102,6 +102,7 @@ mod tests {
     use holdfast_types::{Hlc, Position, Timestamp};
 
     use super::*;
+    use holdfast_types::ErrorCode;
 
     /// A description and a batch of the first version, each as a line of hexadecimal digits.
     const VERSION_1: &str = include_str!("../../../tests/compat/version-log-v1.hex");

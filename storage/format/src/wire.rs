@@ -2,7 +2,7 @@
 //! integers, length-prefixed bytes.
 
 use bytes::Bytes;
-use holdfast_types::{Digest, ErrorCode, Fault, Hlc, Lsn, Position, PositionKind, Timestamp};
+use holdfast_types::{Digest, Fault, Hlc, Lsn, Position, PositionKind, Timestamp};
 
 /// The tag of a hybrid logical timestamp.
 const POSITION_HLC: u8 = 1;
@@ -12,7 +12,7 @@ const POSITION_LSN: u8 = 2;
 /// Builds the error for corrupted data.
 #[cold]
 pub(crate) fn corrupted(what: &str, why: &str) -> Fault {
-    Fault::new(ErrorCode::Corrupted, format!("{what} is damaged: {why}"))
+    Fault::corrupted(format!("{what} is damaged: {why}"))
 }
 
 /// Appends fields to a buffer.
@@ -144,10 +144,7 @@ pub(crate) fn split_position(position: Position) -> Result<(u64, u32), Fault> {
 }
 
 fn unknown_position() -> Fault {
-    Fault::new(
-        ErrorCode::Unsupported,
-        "the format cannot encode this kind of position",
-    )
+    Fault::unsupported("the format cannot encode this kind of position")
 }
 
 /// Decodes fields from a byte string. On invalid input every method returns an error, and none

@@ -5,7 +5,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::pbkdf2::{self, PBKDF2_HMAC_SHA256};
 use bytes::Bytes;
 use holdfast_format::{DataKey, Kdf, KeyWrap, WrapKind};
-use holdfast_types::{ErrorCode, Fault, KeyId, Secret};
+use holdfast_types::{Fault, KeyId, Secret};
 use std::num::NonZeroU32;
 use zeroize::Zeroizing;
 
@@ -61,18 +61,13 @@ fn bound(id: KeyId, kdf: Kdf) -> Aad<String> {
 }
 
 fn internal() -> Fault {
-    Fault::new(ErrorCode::Internal, "a key could not be wrapped")
+    Fault::internal("a key could not be wrapped")
 }
 
 fn wrapping_key(passphrase: &Secret, kdf: Kdf, salt: &[u8; 16]) -> Result<LessSafeKey, Fault> {
     let password = passphrase.expose().as_bytes();
     let mut key = Zeroizing::new([0u8; 32]);
-    let unfit = || {
-        Fault::new(
-            ErrorCode::Unsupported,
-            format!("cannot derive a key with {kdf}"),
-        )
-    };
+    let unfit = || Fault::unsupported(format!("cannot derive a key with {kdf}"));
     match kdf {
         Kdf::Argon2id {
             memory_kib,

@@ -1,7 +1,7 @@
 //! The keys that a user gave with a request.
 
 use holdfast_format::Kdf;
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 
 use crate::kms::KmsUri;
 
@@ -29,21 +29,18 @@ impl KeyRing {
         let passphrase = passphrase.filter(|passphrase| !passphrase.expose().is_empty());
         let length = passphrase.as_ref().map_or(0, |it| it.expose().len());
         if length > MAX_PASSPHRASE || kms.len() > MAX_KMS {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "a passphrase can have at most {MAX_PASSPHRASE} bytes, and a backup at most {MAX_KMS} KMS keys"
-                ),
-            ));
+            return Err(Fault::invalid(format!(
+                "a passphrase can have at most {MAX_PASSPHRASE} bytes, and a backup at most {MAX_KMS} KMS keys"
+            )));
         }
         let mut uris: Vec<KmsUri> = Vec::new();
         for text in kms {
             let uri: KmsUri = text.expose().parse()?;
             if uris.iter().any(|other| other.label() == uri.label()) {
-                return Err(Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!("the KMS key {} is given twice", uri.label()),
-                ));
+                return Err(Fault::invalid(format!(
+                    "the KMS key {} is given twice",
+                    uri.label()
+                )));
             }
             uris.push(uri);
         }
@@ -52,19 +49,15 @@ impl KeyRing {
             "argon2id" => Some(Kdf::ARGON2ID),
             "pbkdf2-sha256" => Some(Kdf::PBKDF2),
             other => {
-                return Err(Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!(
-                        "\"{}\" is not a known key derivation function",
-                        other.escape_debug()
-                    ),
-                )
+                return Err(Fault::invalid(format!(
+                    "\"{}\" is not a known key derivation function",
+                    other.escape_debug()
+                ))
                 .hint("choose argon2id (the default) or pbkdf2-sha256"));
             }
         };
         if kdf.is_some() && passphrase.is_none() {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
+            return Err(Fault::invalid(
                 "a key derivation function was chosen, but no passphrase was given",
             ));
         }

@@ -78,10 +78,10 @@ impl KeyService {
     /// was not signed with the data key.
     pub async fn open(&self, info: &KeyInfo, given: &KeyRing) -> Result<DataKey, Fault> {
         if given.is_empty() {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("the chain {} is encrypted, and no key was given", info.full),
-            )
+            return Err(Fault::precondition(format!(
+                "the chain {} is encrypted, and no key was given",
+                info.full
+            ))
             .hint(format!("it can be opened with {}", openers(info))));
         }
         let mut opened: Option<DataKey> = None;
@@ -173,14 +173,11 @@ impl KeyService {
         for name in to_remove {
             let found = info.wraps.iter().filter(|wrap| named(wrap, name)).count();
             if found != 1 {
-                return Err(Fault::new(
-                    ErrorCode::NotFound,
-                    format!(
-                        "{found} keys of the chain {} are named {}",
-                        info.full,
-                        name.escape_debug()
-                    ),
-                )
+                return Err(Fault::not_found(format!(
+                    "{found} keys of the chain {} are named {}",
+                    info.full,
+                    name.escape_debug()
+                ))
                 .hint("choose one by its id, which `holdfast keys show` lists"));
             }
         }
@@ -191,10 +188,10 @@ impl KeyService {
             .cloned()
             .collect();
         if wraps.is_empty() {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("the chain {} would have no key left", info.full),
-            )
+            return Err(Fault::precondition(format!(
+                "the chain {} would have no key left",
+                info.full
+            ))
             .hint("add another key first, with `holdfast keys add`"));
         }
         next(key, info, wraps)
@@ -236,10 +233,10 @@ impl KeyService {
             .cloned()
             .collect();
         if wraps.is_empty() {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("the chain {} is not encrypted with a passphrase", info.full),
-            )
+            return Err(Fault::precondition(format!(
+                "the chain {} is not encrypted with a passphrase",
+                info.full
+            ))
             .hint(format!("it can be opened with {}", openers(info))));
         }
         for spelling in spellings(passphrase) {
@@ -311,22 +308,19 @@ fn openers(info: &KeyInfo) -> String {
 }
 
 fn wrong_passphrase(info: &KeyInfo) -> Fault {
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!("the passphrase does not open the chain {}", info.full),
-    )
+    Fault::precondition(format!(
+        "the passphrase does not open the chain {}",
+        info.full
+    ))
     .hint("the passphrase is wrong, or the key info object was modified")
 }
 
 fn not_among(info: &KeyInfo, uri: &KmsUri) -> Fault {
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!(
-            "{} is not one of the keys that the chain {} was encrypted with",
-            uri.label(),
-            info.full
-        ),
-    )
+    Fault::precondition(format!(
+        "{} is not one of the keys that the chain {} was encrypted with",
+        uri.label(),
+        info.full
+    ))
     .hint(format!("it can be opened with {}", openers(info)))
 }
 
@@ -339,7 +333,7 @@ fn combined(failures: Vec<Fault>) -> Fault {
     }
     let mut failures = failures.into_iter();
     let Some(mut first) = failures.next() else {
-        return Fault::new(ErrorCode::Internal, "no key was tried");
+        return Fault::internal("no key was tried");
     };
     for other in failures {
         first.message = format!("{}; {}", first.message, other.message);

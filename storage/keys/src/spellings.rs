@@ -13,14 +13,12 @@ const MARK: char = '\u{feff}';
 pub(crate) fn normalised(given: &Secret) -> Secret {
     let text = given.expose();
     let text = text.strip_prefix(MARK).unwrap_or(text).trim().chars();
-    let blanks = text.map(|letter| match letter.is_whitespace() {
-        true => ' ',
-        false => letter,
-    });
+    let blanks = text.map(|letter| if letter.is_whitespace() { ' ' } else { letter });
     let normal = collect(given, blanks.nfc());
-    match normal.expose().is_empty() {
-        true => given.clone(),
-        false => normal,
+    if normal.expose().is_empty() {
+        given.clone()
+    } else {
+        normal
     }
 }
 

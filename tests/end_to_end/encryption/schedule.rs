@@ -185,9 +185,10 @@ struct SealableVault(AtomicBool);
 
 impl Behaviour for SealableVault {
     fn request(&self, _: &mut http::request::Parts) -> Act {
-        match self.0.load(Ordering::Relaxed) {
-            true => Act::SlowDown,
-            false => Act::Pass,
+        if self.0.load(Ordering::Relaxed) {
+            Act::SlowDown
+        } else {
+            Act::Pass
         }
     }
 }

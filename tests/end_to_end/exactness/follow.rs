@@ -104,9 +104,10 @@ impl FollowedWorld {
     async fn kill_something(&mut self, random: &mut StdRng) {
         let cluster = &mut self.world.cluster;
         let leader = cluster.leader().await;
-        let processes = match random.random_bool(0.7) {
-            true => &mut cluster.workers[..],
-            false => &mut cluster.coordinators[leader..=leader],
+        let processes = if random.random_bool(0.7) {
+            &mut cluster.workers[..]
+        } else {
+            &mut cluster.coordinators[leader..=leader]
         };
         for process in processes {
             process.kill();

@@ -5,6 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_test_ports::free_port;
 use holdfast_tests::{Process, eventually};
+use parking_lot::Mutex;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -12,8 +13,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
 
 /// The signing secret of all webhooks.
@@ -54,7 +55,7 @@ impl Webhook {
                 let Some(request) = read_request(&stream, status) else {
                     continue;
                 };
-                requests.lock().expect("a lock").push(request);
+                requests.lock().push(request);
                 let headers = "location: /canary-moved\r\nconnection: close";
                 drop(write!(
                     stream,
@@ -75,7 +76,7 @@ impl Webhook {
     }
 
     pub(crate) fn requests(&self) -> Vec<Request> {
-        self.requests.lock().expect("a lock").clone()
+        self.requests.lock().clone()
     }
 
     /// Returns the bodies of the requests that it has accepted, except tests.

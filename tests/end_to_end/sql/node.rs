@@ -147,9 +147,10 @@ impl SqlNode {
     pub(crate) fn ask(&self, statement: &str) -> String {
         let mut command = self.command(&[statement]);
         let output = command.arg("-At").output().expect("psql starts");
-        let text = match output.stdout.is_empty() {
-            true => output.stderr,
-            false => output.stdout,
+        let text = if output.stdout.is_empty() {
+            output.stderr
+        } else {
+            output.stdout
         };
         String::from_utf8_lossy(&text).trim().to_owned()
     }

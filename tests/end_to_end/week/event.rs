@@ -155,12 +155,11 @@ impl Draws {
             self.left = pairs.collect();
         }
         self.number += 1;
-        let event = match self.number.is_multiple_of(CHANGE_EVERY) {
-            true => CHANGES[(self.number / CHANGE_EVERY - 1) % CHANGES.len()],
-            false => {
-                let at = self.random.random_range(0..self.left.len());
-                self.left.swap_remove(at)
-            }
+        let event = if self.number.is_multiple_of(CHANGE_EVERY) {
+            CHANGES[(self.number / CHANGE_EVERY - 1) % CHANGES.len()]
+        } else {
+            let at = self.random.random_range(0..self.left.len());
+            self.left.swap_remove(at)
         };
         let source = self.random.random_range(0..self.sources);
         // Most outages are short.

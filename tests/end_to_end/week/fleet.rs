@@ -36,9 +36,10 @@ impl Fleet {
     /// Starts everything and waits for the first backups. The short variant has one source, whose
     /// schedule rarely runs by itself.
     pub(crate) async fn start(is_for_a_week: bool) -> Self {
-        let (count, cadence) = match is_for_a_week {
-            true => (NAMES.len(), MINUTELY),
-            false => (1, HOURLY),
+        let (count, cadence) = if is_for_a_week {
+            (NAMES.len(), MINUTELY)
+        } else {
+            (1, HOURLY)
         };
         let shape = Shape {
             coordinators: 3,

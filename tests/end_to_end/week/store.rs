@@ -2,7 +2,8 @@
 
 use holdfast_store_testing::{Act, Behaviour, Proxy, Seaweed, SeaweedOptions};
 use http::{Method, StatusCode};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How the proxy treats requests.
@@ -22,13 +23,13 @@ struct Gate(Mutex<Requests>);
 
 impl Gate {
     fn set(&self, requests: Requests) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = requests;
+        *self.0.lock() = requests;
     }
 }
 
 impl Behaviour for Gate {
     fn request(&self, request: &mut http::request::Parts) -> Act {
-        let requests = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let requests = *self.0.lock();
         match requests {
             Requests::Lost => Act::Hang,
             Requests::RefusedForRoom if request.method == Method::PUT => {

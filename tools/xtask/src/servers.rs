@@ -111,10 +111,12 @@ pub(crate) fn install_packages(root: &Path, software: &[Software]) -> Result<()>
         return Err(format!("{needed}, or put the programs in Debian's standard locations").into());
     }
     // Never prompt for a password, because the run may be unattended.
-    let privileged = match succeeds(root, "test -w /var/lib/dpkg") {
-        true => "",
-        false if succeeds(root, "sudo -n true") => "sudo -n ",
-        false => return Err(format!("{needed} as root").into()),
+    let privileged = if succeeds(root, "test -w /var/lib/dpkg") {
+        ""
+    } else if succeeds(root, "sudo -n true") {
+        "sudo -n "
+    } else {
+        return Err(format!("{needed} as root").into());
     };
     execute(root, &format!("{privileged}apt-get update -q"))?;
     // Each of these commands fails on systems with another service manager.
@@ -179,14 +181,13 @@ fn install_seaweed(root: &Path) -> Result<()> {
         return Ok(());
     }
     clear(root, "seaweed")?;
-    let python = match succeeds(root, "python3 -m pip --version") {
-        true => "python3",
+    let python = if succeeds(root, "python3 -m pip --version") {
+        "python3"
+    } else {
         // Debian may have venv without pip.
-        false => {
-            let made = execute(root, &format!("python3 -m venv {SERVERS}/python"));
-            made.map_err(|error| format!("SeaweedFS needs python3 with pip or venv: {error}"))?;
-            "target/servers/python/bin/python"
-        }
+        let made = execute(root, &format!("python3 -m venv {SERVERS}/python"));
+        made.map_err(|error| format!("SeaweedFS needs python3 with pip or venv: {error}"))?;
+        "target/servers/python/bin/python"
     };
     execute(
         root,
@@ -203,12 +204,13 @@ fn install_node(root: &Path) -> Result<()> {
     if !succeeds(root, "npm --version") {
         install_packages(root, &[("Node.js", "/usr/bin/npm", "npm")])?;
     }
-    match succeeds(
+    if succeeds(
         root,
         "node -e process.exit(+(parseInt(process.versions.node)<20))",
     ) {
-        true => Ok(()),
-        false => Err("the tests need Node.js 20 or newer: install it".into()),
+        Ok(())
+    } else {
+        Err("the tests need Node.js 20 or newer: install it".into())
     }
 }
 

@@ -233,11 +233,12 @@ impl Handler<Inbound> for Agent {
 
 /// Makes an error non-retryable. A refused report would be refused again, so waiting cannot help.
 fn for_good(fault: Fault) -> Fault {
-    match fault.is_retryable() {
-        true => Fault {
+    if fault.is_retryable() {
+        Fault {
             code: ErrorCode::Unsupported,
             ..fault
-        },
-        false => fault,
+        }
+    } else {
+        fault
     }
 }

@@ -233,12 +233,7 @@ impl LeaderLink {
 
 fn reason(dismissed: v1::Dismissed) -> Fault {
     dismissed.fault.map_or_else(
-        || {
-            Fault::new(
-                ErrorCode::FailedPrecondition,
-                "the leader dismissed this worker without a reason",
-            )
-        },
+        || Fault::precondition("the leader dismissed this worker without a reason"),
         wire_to_fault,
     )
 }
@@ -252,5 +247,5 @@ fn is_refusal(fault: &Fault) -> bool {
 }
 
 fn broken(what: &str) -> Fault {
-    Fault::new(ErrorCode::Unavailable, what)
+    Fault::unavailable(what)
 }

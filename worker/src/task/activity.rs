@@ -3,7 +3,8 @@
 use holdfast_env::Clock;
 use holdfast_proto::{Lease, v1};
 use holdfast_source::Steps;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The state behind [`Activity`].
@@ -41,7 +42,7 @@ impl Activity {
 
     fn moved(&self) -> MutexGuard<'_, ActivityState> {
         let now = self.clock.monotonic();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.moved = now;
         state
     }
@@ -70,7 +71,7 @@ impl Activity {
     pub(crate) fn to_wire(&self, lease: Lease) -> v1::TaskActivity {
         let now = self.clock.monotonic();
         let (step, changes) = self.steps.look();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if state.changes != changes {
             state.changes = changes;
             state.moved = now;
@@ -109,7 +110,7 @@ mod tests {
         }
 
         fn monotonic(&self) -> Duration {
-            *self.0.lock().expect("not poisoned")
+            *self.0.lock()
         }
     }
 
@@ -126,7 +127,7 @@ mod tests {
             epoch: Epoch(3),
         };
         let at = |second| {
-            *clock.0.lock().expect("not poisoned") = Duration::from_secs(second);
+            *clock.0.lock() = Duration::from_secs(second);
             activity.to_wire(lease)
         };
         activity.doing("finishing");

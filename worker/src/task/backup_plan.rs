@@ -88,9 +88,8 @@ pub(super) async fn find_relation(
         .into_iter()
         .find(|relation| relation.id == id)
         .ok_or_else(|| {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!("the member has no relation {id} at the end of the backup"),
-            )
+            Fault::not_found(format!(
+                "the member has no relation {id} at the end of the backup"
+            ))
         })
 }

@@ -151,9 +151,10 @@ impl TaskContext {
                     ErrorCode::DeadlineExceeded,
                     format!("{doing} took longer than {} s", deadline.limit.as_secs()),
                 );
-                Err(Halt::Failed(match deadline.is_of_store {
-                    true => late.blame(Party::Store(self.store())),
-                    false => late,
+                Err(Halt::Failed(if deadline.is_of_store {
+                    late.blame(Party::Store(self.store()))
+                } else {
+                    late
                 }))
             }
         }
@@ -208,13 +209,10 @@ impl TaskContext {
     pub(crate) fn member(&self, index: u32) -> Result<&MemberRecord, Fault> {
         let members = self.grant.spec.members();
         members.get(index as usize).copied().ok_or_else(|| {
-            Fault::new(
-                ErrorCode::Internal,
-                format!(
-                    "task {} refers to member {index}, which is not in its job",
-                    self.lease()
-                ),
-            )
+            Fault::internal(format!(
+                "task {} refers to member {index}, which is not in its job",
+                self.lease()
+            ))
         })
     }
 

@@ -8,8 +8,7 @@ use futures::StreamExt;
 use holdfast_collection::CollectionStore;
 use holdfast_format::{Chain, Layer, ManifestEntry, MemberPlan, RestorePlan, RestoreRelation};
 use holdfast_types::{
-    Digest, ErrorCode, Fault, JobId, JobSpec, KeyRange, LayerPath, LogPoint, MemberName, Position,
-    RelationId,
+    Digest, Fault, JobId, JobSpec, KeyRange, LayerPath, LogPoint, MemberName, Position, RelationId,
 };
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -189,10 +188,10 @@ impl JobLayers {
             Some(spec) => {
                 let chain = Chain::assemble(layers.clone())?;
                 let Position::Hlc(as_of) = spec.as_of else {
-                    return Err(Fault::new(
-                        ErrorCode::Internal,
-                        format!("a source of kind {} has no log", spec.kind),
-                    ));
+                    return Err(Fault::internal(format!(
+                        "a source of kind {} has no log",
+                        spec.kind
+                    )));
                 };
                 // The collected log continues the newest layer.
                 let in_layers = spec.job_options.log_point.is_none().then_some(as_of);
@@ -232,12 +231,7 @@ impl JobLayers {
         members
             .into_iter()
             .find(|member| member.name == *name)
-            .ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::NotFound,
-                    format!("the backup has no member \"{name}\""),
-                )
-            })
+            .ok_or_else(|| Fault::not_found(format!("the backup has no member \"{name}\"")))
     }
 
     /// Returns a member's plan and one of its restored relations.
@@ -250,10 +244,9 @@ impl JobLayers {
         let place = (plan.relations).binary_search_by_key(&id, |held| held.relation.id);
         let relation = place.ok().and_then(|place| plan.relations.get(place));
         relation.map(|relation| (plan, relation)).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!("member \"{member}\" of the backup has no relation {id} to restore"),
-            )
+            Fault::not_found(format!(
+                "member \"{member}\" of the backup has no relation {id} to restore"
+            ))
         })
     }
 
@@ -293,11 +286,8 @@ impl JobLayers {
 }
 
 fn chain_mismatch_error() -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        "the restore's layers no longer form the chain that it was planned on",
-    )
-    .hint("list the chain's layers with `holdfast backups show`, and start the restore again")
+    Fault::corrupted("the restore's layers no longer form the chain that it was planned on")
+        .hint("list the chain's layers with `holdfast backups show`, and start the restore again")
 }
 
 /// Loads a layer's manifest, and checks that it is still the one that the job was planned on.

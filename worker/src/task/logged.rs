@@ -42,7 +42,7 @@ pub(super) use listing::Listings;
 pub(crate) use restore_check::check_restore;
 
 use holdfast_proto::Work;
-use holdfast_types::{BackupSpec, ErrorCode, Fault, RestoreSpec};
+use holdfast_types::{BackupSpec, Fault, RestoreSpec};
 
 use super::context::TaskContext;
 use super::halt::Halt;
@@ -89,24 +89,21 @@ pub(super) async fn restore(
 }
 
 fn unknown(job: &str) -> Halt {
-    Halt::Failed(Fault::new(
-        ErrorCode::Internal,
-        format!("a {job} has no such task"),
-    ))
+    Halt::Failed(Fault::internal(format!("a {job} has no such task")))
 }
 
 /// Returns the error for a source that violates its contract.
 fn misused(what: &str) -> Fault {
-    Fault::new(ErrorCode::Internal, format!("the source {what}"))
+    Fault::internal(format!("the source {what}"))
         .hint("this is a bug in holdfast: please report it")
 }
 
 /// Returns a span's relation from the grant. Only the plan knows it.
 fn relation_of(span: &holdfast_proto::SpanWork) -> Result<&holdfast_types::Relation, Fault> {
     span.record.as_ref().ok_or_else(|| {
-        Fault::new(
-            ErrorCode::Internal,
-            format!("the grant does not include relation {}", span.relation),
-        )
+        Fault::internal(format!(
+            "the grant does not include relation {}",
+            span.relation
+        ))
     })
 }

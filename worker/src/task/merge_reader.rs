@@ -8,7 +8,7 @@ use holdfast_env::Env;
 use holdfast_format::{Change, Entry, ManifestEntry, MergeStep, Merger, SpanFileReader};
 use holdfast_proto::SpanWork;
 use holdfast_source::{Change as RowChange, Row};
-use holdfast_types::{ErrorCode, Fault, KeyRange, LayerPath, MemberName, Position, Relation};
+use holdfast_types::{Fault, KeyRange, LayerPath, MemberName, Position, Relation};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -133,9 +133,10 @@ impl MergeReader {
             layers: layers.collect(),
             store,
             env: context.shared.env.clone(),
-            merger: match request.deletions {
-                true => merger.keeping_deletions(),
-                false => merger,
+            merger: if request.deletions {
+                merger.keeping_deletions()
+            } else {
+                merger
             },
             whole_limit: request.memory / (count.max(1) as u64),
             range,
@@ -261,10 +262,7 @@ fn decode(
             .zip(usize::try_from(block.bytes.end).ok())
             .filter(|(start, end)| start <= end && *end <= file.len());
         let Some((start, end)) = bounds else {
-            return Err(Fault::new(
-                ErrorCode::Corrupted,
-                "a block extends past the end of its file",
-            ));
+            return Err(Fault::corrupted("a block extends past the end of its file"));
         };
         let mut entries = index.decode(block, file.slice(start..end))?;
         entries.retain(|entry| range.contains(&entry.key));

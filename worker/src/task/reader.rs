@@ -75,8 +75,7 @@ impl Reader {
             .iter()
             .any(|row| !self.request.range.contains(&row.key))
         {
-            return Err(Fault::new(
-                ErrorCode::Internal,
+            return Err(Fault::internal(
                 "the source returned a row outside the requested range",
             ));
         }

@@ -4,7 +4,7 @@ use futures::StreamExt;
 use holdfast_format::MemberPlan;
 use holdfast_source::RestoreTable;
 use holdfast_types::{
-    ByteCount, ErrorCode, Fault, KeyRange, RelationId, RestoreMember, RestoreSpec, TableName,
+    ByteCount, Fault, KeyRange, RelationId, RestoreMember, RestoreSpec, TableName,
 };
 use std::collections::BTreeMap;
 
@@ -109,12 +109,9 @@ async fn cut(
 
 /// Returns the restore's member at index `member`.
 pub(super) fn restore_member(spec: &RestoreSpec, member: u32) -> Result<&RestoreMember, Fault> {
-    spec.members.get(member as usize).ok_or_else(|| {
-        Fault::new(
-            ErrorCode::Internal,
-            format!("the restore has no member {member}"),
-        )
-    })
+    spec.members
+        .get(member as usize)
+        .ok_or_else(|| Fault::internal(format!("the restore has no member {member}")))
 }
 
 /// Returns the restored name of a table in the backup.

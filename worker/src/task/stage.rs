@@ -5,7 +5,7 @@ use actix::{
     Actor, ActorFutureExt, Addr, AtomicResponse, Context, Handler, MailboxError, Message,
     WrapFuture,
 };
-use holdfast_types::{ErrorCode, Fault, Party};
+use holdfast_types::{Fault, Party};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -106,12 +106,9 @@ impl<S: Stage> StageHandle<S> {
 
 /// Returns the error for a stage that panicked. It is transient, because a retry may succeed.
 pub(crate) fn gone(name: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Unavailable,
-        format!("the {name} of the task stopped unexpectedly"),
-    )
-    .hint("this is a bug in holdfast: the worker's log shows the panic")
-    .blame(Party::Worker)
+    Fault::unavailable(format!("the {name} of the task stopped unexpectedly"))
+        .hint("this is a bug in holdfast: the worker's log shows the panic")
+        .blame(Party::Worker)
 }
 
 #[cfg(test)]

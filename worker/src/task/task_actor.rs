@@ -141,9 +141,10 @@ async fn conclude(task_context: &TaskContext, end: Result<(), Halt>) {
         Err(Halt::Failed(fault)) => {
             let fault = fail_test_on_full_disk(task_context, fault);
             // The leader logs transient errors once for all tasks of the job.
-            match fault.is_retryable() {
-                true => debug!(%lease, %fault, "task failed"),
-                false => warn!(%lease, %fault, "task failed"),
+            if fault.is_retryable() {
+                debug!(%lease, %fault, "task failed")
+            } else {
+                warn!(%lease, %fault, "task failed")
             }
             task_context.shared.stats.update().failed += 1;
             LeaseReportBody::Failed { fault }
@@ -159,10 +160,11 @@ async fn conclude(task_context: &TaskContext, end: Result<(), Halt>) {
 fn fail_test_on_full_disk(task_context: &TaskContext, fault: Fault) -> Fault {
     let grant = &task_context.grant;
     let is_loading = grant.spec.is_restore_test() && !matches!(grant.work, Work::Revert { .. });
-    match is_loading && fault.code == ErrorCode::StorageFull {
-        true => Fault::new(ErrorCode::FailedPrecondition, fault.message)
-            .hint("a restore test needs space for a whole copy: use another scratch source"),
-        false => fault,
+    if is_loading && fault.code == ErrorCode::StorageFull {
+        Fault::precondition(fault.message)
+            .hint("a restore test needs space for a whole copy: use another scratch source")
+    } else {
+        fault
     }
 }
 
@@ -217,10 +219,11 @@ async fn perform(task_context: TaskContext) -> Result<(), Halt> {
         (JobSpec::CheckFiles(spec), work) => {
             verify::run(&task_context, spec, Depth::Length, work).await
         }
-        (spec, work) => Err(Halt::Failed(Fault::new(
-            ErrorCode::Internal,
-            format!("a {} has no such task: {}", spec.kind(), name(work)),
-        ))),
+        (spec, work) => Err(Halt::Failed(Fault::internal(format!(
+            "a {} has no such task: {}",
+            spec.kind(),
+            name(work)
+        )))),
     }
 }
 

@@ -41,8 +41,7 @@ pub(super) async fn run(
     match work {
         Work::Plan { span_size, .. } => plan(context, spec, Spans::new(depth, *span_size)).await,
         Work::Span(span) => check(context, spec, depth, span).await,
-        Work::Finish { .. } | Work::Revert { .. } => Err(Halt::Failed(Fault::new(
-            ErrorCode::Internal,
+        Work::Finish { .. } | Work::Revert { .. } => Err(Halt::Failed(Fault::internal(
             "a verification has nothing to finish or to undo",
         ))),
     }
@@ -173,10 +172,7 @@ fn key_place(key: &[u8], open: u64) -> Result<u64, Fault> {
         return Ok(open);
     }
     let bytes: [u8; 8] = key.try_into().map_err(|_| {
-        Fault::new(
-            ErrorCode::Internal,
-            "a bound of the verification is not an index into a file list",
-        )
+        Fault::internal("a bound of the verification is not an index into a file list")
     })?;
     Ok(u64::from_be_bytes(bytes))
 }
@@ -192,7 +188,7 @@ async fn check(
     let index = usize::try_from(span.relation.0).unwrap_or(usize::MAX);
     let Some(layer) = layers.layers.get(index) else {
         let index = index - spec.layers.len();
-        return Box::pin(log::check(context, &layers, (index, depth), span)).await;
+        return Box::pin(log::check(context, &layers, index, depth, span)).await;
     };
     let path = &layer.manifest.path;
     let range = context.open_range(&span.frontier, &span.end)?;

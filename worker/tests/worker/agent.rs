@@ -54,7 +54,7 @@ fn a_dismissed_worker_ends_with_the_reason() {
     local(async {
         let leader = Leader::start().await;
         let world = World::start(1, &[&leader]).await;
-        let busy = Fault::new(ErrorCode::Unavailable, "come back later");
+        let busy = Fault::unavailable("come back later");
         let asked = leader.greeted().await;
         asked
             .say(Down::Dismissed(v1::Dismissed {

@@ -1,7 +1,7 @@
 //! The certificate authority that is derived from the cluster key.
 
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
+use holdfast_types::{Fault, Millis, Timestamp};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
@@ -161,5 +161,5 @@ fn name(common_name: &str) -> DistinguishedName {
 
 pub(super) fn cannot_issue(error: rcgen::Error) -> Fault {
     let message = format!("cannot issue a certificate: {error}");
-    Fault::new(ErrorCode::Internal, message)
+    Fault::internal(message)
 }

@@ -55,9 +55,10 @@ impl CertificateFiles {
         for file in files {
             let all = CertificateInfo::all_in(file).unwrap_or_default();
             for info in all.iter().filter(|info| info.needs_renewal(now)) {
-                let state = match info.expires_at <= now {
-                    true => "has expired",
-                    false => "expires soon",
+                let state = if info.expires_at <= now {
+                    "has expired"
+                } else {
+                    "expires soon"
                 };
                 tracing::warn!(
                     file = file.path,
@@ -102,9 +103,10 @@ impl CertificateFiles {
             let node = pair(NODE_USER)?;
             files.client.get_or_insert_with(|| node.clone());
             files.server = Some(node);
-            files.client_authorities = Some(match exists("ca-client.crt") {
-                true => PemFile::read(disk, &path("ca-client.crt"))?,
-                false => authorities,
+            files.client_authorities = Some(if exists("ca-client.crt") {
+                PemFile::read(disk, &path("ca-client.crt"))?
+            } else {
+                authorities
             });
         }
         Ok(files)

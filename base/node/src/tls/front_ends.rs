@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_env::{Env, Identity, Net};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
@@ -78,7 +78,7 @@ pub async fn presented_authority(
     };
     if let (Err(error), None) = (handshake.await, recorder.0.get()) {
         let message = format!("cannot reach coordinator {address} over TLS: {error}");
-        return Err(Fault::new(ErrorCode::Unavailable, message)
+        return Err(Fault::unavailable(message)
             .hint("check the address; release 0.1.0 has neither TLS nor logins"));
     }
     let last = recorder.0.get().and_then(|chain| chain.last());
@@ -88,8 +88,7 @@ pub async fn presented_authority(
         .ok_or_else(|| {
             let message =
                 format!("coordinator {address} does not present its certificate authority");
-            Fault::new(ErrorCode::InvalidArgument, message)
-                .hint("give the cluster's ca.crt with --ca-file")
+            Fault::invalid(message).hint("give the cluster's ca.crt with --ca-file")
         })
 }
 

@@ -69,9 +69,10 @@ impl TlsNet {
     async fn handshake(&self, socket: Box<dyn Socket>, address: &str) -> io::Result<OpenSocket> {
         let (settings, generation) = self.tls.settings();
         // The name tells a server with several certificates which one this client can verify.
-        let host = match settings.trusts_files {
-            true => address.rsplit_once(':').map_or(address, |(host, _)| host),
-            false => NODE_HOST,
+        let host = if settings.trusts_files {
+            address.rsplit_once(':').map_or(address, |(host, _)| host)
+        } else {
+            NODE_HOST
         };
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;

@@ -1,7 +1,7 @@
 //! An operator's own certificate authority, as `holdfast cert` makes and uses it.
 
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
+use holdfast_types::{Fault, Millis, Timestamp};
 use rcgen::string::{Ia5String, PrintableString};
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, Issuer,
@@ -114,8 +114,9 @@ impl OwnAuthority {
     pub fn node(&self, hosts: &[String], lifetime: Millis) -> Result<NewCertificate, Fault> {
         if let Some(host) = hosts.iter().find(|host| !is_host(host)) {
             let message = format!("\"{}\" is not a host", host.escape_debug());
-            return Err(Fault::new(ErrorCode::InvalidArgument, message)
-                .hint("give host names or IP addresses, without ports"));
+            return Err(
+                Fault::invalid(message).hint("give host names or IP addresses, without ports")
+            );
         }
         let params = holder_params(NODE_USER, hosts.to_vec(), &NODE_USAGES)?;
         self.issue(params, lifetime)

@@ -1,7 +1,7 @@
 //! One PEM file, with certificates or a private key.
 
 use holdfast_env::{Disk, decode_text};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::io;
@@ -20,7 +20,7 @@ impl PemFile {
                 io::ErrorKind::PermissionDenied => "give it to the user that runs this process",
                 _ => "`holdfast cert --help` lists the files and shows how to make them",
             };
-            Fault::new(ErrorCode::NotFound, format!("cannot read {path}: {error}")).hint(hint)
+            Fault::not_found(format!("cannot read {path}: {error}")).hint(hint)
         })?;
         let text = decode_text(path, bytes).map_err(|_| {
             unusable(path, "it is not a PEM file")
@@ -51,5 +51,5 @@ impl PemFile {
 
 pub(super) fn unusable(path: &str, reason: impl std::fmt::Display) -> Fault {
     let message = format!("cannot use {path}: {reason}");
-    Fault::new(ErrorCode::InvalidArgument, message)
+    Fault::invalid(message)
 }

@@ -1,7 +1,7 @@
 //! The rustls configuration: whom to trust, and which certificate to show.
 
 use holdfast_env::{Clock, Env, Identity};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
@@ -92,14 +92,15 @@ impl Settings {
         client.resumption = Resumption::disabled();
 
         let shown = choice(&files.server)?.choose(false);
-        let server = match clients.is_empty() {
-            true => None,
-            false => Some(server(
+        let server = if clients.is_empty() {
+            None
+        } else {
+            Some(server(
                 provider.clone(),
                 time,
                 clients,
                 choice(&files.server)?,
-            )?),
+            )?)
         };
         Ok(Self {
             client: Arc::new(client),
@@ -173,7 +174,7 @@ pub(super) fn identity(certificate: Option<&CertificateDer<'_>>) -> Identity {
 
 fn invalid(error: impl std::fmt::Display) -> Fault {
     let message = format!("cannot set up TLS: {error}");
-    Fault::new(ErrorCode::InvalidArgument, message)
+    Fault::invalid(message)
 }
 
 /// Shows the certificate from a file, unless the peer knows only the cluster key. So the processes
@@ -187,9 +188,10 @@ struct CertificateChoice {
 impl CertificateChoice {
     fn choose(&self, prefers_derived: bool) -> Option<Arc<CertifiedKey>> {
         let (own, derived) = (self.own.clone(), self.derived.clone());
-        match prefers_derived {
-            true => derived.or(own),
-            false => own.or(derived),
+        if prefers_derived {
+            derived.or(own)
+        } else {
+            own.or(derived)
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests that cover every row of the table.
 
 use super::*;
+use crate::ErrorCode;
 use crate::job_options::StoredOption;
 
 fn with(name: &str, values: &[&str]) -> Result<JobOptions, Fault> {

@@ -35,7 +35,7 @@ pub(super) async fn job(cluster: &LocalCluster) -> Result<Option<v1::Job>, Fault
 pub(super) async fn watch(context: &Context, cluster: &LocalCluster) -> Result<Exit, Fault> {
     let Some(job) = job(cluster).await? else {
         let message = "the server keeps no log for this backup, so there is nothing to follow";
-        return Err(Fault::new(ErrorCode::FailedPrecondition, message)
+        return Err(Fault::precondition(message)
             .hint("see what the server lacks with `holdfast source check`"));
     };
     let promise = job.followed.first().map(|it| it.recovery_point_seconds);

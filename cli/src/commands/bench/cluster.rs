@@ -193,10 +193,7 @@ impl BenchCluster {
         let deadline = context.env.clock.monotonic() + CLUSTER_STARTUP_TIMEOUT;
         while !wanted(&self.api.cluster_status().await?) {
             if context.env.clock.monotonic() > deadline {
-                return Err(Fault::new(
-                    ErrorCode::Unavailable,
-                    "the bench's cluster did not come up",
-                ));
+                return Err(Fault::unavailable("the bench's cluster did not come up"));
             }
             tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         }
@@ -241,10 +238,10 @@ pub(super) async fn succeeded(
         Some(job) if job.state == "succeeded" => Ok(job),
         Some(job) => {
             let why = job.error.map(|fault| fault.message).unwrap_or_default();
-            Err(Fault::new(
-                ErrorCode::Internal,
-                format!("job {} is {}: {why}", job.id, job.state),
-            ))
+            Err(Fault::internal(format!(
+                "job {} is {}: {why}",
+                job.id, job.state
+            )))
         }
         None => Err(Fault::new(
             ErrorCode::Cancelled,

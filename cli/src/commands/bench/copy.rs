@@ -5,7 +5,7 @@
 //! work on other threads.
 
 use holdfast_client::v1;
-use holdfast_types::{ByteCount, ErrorCode, Fault};
+use holdfast_types::{ByteCount, Fault};
 use serde::Serialize;
 use std::path::Path;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ async fn measure(
         members.push(start_source(context, cluster, name, directory, key_file.clone()).await?);
     }
     let [from, _] = members.as_slice() else {
-        return Err(Fault::new(ErrorCode::Internal, "two members were started"));
+        return Err(Fault::internal("two members were started"));
     };
     let data_bytes = fill(context, &from.address(), key_file.as_deref(), size).await?;
     let copy = copy_seconds(context, data_bytes, directory).await?;

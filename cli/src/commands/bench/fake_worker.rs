@@ -11,7 +11,7 @@ use holdfast_proto::v1::worker_link_client::WorkerLinkClient;
 use holdfast_proto::v1::worker_message::Body as Up;
 use holdfast_proto::{CallKind, ChannelOptions, channel, from_json, status_to_fault, v1};
 use holdfast_types::{
-    Digest, ErrorCode, Fault, Hlc, JobSpec, MemberRecord, Relation, RelationId, SealedBytes,
+    Digest, Fault, Hlc, JobSpec, MemberRecord, Relation, RelationId, SealedBytes,
 };
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -129,10 +129,7 @@ pub(super) async fn serve(
             worker.handle_leader_message(body).await?;
         }
     }
-    Err(Fault::new(
-        ErrorCode::Unavailable,
-        "the leader ended a worker's stream",
-    ))
+    Err(Fault::unavailable("the leader ended a worker's stream"))
 }
 
 /// Returns the name of the one object that all checkpoints of a job refer to. Creating a file per
@@ -182,8 +179,7 @@ impl FakeWorker {
             // A fake worker's members do not exist, and it is never asked to check them.
             Down::HeartbeatAck(_) | Down::CheckOrder(_) | Down::StoreCheckOrder(_) => {}
             Down::NotLeader(_) | Down::Dismissed(_) | Down::Stop(_) => {
-                return Err(Fault::new(
-                    ErrorCode::Unavailable,
+                return Err(Fault::unavailable(
                     "the leader does not want a worker any more",
                 ));
             }

@@ -4,7 +4,7 @@
 
 use hdrhistogram::Histogram;
 use holdfast_client::{ControlApi, v1};
-use holdfast_types::{ByteCount, ErrorCode, Fault};
+use holdfast_types::{ByteCount, Fault};
 use serde::Serialize;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
@@ -149,7 +149,7 @@ impl KillsBench<'_> {
             .cluster
             .coordinators
             .get_mut(leader)
-            .ok_or_else(|| Fault::new(ErrorCode::Internal, "there is no leader"))?;
+            .ok_or_else(|| Fault::internal("there is no leader"))?;
         process.kill().await;
         let job = self.cluster.succeeded(self.context, job).await?;
         if let Some(process) = self.cluster.coordinators.get_mut(leader) {
@@ -187,11 +187,10 @@ impl KillsBench<'_> {
             }
             self.cluster.succeeded(self.context, job).await?;
         }
-        Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            "every backup finished before a process could be killed",
+        Err(
+            Fault::precondition("every backup finished before a process could be killed")
+                .hint("use more data with --size-mib"),
         )
-        .hint("use more data with --size-mib"))
     }
 
     async fn until_middle(&self, job: u64) -> Result<v1::Job, Fault> {
@@ -224,11 +223,8 @@ fn longest_gap(data: &Path, instant: Duration) -> Result<Duration, Fault> {
         _ => None,
     });
     gaps.max().ok_or_else(|| {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            "the backup finished before its leader was killed",
-        )
-        .hint("use more data with --size-mib")
+        Fault::precondition("the backup finished before its leader was killed")
+            .hint("use more data with --size-mib")
     })
 }
 

@@ -1,6 +1,6 @@
 //! A process of a benchmark's cluster, and its resource usage.
 
-use holdfast_types::{ByteCount, ErrorCode, Fault};
+use holdfast_types::{ByteCount, Fault};
 use std::path::{Path, PathBuf};
 
 use super::broken;
@@ -78,7 +78,7 @@ impl Process {
         let id = self
             .child
             .id()
-            .ok_or_else(|| Fault::new(ErrorCode::Internal, format!("{} has ended", self.name)))?;
+            .ok_or_else(|| Fault::internal(format!("{} has ended", self.name)))?;
         usage(id)
     }
 }
@@ -90,10 +90,7 @@ pub(super) fn usage(id: u32) -> Result<Usage, Fault> {
             .map_err(|error| broken("read the resource usage of a process", &error))
     };
     usage_of(&read("status")?, &read("stat")?).ok_or_else(|| {
-        Fault::new(
-            ErrorCode::Unsupported,
-            "this system does not report the resource usage of processes",
-        )
+        Fault::unsupported("this system does not report the resource usage of processes")
     })
 }
 

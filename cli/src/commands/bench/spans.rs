@@ -7,7 +7,7 @@
 use holdfast_client::ControlApi;
 use holdfast_env::PlaintextPolicy;
 use holdfast_node::{ClusterKey, Tls};
-use holdfast_types::{ByteCount, ErrorCode, Fault};
+use holdfast_types::{ByteCount, Fault};
 use serde::Serialize;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -99,7 +99,7 @@ async fn measure(
     let process = cluster
         .coordinators
         .get(leader)
-        .ok_or_else(|| Fault::new(ErrorCode::Internal, "there is no leader"))?;
+        .ok_or_else(|| Fault::internal("there is no leader"))?;
     let workers = (0..plan.workers).map(|number| {
         let address = process.address().to_owned();
         tokio::task::spawn_local(serve(Rc::clone(fakes), address, format!("fake-{number}")))
@@ -119,7 +119,7 @@ async fn measure(
         (ended, ..) = worker_exit => {
             return Err(match ended {
                 Ok(Err(fault)) => fault,
-                _ => Fault::new(ErrorCode::Internal, "a fake worker ended"),
+                _ => Fault::internal("a fake worker ended"),
             });
         }
         done = cluster.succeeded(context, job) => done.map(drop)?,

@@ -6,7 +6,7 @@
 use async_trait::async_trait;
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
 use holdfast_env::{Connection, Env, Identity, Listener, Net};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use serde::Serialize;
 use std::io;
 use std::path::Path;
@@ -149,7 +149,7 @@ async fn control(
     tokio::select! {
         biased;
         (ended, ..) = futures::future::select_all(workers) => {
-            return ended.and(Err(Fault::new(ErrorCode::Internal, "a fake worker ended")));
+            return ended.and(Err(Fault::internal("a fake worker ended")));
         }
         done = job => done.map(drop)?,
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, Write, stderr, stdin};
 
 use super::destination::NamedDatabase;
-use super::{LATEST, RestoreInvocation, invalid};
+use super::{LATEST, RestoreInvocation};
 use crate::commands::typed_collection;
 use crate::context::Context;
 use crate::output::printable_lines;
@@ -132,17 +132,19 @@ impl RestoreInvocation {
         }
         // A restore that names no database includes the servers' roles.
         let is_whole = matches!(newest.what, ChainScope::Everything(_));
-        let all = match is_whole {
-            true => Vec::new(),
-            false => newest.databases().to_vec(),
+        let all = if is_whole {
+            Vec::new()
+        } else {
+            newest.databases().to_vec()
         };
         if self.open.is_none() {
             self.arguments.target.database = all;
             return Ok(only_one(newest.databases()));
         }
-        let older = match !is_whole && self.arguments.subdir == LATEST {
-            true => self.older_chains(api, &newest.subdir).await,
-            false => Vec::new(),
+        let older = if !is_whole && self.arguments.subdir == LATEST {
+            self.older_chains(api, &newest.subdir).await
+        } else {
+            Vec::new()
         };
         let candidates = candidates(std::iter::once(&newest).chain(&older));
         let chosen = match candidates.as_slice() {
@@ -201,7 +203,7 @@ impl RestoreInvocation {
         );
         let has_all = is_one_chain(candidates);
         if !context.output.can_ask() {
-            return Err(invalid(what).hint(self.commands(candidates, has_all)));
+            return Err(Fault::invalid(what).hint(self.commands(candidates, has_all)));
         }
         let asking = move || ask(&what, &names, has_all);
         let answer = context.env.blocking(asking).await?;
@@ -221,9 +223,10 @@ impl RestoreInvocation {
         let collection = self.open.as_deref().unwrap_or_default();
         let all = has_all.then(|| typed_line::again_from(collection));
         let lines: Vec<String> = each.chain(all).collect();
-        let what = match has_all {
-            true => "restore one of them, or all",
-            false => "restore one of them",
+        let what = if has_all {
+            "restore one of them, or all"
+        } else {
+            "restore one of them"
         };
         format!("{what}:\n  {}", lines.join("\n  "))
     }
@@ -272,10 +275,7 @@ fn is_one_chain(candidates: &[Candidate]) -> bool {
 
 /// Prompts until the answer is a database name or `all`.
 fn ask(what: &str, names: &[String], has_all: bool) -> Result<Option<usize>, Fault> {
-    let all = match has_all {
-        true => ", or all",
-        false => "",
-    };
+    let all = if has_all { ", or all" } else { "" };
     loop {
         let question = format!("{what}\nWhich one do you want to restore{all}? ");
         let _ = stderr()
@@ -285,7 +285,7 @@ fn ask(what: &str, names: &[String], has_all: bool) -> Result<Option<usize>, Fau
         let length = stdin().lock().read_line(&mut line).unwrap_or_default();
         let answer = line.trim();
         if length == 0 || answer.is_empty() {
-            return Err(invalid("no database was chosen"));
+            return Err(Fault::invalid("no database was chosen"));
         }
         if let Some(at) = names.iter().position(|name| name == answer) {
             return Ok(Some(at));

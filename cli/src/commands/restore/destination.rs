@@ -60,9 +60,10 @@ impl Destination {
             None => NamedDatabase::Any,
             Some(_) => {
                 let target = Target::new(context.env.clone(), server.dsn.clone());
-                match target.is_vacant(&name).await? {
-                    true => NamedDatabase::Free(name),
-                    false => NamedDatabase::Taken(name),
+                if target.is_vacant(&name).await? {
+                    NamedDatabase::Free(name)
+                } else {
+                    NamedDatabase::Taken(name)
                 }
             }
         };

@@ -4,7 +4,7 @@ use holdfast_client::ControlApi;
 use holdfast_types::{Fault, printable};
 use std::collections::BTreeSet;
 
-use super::{RestoreInvocation, invalid};
+use super::RestoreInvocation;
 use crate::context::Context;
 use crate::table_name::{split_name, table_in};
 
@@ -97,7 +97,7 @@ fn whole_name(typed: &str, held: &BTreeSet<String>) -> Result<Option<String>, Fa
                 typed.escape_debug(),
                 names.join(", ")
             );
-            Err(invalid(what).hint("give the table's full name"))
+            Err(Fault::invalid(what).hint("give the table's full name"))
         }
     }
 }

@@ -4,7 +4,7 @@
 //! the same thing. Otherwise it stands aside if its source allows that, and is refused if not.
 
 use holdfast_ledger::{Ledger, ScheduleRecord};
-use holdfast_types::{BackupMode, ErrorCode, Fault, SourceKind};
+use holdfast_types::{BackupMode, Fault, SourceKind};
 
 use super::BackupRequest;
 use crate::core::Core;
@@ -41,11 +41,9 @@ pub(super) fn fit_to_schedule(
             let message = format!(
                 "this backup would replace the chain of schedule {id}, which has other objects or keys"
             );
-            return Err(
-                Fault::new(ErrorCode::FailedPrecondition, message).hint(format!(
-                    "use another collection, or `holdfast schedule run {id}`"
-                )),
-            );
+            return Err(Fault::precondition(message).hint(format!(
+                "use another collection, or `holdfast schedule run {id}`"
+            )));
         }
         parsed.start_chain = Some(false);
         note = Some(format!(

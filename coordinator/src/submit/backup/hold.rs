@@ -47,11 +47,10 @@ fn chain_hold(
 ) -> Result<HoldId, Fault> {
     let chain = format!("the chain '{full}' in '{collection}'");
     if let Some((job, _)) = writer(ledger, collection, full) {
-        return Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("job {} is writing to {chain}", job.id()),
-        )
-        .hint("wait for that job, or cancel it"));
+        return Err(
+            Fault::precondition(format!("job {} is writing to {chain}", job.id()))
+                .hint("wait for that job, or cancel it"),
+        );
     }
     let mut holds = ledger.holds().filter(|hold| hold.source == *source);
     let newest = ledger.catalogue().newest(collection, full);

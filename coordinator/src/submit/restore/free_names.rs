@@ -32,7 +32,8 @@ pub(super) async fn free_names(
     core: &Core,
     spec: &mut RestoreSpec,
     newest: &Manifest,
-    (exclude, has_chosen_members): (&ExclusionPatterns, bool),
+    exclude: &ExclusionPatterns,
+    has_chosen_members: bool,
     utc_offset: i32,
 ) -> Option<String> {
     if !spec.into_existing || !spec.kind.descriptor().has_schemas {

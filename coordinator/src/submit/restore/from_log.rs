@@ -11,7 +11,8 @@ use crate::core::{MANY_CALLS_TIMEOUT, bounded_by};
 
 /// Lists the log that [`Chain::choose_point`] needs for a request.
 pub(super) async fn list_for(
-    (store, chain): (&CollectionStore, &Chain),
+    store: &CollectionStore,
+    chain: &Chain,
     parsed: &RestoreRequest,
     request: &PointRequest,
 ) -> Result<Vec<DatabaseRun>, Fault> {
@@ -28,7 +29,8 @@ pub(super) async fn list_for(
 /// Finds the log between the layer that ends at `end` and the next one. The source restores as much
 /// of it as covers the target. Returns `None` if there is none.
 pub(super) async fn after_layer(
-    (store, chain): (&CollectionStore, &Chain),
+    store: &CollectionStore,
+    chain: &Chain,
     parsed: &RestoreRequest,
     end: Hlc,
 ) -> Result<Option<LogPoint>, Fault> {

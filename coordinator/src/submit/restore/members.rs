@@ -45,12 +45,8 @@ pub(super) fn read_choices(texts: &[String]) -> Result<Vec<MemberMapping>, Fault
         .collect::<Result<_, _>>()?;
     let (mut from, mut onto) = (BTreeSet::new(), BTreeSet::new());
     for choice in &choices {
-        let twice = |name: &MemberName| {
-            Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("member {name} is named twice"),
-            ))
-        };
+        let twice =
+            |name: &MemberName| Err(Fault::invalid(format!("member {name} is named twice")));
         if !from.insert(&choice.from) {
             return twice(&choice.from);
         }
@@ -85,13 +81,10 @@ pub(super) fn member_of_log<'a>(
         [member] => Ok(member),
         _ => {
             let names: Vec<&str> = members.iter().map(|name| name.as_str()).collect();
-            Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "{place} is an LSN of one server, but the restore covers several members: {}",
-                    names.join(", ")
-                ),
-            )
+            Err(Fault::invalid(format!(
+                "{place} is an LSN of one server, but the restore covers several members: {}",
+                names.join(", ")
+            ))
             .hint("choose one member, or restore AS OF a time"))
         }
     }
@@ -127,9 +120,10 @@ pub(super) fn check_missing(
         let Some((name, why)) = found else {
             continue;
         };
-        let what = match name.is_database() {
-            true => "database",
-            false => "table",
+        let what = if name.is_database() {
+            "database"
+        } else {
+            "table"
         };
         return Err(Fault::new(
             ErrorCode::NotCovered,
@@ -163,13 +157,10 @@ pub(super) fn choose(
             Some(held) if held.relations.is_empty() => format!("it contains no data for {target}"),
             Some(_) => continue,
         };
-        return Err(Fault::new(
-            ErrorCode::NotFound,
-            format!(
-                "member {} of the backup cannot be restored: {what}",
-                choice.from
-            ),
-        )
+        return Err(Fault::not_found(format!(
+            "member {} of the backup cannot be restored: {what}",
+            choice.from
+        ))
         .hint(format!(
             "the members of the backup are {}",
             list(newest.members.iter().map(|member| &member.name))
@@ -188,10 +179,9 @@ pub(super) fn choose(
         plan.members
             .retain(|held| !held.relations.is_empty() || tells(held));
         if plan.members.is_empty() {
-            return Err(Fault::new(
-                ErrorCode::NotFound,
-                format!("the backup contains no data for {target} at that time"),
-            )
+            return Err(Fault::not_found(format!(
+                "the backup contains no data for {target} at that time"
+            ))
             .hint("list the backup's contents with `holdfast backups show`"));
         }
     }
@@ -219,9 +209,12 @@ fn check_all_there(plan: &RestorePlan, target: &Target) -> Result<(), Fault> {
             .map(|name| format!("database \"{name}\"")),
         Target::Tables(names) => {
             let held: BTreeSet<&TableName> = held().collect();
-            let is_there = |name: &TableName| match name.is_pattern() {
-                true => held.iter().any(|held| name.covers(held)),
-                false => held.contains(name),
+            let is_there = |name: &TableName| {
+                if name.is_pattern() {
+                    held.iter().any(|held| name.covers(held))
+                } else {
+                    held.contains(name)
+                }
             };
             let missing = names.iter().find(|name| !is_there(name));
             missing.map(|name| format!("table \"{name}\""))
@@ -229,11 +222,10 @@ fn check_all_there(plan: &RestorePlan, target: &Target) -> Result<(), Fault> {
     };
     match missing {
         None => Ok(()),
-        Some(what) => Err(Fault::new(
-            ErrorCode::NotFound,
-            format!("{what} is on none of the selected members"),
-        )
-        .hint("choose the member that has it, or restore all members")),
+        Some(what) => Err(
+            Fault::not_found(format!("{what} is on none of the selected members"))
+                .hint("choose the member that has it, or restore all members"),
+        ),
     }
 }
 
@@ -294,13 +286,10 @@ pub(super) fn map_members(
         }
     }
     if mapped.is_empty() {
-        return Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!(
-                "source {} has no member that could receive the backup",
-                source.name
-            ),
-        ));
+        return Err(Fault::precondition(format!(
+            "source {} has no member that could receive the backup",
+            source.name
+        )));
     }
     // Use the order of the backup's members, regardless of how each was matched.
     let order = |member: &RestoreMember| {
@@ -322,11 +311,8 @@ fn known(source: &SourceRecord) -> String {
 }
 
 fn no_member(name: &MemberName, source: &SourceRecord) -> Fault {
-    Fault::new(
-        ErrorCode::NotFound,
-        format!("source {} has no member {name}", source.name),
-    )
-    .hint(format!("its members are {}", known(source)))
+    Fault::not_found(format!("source {} has no member {name}", source.name))
+        .hint(format!("its members are {}", known(source)))
 }
 
 fn no_counterpart(
@@ -335,9 +321,7 @@ fn no_counterpart(
     source: &SourceRecord,
 ) -> Fault {
     let place = held.map(|held| held.locality.to_string());
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!(
+    Fault::precondition(format!(
             "member {member} ({}) of the backup has no counterpart in source {}, neither by name nor by locality",
             place.unwrap_or_default(),
             source.name

@@ -1,6 +1,6 @@
 //! The new names of restored databases and tables.
 
-use holdfast_types::{DatabaseName, ErrorCode, Fault, SourceKind, TableName, Target};
+use holdfast_types::{DatabaseName, Fault, SourceKind, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum length of a database, schema or table name.
@@ -28,10 +28,6 @@ pub(super) struct Renames {
     pub(super) tables: BTreeMap<TableName, TableName>,
 }
 
-fn invalid(text: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, text)
-}
-
 impl NewNames {
     /// Checks that the new names are valid for the target.
     ///
@@ -46,7 +42,7 @@ impl NewNames {
         ];
         for name in given.into_iter().flatten() {
             if name.len() > MAX_NAME || name.chars().any(char::is_control) {
-                return Err(invalid(format!(
+                return Err(Fault::invalid(format!(
                     "\"{}\" is not a legal name",
                     name.escape_debug()
                 )));
@@ -59,16 +55,16 @@ impl NewNames {
         ];
         let of_tables = of_tables.iter().find(|(_, given)| given.is_some());
         match (target, of_tables, &self.database) {
-            (_, Some((option, _)), Some(_)) => Err(invalid(format!(
+            (_, Some((option, _)), Some(_)) => Err(Fault::invalid(format!(
                 "{option} and new_db_name cannot be used together"
             ))),
             (Target::Source | Target::Databases(_), Some((option, _)), None) => {
-                Err(invalid(format!(
+                Err(Fault::invalid(format!(
                     "cannot use \"{option}\" when restoring a database or the whole source: it is for tables"
                 )))
             }
             (Target::Databases(names), None, Some(_)) if names.len() == 1 => Ok(()),
-            (_, None, Some(_)) => Err(invalid(
+            (_, None, Some(_)) => Err(Fault::invalid(
                 "\"new_db_name\" is a single name: restore exactly one database with it",
             )),
             (Target::Tables(names), Some(_), None) => self.check_tables(names),
@@ -82,12 +78,12 @@ impl NewNames {
         };
         let is_one = names.len() == 1 && names.iter().all(|name| !name.is_pattern());
         if !is_one {
-            return Err(invalid(
+            return Err(Fault::invalid(
                 "\"new_table_name\" is a single name: restore exactly one table with it",
             ));
         }
         if new.contains('.') {
-            return Err(invalid(format!(
+            return Err(Fault::invalid(format!(
                 "new_table_name \"{}\" has a dot in it",
                 new.escape_debug()
             ))
@@ -106,9 +102,7 @@ impl NewNames {
             ("new_table_name", &self.table),
         ];
         match beyond.iter().find(|(_, given)| given.is_some()) {
-            Some((option, _)) if !kind.descriptor().has_schemas => Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
+            Some((option, _)) if !kind.descriptor().has_schemas => Err(Fault::unsupported(format!(
                     "cannot use \"{option}\" with a source of kind {kind}: its tables cannot be renamed, and it has no schemas"
                 ),
             )
@@ -134,7 +128,7 @@ impl NewNames {
                 for old in tables {
                     let new = self.name_of(old)?;
                     if !seen.insert(new.clone()) {
-                        return Err(invalid(format!(
+                        return Err(Fault::invalid(format!(
                             "two tables would both be restored as \"{new}\": one of them is \"{old}\""
                         ))
                         .hint("restore them one after another, into different databases"));
@@ -162,7 +156,7 @@ impl NewNames {
         }
         let mut parts = old.table.split('.');
         let (Some(schema), Some(table), None) = (parts.next(), parts.next(), parts.next()) else {
-            return Err(invalid(format!(
+            return Err(Fault::invalid(format!(
                 "table \"{old}\" cannot be renamed: the dots in its name make its schema ambiguous"
             )));
         };
@@ -178,6 +172,7 @@ impl NewNames {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     fn table(text: &str) -> TableName {
         text.parse().expect("a table")

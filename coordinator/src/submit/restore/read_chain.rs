@@ -246,8 +246,7 @@ impl ChainFinder<'_> {
 /// Refuses a time that none of the chains covers. For an LSN, returns the newest chain instead.
 fn refuse(read: Vec<RestoreChain>, position: Position) -> Result<RestoreChain, Fault> {
     let mut read = read.into_iter();
-    let newest = (read.next())
-        .ok_or_else(|| Fault::new(ErrorCode::Internal, "a restore has read no chain"))?;
+    let newest = (read.next()).ok_or_else(|| Fault::internal("a restore has read no chain"))?;
     let Position::Hlc(at) = position else {
         return Ok(newest);
     };
@@ -269,9 +268,10 @@ impl RestoreChain {
     ) -> Result<(RestorePlan, Option<LogPoint>), Fault> {
         let point = self.choose_point()?;
         let plan = self.chain.plan_point(&point, &parsed.target)?;
-        let log = match point.segments.is_empty() {
-            true => self.last_log.clone(),
-            false => Some(log_point(point.segments, parsed, false)),
+        let log = if point.segments.is_empty() {
+            self.last_log.clone()
+        } else {
+            Some(log_point(point.segments, parsed, false))
         };
         Ok((plan, log))
     }
@@ -301,7 +301,7 @@ impl RestoreChain {
 
     /// Lists the log for a request.
     async fn ask(self, parsed: &RestoreRequest, request: PointRequest) -> Result<Self, Fault> {
-        let runs = Box::pin(list_for((&self.store, &self.chain), parsed, &request)).await?;
+        let runs = Box::pin(list_for(&self.store, &self.chain, parsed, &request)).await?;
         Ok(Self {
             request,
             runs,
@@ -318,7 +318,7 @@ impl RestoreChain {
             }
             other => {
                 let message = format!("cannot restore as of {other}");
-                return Err(Fault::new(ErrorCode::Unsupported, message));
+                return Err(Fault::unsupported(message));
             }
         };
         self.ask(parsed, request).await
@@ -355,7 +355,7 @@ impl RestoreChain {
         parsed: &RestoreRequest,
         end: Hlc,
     ) -> Result<Option<LogPoint>, Fault> {
-        Box::pin(after_layer((&self.store, &self.chain), parsed, end)).await
+        Box::pin(after_layer(&self.store, &self.chain, parsed, end)).await
     }
 
     /// Continues the last state with the collected log, which has a dropped table's last changes.
@@ -402,7 +402,7 @@ impl RestoreChain {
         }
         let (chain, request) = (&self.chain, PointRequest::Latest);
         // The restore does not need the log, so an error must not stop it.
-        let runs = Box::pin(list_for((&self.store, chain), parsed, &request)).await;
+        let runs = Box::pin(list_for(&self.store, chain, parsed, &request)).await;
         let latest = runs.and_then(|runs| chain.choose_point(&request, &runs));
         let note = latest.ok().filter(|it| !it.segments.is_empty()).and_then(|latest| {
             let (end, until) = (chain.last()?.manifest.history_until().wall, latest.at.time()?);

@@ -251,9 +251,10 @@ impl TaskRunner {
                     seen.refused.extend(ack.fault.map(wire_to_fault));
                 }
                 Some(Down::HoldOrder(release)) => {
-                    match release.advance_to.is_empty() {
-                        true => self.seen.borrow_mut().holds_released += 1,
-                        false => self.seen.borrow_mut().holds_advanced += 1,
+                    if release.advance_to.is_empty() {
+                        self.seen.borrow_mut().holds_released += 1
+                    } else {
+                        self.seen.borrow_mut().holds_advanced += 1
                     }
                     let member: holdfast_types::MemberRecord =
                         holdfast_proto::from_json(&release.member, "member").expect("a member");
@@ -333,12 +334,15 @@ impl TaskRunner {
     async fn look_at_hold(&self, question: u64, hold: HoldId) {
         let kept = self.seen.borrow().log_kept;
         let is_dropped = self.seen.borrow().dropped == Some(hold);
-        let outcome = match kept <= 100 {
-            true if is_dropped => Ok(CheckReport {
+        let outcome = if kept > 100 {
+            Err(Fault::new(ErrorCode::HistoryGone, "the slot was dropped"))
+        } else if is_dropped {
+            Ok(CheckReport {
                 report: Vec::new().into(),
                 holds: Vec::new(),
-            }),
-            true => Ok(CheckReport {
+            })
+        } else {
+            Ok(CheckReport {
                 report: Vec::new().into(),
                 holds: vec![v1::HoldStanding {
                     name: format!("slot_{hold}"),
@@ -346,8 +350,7 @@ impl TaskRunner {
                     wal_budget_bytes: 100,
                     ..v1::HoldStanding::default()
                 }],
-            }),
-            false => Err(Fault::new(ErrorCode::HistoryGone, "the slot was dropped")),
+            })
         };
         let answer = CheckAnswer { question, outcome };
         self.say(Up::CheckDone((&answer).into())).await;
@@ -408,7 +411,7 @@ impl TaskRunner {
 }
 
 fn not_at_home() -> Fault {
-    Fault::new(ErrorCode::Unavailable, "the member is not at home")
+    Fault::unavailable("the member is not at home")
 }
 
 /// Plans one relation, split into spans by one-byte keys.

@@ -116,9 +116,10 @@ impl Health {
             let Some(database) = slowest.filter(|it| excess(it) > TOLERANCE_SECONDS) else {
                 continue;
             };
-            let level = match excess(database) > CRITICAL_SECONDS {
-                true => Level::Critical,
-                false => Level::Warning,
+            let level = if excess(database) > CRITICAL_SECONDS {
+                Level::Critical
+            } else {
+                Level::Warning
             };
             let lagging = job.followed.iter();
             let lagging = Vec::from_iter(lagging.filter(|it| excess(it) > TOLERANCE_SECONDS));

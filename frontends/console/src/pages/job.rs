@@ -58,9 +58,10 @@ pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)
     let job = super::parse_id("job", &id)?;
     let reason = cx.param("reason").to_owned();
     let request = v1::ControlJobRequest { job, verb, reason };
-    let notice = match cx.api.control_job(request).await?.no_op {
-        true => "The job was in that state already.",
-        false => "",
+    let notice = if cx.api.control_job(request).await?.no_op {
+        "The job was in that state already."
+    } else {
+        ""
     };
     Ok(cx.redirect(&format!("/jobs/{job}"), notice))
 }

@@ -87,9 +87,10 @@ pub(crate) async fn log_out(logins: &dyn Logins, browser: &Browser) -> Result<Re
     let revoke = async {
         let api = logins.log_in(browser.origin(), browser.proof()).await?;
         // A token with a name of its own may also be in use by a program.
-        match api.who_am_i().await?.name.starts_with("token:") {
-            true => Ok(()),
-            false => api.revoke_token("").await,
+        if api.who_am_i().await?.name.starts_with("token:") {
+            Ok(())
+        } else {
+            api.revoke_token("").await
         }
     };
     if browser.has_session()

@@ -112,7 +112,7 @@ fn request(cx: &Context, source: &str) -> v1::CreateScheduleRequest {
 /// Reads the keys. No page repeats them, so a form that is sent again may have lost them. That must
 /// not lead to backups without encryption.
 fn keys(cx: &Context) -> Result<Option<v1::EncryptionKeys>, Fault> {
-    let refuse = |message, hint| Err(Fault::new(ErrorCode::InvalidArgument, message).hint(hint));
+    let refuse = |message, hint| Err(Fault::invalid(message).hint(hint));
     let mut keys = v1::EncryptionKeys::default();
     match (cx.param("encryption"), cx.raw_param("key")) {
         ("", _) => return Ok(None),
@@ -132,9 +132,12 @@ fn keys(cx: &Context) -> Result<Option<v1::EncryptionKeys>, Fault> {
 }
 
 fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
-    let clause = |keyword: &str, parts: Vec<String>| match parts.is_empty() {
-        true => String::new(),
-        false => format!("{keyword} {}", parts.join(", ")),
+    let clause = |keyword: &str, parts: Vec<String>| {
+        if parts.is_empty() {
+            String::new()
+        } else {
+            format!("{keyword} {}", parts.join(", "))
+        }
     };
     let flag = |is_set: bool, text: &str| is_set.then(|| text.to_owned());
     let setting =
@@ -171,9 +174,10 @@ fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
             databases.map(|name| quote_name(name)).collect()
         ),
         quote_name(&request.source),
-        match without_secrets(&request.into) == request.into {
-            true => quote_text(&request.into),
-            false => ":'collection'".to_owned(),
+        if without_secrets(&request.into) == request.into {
+            quote_text(&request.into)
+        } else {
+            ":'collection'".to_owned()
         },
         clause("\n  WITH", backup_options.into_iter().flatten().collect()),
         quote_text(&request.recurring),

@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use holdfast_client::{quote_name, v1};
-use holdfast_types::{ChannelKind, ErrorCode, Fault};
+use holdfast_types::{ChannelKind, Fault};
 use maud::{Markup, html};
 
 use crate::context::Context;
@@ -39,7 +39,7 @@ pub(super) async fn change(cx: Context, Path(verb): Path<String>) -> Reply {
             let error = cx.api.test_channel(name).await?.error;
             if !error.is_empty() {
                 let message = format!("the test of channel {name} failed: {error}");
-                let fault = Fault::new(ErrorCode::FailedPrecondition, message);
+                let fault = Fault::precondition(message);
                 return Err(fault
                     .hint("check the receiver, or add the channel again")
                     .into());

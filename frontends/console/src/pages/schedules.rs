@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use holdfast_client::{Cron, has_recovery_point, v1};
-use holdfast_types::{ErrorCode, Fault, Role};
+use holdfast_types::{Fault, Role};
 use maud::{Markup, html};
 
 use super::{collections, jobs, restore_tests};
@@ -94,7 +94,7 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
     pair.retain(|schedule| schedule.id == id || (schedule.partner == id && id != 0));
     // The settings of a pair are those of its full schedule, which comes last.
     let full = pair.last().ok_or_else(|| {
-        Fault::new(ErrorCode::NotFound, format!("there is no schedule {id}"))
+        Fault::not_found(format!("there is no schedule {id}"))
             .hint("it was dropped, or your roles do not cover its source")
     })?;
     let request = v1::ListJobsRequest {

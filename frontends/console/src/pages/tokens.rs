@@ -1,7 +1,7 @@
 //! Tokens: those of programs, and the sessions of users.
 
 use holdfast_client::{describe_role, quote_name, v1};
-use holdfast_types::{Age, ErrorCode, Fault};
+use holdfast_types::{Age, Fault};
 use maud::{Markup, html};
 
 use super::users;
@@ -105,11 +105,7 @@ fn revoke_action(cx: &Context, name: &str) -> Markup {
 pub(super) async fn create(cx: Context) -> Reply {
     let lifetime = Age::read(cx.param("lifetime"))?.filter(|age| age.0.0 > 0);
     let Age(lifetime) = lifetime.ok_or_else(|| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            "the token's lifetime is not an age",
-        )
-        .hint("write an age such as 90d or 12h")
+        Fault::invalid("the token's lifetime is not an age").hint("write an age such as 90d or 12h")
     })?;
     let request = v1::CreateTokenRequest {
         name: cx.param("name").to_owned(),

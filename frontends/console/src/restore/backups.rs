@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use holdfast_client::{has_recovery_point, v1};
-use holdfast_types::{Digest, ErrorCode, Fault, Role};
+use holdfast_types::{Digest, Fault, Role};
 
 use super::tracks::{Track, TrackChain};
 use crate::context::Context;
@@ -99,7 +99,7 @@ impl SourceBackups {
         ) {
             (false, _) => None,
             (true, None) => {
-                let fault = Fault::new(ErrorCode::FailedPrecondition, "this backup is encrypted");
+                let fault = Fault::precondition("this backup is encrypted");
                 return Err(fault.hint("enter its passphrase or KMS key below"));
             }
             (true, keys) => keys,
@@ -148,12 +148,13 @@ async fn list(cx: &Context, source: &str, stores: &[String]) -> Result<Vec<Track
     let listing = async {
         let chains = cx.api.list_backups(request(false)).await?.chains;
         // Only the manifests have the history of another cluster's backups, and they are slow.
-        match chains
+        if chains
             .iter()
             .any(|it| it.source.is_empty() && !it.encrypted)
         {
-            true => Ok(cx.api.list_backups(request(true)).await?.chains),
-            false => Ok::<_, Fault>(chains),
+            Ok(cx.api.list_backups(request(true)).await?.chains)
+        } else {
+            Ok::<_, Fault>(chains)
         }
     };
     let chains = listing.await.map_err(|fault| {
@@ -199,9 +200,10 @@ pub(super) fn first_and_others(stores: &[String]) -> (String, Vec<String>) {
 /// Returns a URI without its parameters. A mistyped one may have credentials in its path.
 pub(crate) fn without_secrets(uri: &str) -> &str {
     let address = uri.split('?').next().unwrap_or_default();
-    match address.contains(['@', '&']) && !address.starts_with("file:") {
-        true => "URI",
-        false => address,
+    if address.contains(['@', '&']) && !address.starts_with("file:") {
+        "URI"
+    } else {
+        address
     }
 }
 

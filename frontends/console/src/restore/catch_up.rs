@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_client::{is_terminal, v1};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use maud::{Markup, html};
 
 use super::backups::{SourceBackups, first_and_others, keys};
@@ -16,7 +16,7 @@ pub(super) async fn start(cx: Context, Path(name): Path<String>) -> Reply {
     let backups = SourceBackups::load(&cx, &name).await?;
     let track = backups.selected(&cx);
     let Some((track, chain)) = track.and_then(|track| Some((track, track.chains.last()?))) else {
-        let fault = Fault::new(ErrorCode::NotFound, "there is no chain to append to");
+        let fault = Fault::not_found("there is no chain to append to");
         return Err(fault.hint("take a full backup").into());
     };
     let schedule = backups

@@ -32,9 +32,10 @@ fn time(text: &str) -> Timestamp {
 
 /// Returns an object's name with its database.
 fn full_name(window: &v1::LogWindow, object: &str) -> String {
-    match window.database == ALL_DATABASES.1 {
-        true => object.to_owned(),
-        false => format!("{}.{object}", window.database),
+    if window.database == ALL_DATABASES.1 {
+        object.to_owned()
+    } else {
+        format!("{}.{object}", window.database)
     }
 }
 
@@ -122,7 +123,8 @@ pub(super) mod tests {
     /// A window on the member `m`. Each gap is a table and its last time.
     pub(in crate::restore) fn window(
         database: &str,
-        (start, end): (u64, u64),
+        start: u64,
+        end: u64,
         gaps: &[(&str, u64)],
     ) -> v1::LogWindow {
         let gap = |(object, until): &(&str, u64)| v1::LogGap {
@@ -144,10 +146,10 @@ pub(super) mod tests {
     fn an_object_reaches_as_far_as_its_database_and_its_own_gap_allow() {
         let chain = v1::ShowBackupResponse {
             log_windows: vec![
-                window("shop", (10, 502), &[("s.t", 300)]),
-                window("bank", (10, 500), &[]),
-                window("stuck", (10, 20), &[]),
-                window("shop", (600, 610), &[]),
+                window("shop", 10, 502, &[("s.t", 300)]),
+                window("bank", 10, 500, &[]),
+                window("stuck", 10, 20, &[]),
+                window("shop", 600, 610, &[]),
             ],
             ..v1::ShowBackupResponse::default()
         };

@@ -169,11 +169,14 @@ impl ObjectHistory {
         let (newest, around) = (self.0.last().map(|it| it.end), self.around(chain, at));
         let mut entries = Vec::new();
         for (object, (last, bytes)) in all {
-            let fate = match Some(last) == newest {
-                false => Fate::Dropped { last: last.wall },
-                true if missing.contains(object) => Fate::Missing,
-                true if is_in_both(around, object) => Fate::Exists,
-                true => continue,
+            let fate = if Some(last) != newest {
+                Fate::Dropped { last: last.wall }
+            } else if missing.contains(object) {
+                Fate::Missing
+            } else if is_in_both(around, object) {
+                Fate::Exists
+            } else {
+                continue;
             };
             entries.push(ObjectEntry {
                 object,

@@ -59,8 +59,8 @@ impl DryRun {
                 fault.hint = Some(wire.hint).filter(|hint| !hint.is_empty());
                 return Err(fault.context(context));
             }
-            let report: MemberReport = serde_json::from_str(&member.report)
-                .map_err(|_| Fault::new(ErrorCode::Internal, context))?;
+            let report: MemberReport =
+                serde_json::from_str(&member.report).map_err(|_| Fault::internal(context))?;
             for mut finding in report.findings {
                 if is_several {
                     finding.object = format!("{} on {}", finding.object, member.name);
@@ -125,14 +125,15 @@ pub(super) async fn dry_run(cx: Context, Path(name): Path<String>) -> Reply {
         _ => String::new(),
     };
     let (object, request) = read(&cx, source, &proposed)?;
-    let run = match has_definitions(source) {
-        true => Some(
+    let run = if has_definitions(source) {
+        Some(
             cx.api
                 .check_restore(request.clone())
                 .await
                 .and_then(DryRun::read),
-        ),
-        false => None,
+        )
+    } else {
+        None
     };
     let checked = run.as_ref().and_then(|run| run.as_ref().ok());
     let can_start = run.is_none() || checked.is_some_and(|run| run.refused.is_empty());

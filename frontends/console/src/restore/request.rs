@@ -1,7 +1,7 @@
 //! Builds a restore request from the form, and spells it as SQL and as a command.
 
 use holdfast_client::{quote_name, quote_text, v1};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use super::backups::{first_and_others, keys, typed_stores, without_secrets};
 use super::objects::Object;
@@ -69,7 +69,7 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(Object, Request), Faul
     let object = Object::parse(cx.raw_param("object"));
     // Without these, the cluster would restore the newest backup of everything.
     let Some(object) = object.filter(|_| cx.flag("chain") && cx.flag("as_of")) else {
-        let fault = Fault::new(ErrorCode::InvalidArgument, "the form is incomplete");
+        let fault = Fault::invalid("the form is incomplete");
         return Err(fault.hint("choose a time and an object"));
     };
     let listed = || cx.params("store").into_iter().map(str::to_owned).collect();
@@ -165,9 +165,10 @@ pub(super) fn sql(object: &Object, request: &Request) -> String {
             .then(|| "new_name_if_exists".to_owned()),
     );
     options.extend(switches(request).map(|switch| switch.sql.to_owned()));
-    let options = match options.is_empty() {
-        true => String::new(),
-        false => format!("\n  WITH {}", options.join(", ")),
+    let options = if options.is_empty() {
+        String::new()
+    } else {
+        format!("\n  WITH {}", options.join(", "))
     };
     format!(
         "RESTORE{target}\n  FROM {} IN {collection}\n  AS OF SYSTEM TIME {} INTO SOURCE {}{options};",
@@ -202,9 +203,10 @@ pub(super) fn command(object: &Object, request: &Request) -> String {
     let mut words = vec!["restore".to_owned()];
     for (flag, value) in values.into_iter().filter(|(_, value)| !value.is_empty()) {
         // Apart from its flag, such a value would be taken for another flag.
-        match value.starts_with('-') {
-            true => words.push(format!("{flag}={value}")),
-            false => words.extend([flag.to_owned(), value.to_owned()]),
+        if value.starts_with('-') {
+            words.push(format!("{flag}={value}"))
+        } else {
+            words.extend([flag.to_owned(), value.to_owned()])
         }
     }
     words.extend(switches(request).map(|switch| switch.flag.to_owned()));

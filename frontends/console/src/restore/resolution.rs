@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn a_table_is_restored_from_the_log_as_far_as_that_has_it() {
         let layers = [(10, "s.kept s.lost s.keyless"), (30, "s.kept s.keyless")];
-        let log = window("shop", (10, 30), &[("s.lost", 25), ("s.keyless", 10)]);
+        let log = window("shop", 10, 30, &[("s.lost", 25), ("s.keyless", 10)]);
         let mut chains = ChainSet {
             candidates: vec!["a".to_owned()],
             ..ChainSet::default()
@@ -241,9 +241,9 @@ mod tests {
             ..ChainSet::default()
         };
         let old = [(10, "s.t"), (30, "s.t")];
-        chains.add(chain("old", &old, window("shop", (30, 31), &[])), "");
+        chains.add(chain("old", &old, window("shop", 30, 31, &[])), "");
         chains.add(
-            chain("new", &[(29, "s.t")], window("shop", (29, 50), &[])),
+            chain("new", &[(29, "s.t")], window("shop", 29, 50, &[])),
             "",
         );
         assert_eq!(

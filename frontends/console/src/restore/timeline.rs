@@ -217,9 +217,10 @@ fn row(
     let unread = unread.map(|gap| span(&(gap.from, gap.to)));
     let spans: Vec<String> = history.iter().map(span).chain(unread).collect();
     let (end, value) = (track.reach(), cursor.unwrap_or(track.end()));
-    let (open_class, open_title) = match track.may_reach_further() {
-        true => ("unread", GapReason::LogNotRead.text()),
-        false => ("exposed", "Not backed up yet"),
+    let (open_class, open_title) = if track.may_reach_further() {
+        ("unread", GapReason::LogNotRead.text())
+    } else {
+        ("exposed", "Not backed up yet")
     };
     html! {
         div.track.selected[cursor.is_some()] data-track=(key) {

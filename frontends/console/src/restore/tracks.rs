@@ -37,9 +37,12 @@ impl Window {
 /// Returns the latest restorable instant that is not after `at`. A later one might include the
 /// mistake that the restore is to undo.
 fn latest(windows: &[Window], at: Timestamp) -> Option<Hlc> {
-    let of_window = |window: &Window| match window.until.wall <= at {
-        true => Some(window.until),
-        false => (window.start() < at).then_some(Hlc::at(at)),
+    let of_window = |window: &Window| {
+        if window.until.wall <= at {
+            Some(window.until)
+        } else {
+            (window.start() < at).then_some(Hlc::at(at))
+        }
     };
     windows.iter().filter_map(of_window).max()
 }
@@ -380,9 +383,9 @@ mod tests {
         let read = v1::ShowBackupResponse {
             subdir: newest.subdir.clone(),
             log_windows: vec![
-                window("shop", (30, 40), &[("s.t", 30)]),
-                window("shop", (40, 45), &[("s.t", 40)]),
-                window("shop", (60, 70), &[("s.t", 60)]),
+                window("shop", 30, 40, &[("s.t", 30)]),
+                window("shop", 40, 45, &[("s.t", 40)]),
+                window("shop", 60, 70, &[("s.t", 60)]),
             ],
             ..v1::ShowBackupResponse::default()
         };

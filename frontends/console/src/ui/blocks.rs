@@ -42,12 +42,13 @@ pub(crate) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
 
 /// A table whose rows are the result of a search, and may be none.
 pub(crate) fn list(label: &str, columns: &[&str], rows: Markup) -> Markup {
-    match rows.0.is_empty() {
-        true => empty(
+    if rows.0.is_empty() {
+        empty(
             &format!("No {}", label.to_lowercase()),
             html! { "None exists, or none matches the search." },
-        ),
-        false => table(label, columns, rows),
+        )
+    } else {
+        table(label, columns, rows)
     }
 }
 

@@ -83,9 +83,10 @@ pub(crate) fn duration(length: Millis) -> String {
         3600..86_400 => (seconds / 3600, "h", seconds % 3600 / 60, "min"),
         _ => (seconds / 86_400, "d", seconds % 86_400 / 3600, "h"),
     };
-    match minor == 0 || major >= 10 {
-        true => format!("{major} {major_unit}"),
-        false => format!("{major} {major_unit} {minor} {minor_unit}"),
+    if minor == 0 || major >= 10 {
+        format!("{major} {major_unit}")
+    } else {
+        format!("{major} {major_unit} {minor} {minor_unit}")
     }
 }
 
@@ -96,9 +97,10 @@ pub(crate) fn distance(time: Timestamp, now: Timestamp) -> String {
         millis @ 1000..60_000 => duration(Millis(millis)),
         millis => duration(Millis(millis - millis % 60_000)),
     };
-    match time < now {
-        true => format!("{length} ago"),
-        false => format!("in {length}"),
+    if time < now {
+        format!("{length} ago")
+    } else {
+        format!("in {length}")
     }
 }
 

@@ -71,9 +71,10 @@ impl Execution<'_> {
                 kms.push(self.text(uri)?);
             }
         }
-        let schedule = match options.allows("schedule_keys") {
-            true => self.option_text(options, "schedule_keys")?,
-            false => None,
+        let schedule = if options.allows("schedule_keys") {
+            self.option_text(options, "schedule_keys")?
+        } else {
+            None
         };
         let schedule = match schedule {
             None => 0,

@@ -172,9 +172,10 @@ impl Execution<'_> {
                 && !options.has("as_json"),
         };
         let columns = ExtraColumns::of(show);
-        let definitions = match columns.need_definitions() && !options.has("as_json") {
-            true => self.definitions(request.clone()).await?,
-            false => ChainDefinitions::default(),
+        let definitions = if columns.need_definitions() && !options.has("as_json") {
+            self.definitions(request.clone()).await?
+        } else {
+            ChainDefinitions::default()
         };
         let shown = self.api().show_backup(request).await?;
         if show.detail == BackupDetail::Validate {

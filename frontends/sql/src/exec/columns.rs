@@ -267,14 +267,15 @@ pub(super) fn tag_of(statement: &Statement) -> &'static str {
 
 /// Returns the columns of BACKUP, RESTORE, VERIFY and COMPACT.
 pub(super) fn columns_of_job(is_detached: bool) -> Vec<Column> {
-    match is_detached {
-        true => columns(&[("job_id", Int)]),
-        false => columns(&[
+    if is_detached {
+        columns(&[("job_id", Int)])
+    } else {
+        columns(&[
             ("job_id", Int),
             ("status", Text),
             ("fraction_completed", Float),
             ("rows", Int),
-        ]),
+        ])
     }
 }
 
@@ -304,8 +305,8 @@ fn columns_of_schedules(is_for_backup: bool) -> Vec<Column> {
         ("on_previous_running", Text),
         ("on_execution_failure", Text),
     ];
-    match is_for_backup {
-        true => list.extend([
+    if is_for_backup {
+        list.extend([
             ("command", Text),
             ("backup_type", Text),
             // Holdfast's own columns.
@@ -313,8 +314,9 @@ fn columns_of_schedules(is_for_backup: bool) -> Vec<Column> {
             ("keep_fulls", Int),
             ("overdue_since", Time),
             ("newest_backup", Time),
-        ]),
-        false => list.push(("command", Json)),
+        ])
+    } else {
+        list.push(("command", Json))
     }
     columns(&list)
 }

@@ -126,9 +126,10 @@ impl Execution<'_> {
         let transfer = transfer.map(|text| bytes("transfer", &text)).transpose()?;
         let name = self.text(name)?;
         let request = v1::CheckConnectionRequest {
-            uri: match name.contains("://") {
-                true => name,
-                false => format!("external://{name}"),
+            uri: if name.contains("://") {
+                name
+            } else {
+                format!("external://{name}")
             },
             transfer: transfer.unwrap_or_default(),
         };

@@ -91,10 +91,7 @@ impl Execution<'_> {
     ) -> Result<(), SqlError> {
         let request = self.expire_request(expire, true)?;
         for chain in self.api().expire_backups(request).await?.chains {
-            let what = match chain.expires {
-                true => "expires",
-                false => "stays",
-            };
+            let what = if chain.expires { "expires" } else { "stays" };
             let why = match chain.reason.as_str() {
                 "" => String::new(),
                 reason => format!(": {reason}"),

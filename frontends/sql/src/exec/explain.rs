@@ -235,9 +235,10 @@ impl Execution<'_> {
             read.iter().map(|layer| layer.file_bytes).sum(),
         );
         let bytes = ByteCount(bytes);
-        lines.push(match verify.options.has("check_files") {
-            true => format!("listed: {objects} objects, {bytes} stored; none is read"),
-            false => format!("read: {objects} objects, {bytes} stored"),
+        lines.push(if verify.options.has("check_files") {
+            format!("listed: {objects} objects, {bytes} stored; none is read")
+        } else {
+            format!("read: {objects} objects, {bytes} stored")
         });
         Ok(())
     }

@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use holdfast_client::{ControlApi, JobStream, v1};
 use holdfast_types::{ErrorCode, Fault};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use tokio::sync::watch;
 
 mod stock;
@@ -23,8 +23,8 @@ pub(crate) struct FakeCluster {
     pub(crate) backup: v1::ShowBackupResponse,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+fn locked<T>(mutex: &Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
+    mutex.lock()
 }
 
 impl FakeCluster {
@@ -111,16 +111,13 @@ impl FakeCluster {
         let jobs = locked(&self.jobs);
         let sender = jobs
             .get(&job)
-            .ok_or_else(|| Fault::new(ErrorCode::NotFound, format!("job {job} does not exist")))?;
+            .ok_or_else(|| Fault::not_found(format!("job {job} does not exist")))?;
         Ok(sender.subscribe())
     }
 }
 
 fn unexpected<T>() -> Result<T, Fault> {
-    Err(Fault::new(
-        ErrorCode::Internal,
-        "no statement asks for this",
-    ))
+    Err(Fault::internal("no statement asks for this"))
 }
 
 #[async_trait]
@@ -133,7 +130,7 @@ impl ControlApi for FakeCluster {
         self.note_places(&request.into, &request.more_into);
         if request.into.contains("no-such") {
             let message = format!("there is no finished full backup in {}", request.into);
-            return Err(Fault::new(ErrorCode::NotFound, message).hint("take a full backup first"));
+            return Err(Fault::not_found(message).hint("take a full backup first"));
         }
         Ok(self.submit("BACKUP"))
     }
@@ -171,9 +168,10 @@ impl ControlApi for FakeCluster {
             ..v1::ExpiringChain::default()
         };
         Ok(v1::ExpireBackupsResponse {
-            job: match request.dry_run {
-                true => 0,
-                false => self.submit("EXPIRE").job,
+            job: if request.dry_run {
+                0
+            } else {
+                self.submit("EXPIRE").job
             },
             existed: false,
             chains: vec![
@@ -221,7 +219,7 @@ impl ControlApi for FakeCluster {
         let job = self.find(request.job)?.borrow().clone();
         if job.state == "succeeded" {
             let message = "cannot pause a job in state succeeded";
-            return Err(Fault::new(ErrorCode::FailedPrecondition, message));
+            return Err(Fault::precondition(message));
         }
         Ok(v1::ControlJobResponse::default())
     }
@@ -245,12 +243,13 @@ impl ControlApi for FakeCluster {
 
     async fn drop_source(&self, name: &str) -> Result<(), Fault> {
         self.note(("drop_source", name));
-        match locked(&self.sources)
+        if locked(&self.sources)
             .iter()
             .any(|source| source.name == name)
         {
-            true => Ok(()),
-            false => Err(Fault::new(ErrorCode::NotFound, "no such source")),
+            Ok(())
+        } else {
+            Err(Fault::not_found("no such source"))
         }
     }
 
@@ -329,10 +328,7 @@ impl ControlApi for FakeCluster {
         self.note_places(&request.into, &request.more_into);
         let existed = request.if_not_exists;
         Ok(v1::CreateScheduleResponse {
-            schedules: match existed {
-                true => Vec::new(),
-                false => schedules(),
-            },
+            schedules: if existed { Vec::new() } else { schedules() },
             existed,
         })
     }
@@ -354,7 +350,7 @@ impl ControlApi for FakeCluster {
         self.note(&request);
         let mut all = schedules().into_iter();
         match all.find(|schedule| schedule.id == request.schedule) {
-            None => Err(Fault::new(ErrorCode::NotFound, "there is no schedule")),
+            None => Err(Fault::not_found("there is no schedule")),
             schedule => Ok(v1::ControlScheduleResponse {
                 schedule,
                 no_op: false,
@@ -389,7 +385,7 @@ impl ControlApi for FakeCluster {
         match (request.name.as_str(), request.alter) {
             ("store", false) => Err(Fault::new(ErrorCode::AlreadyExists, "it exists")),
             ("store", true) | (_, false) => Ok(v1::Connection::default()),
-            _ => Err(Fault::new(ErrorCode::NotFound, "there is none")),
+            _ => Err(Fault::not_found("there is none")),
         }
     }
 
@@ -436,7 +432,7 @@ impl ControlApi for FakeCluster {
         match (request.name.as_str(), request.alter) {
             ("ann", false) => Err(Fault::new(ErrorCode::AlreadyExists, "it exists")),
             ("ann", true) | (_, false) => Ok(v1::User::default()),
-            _ => Err(Fault::new(ErrorCode::NotFound, "there is none")),
+            _ => Err(Fault::not_found("there is none")),
         }
     }
 
@@ -444,7 +440,7 @@ impl ControlApi for FakeCluster {
         self.note(("drop_user", name));
         match name {
             "ann" => Ok(()),
-            _ => Err(Fault::new(ErrorCode::NotFound, "there is none")),
+            _ => Err(Fault::not_found("there is none")),
         }
     }
 
@@ -553,7 +549,7 @@ impl ControlApi for FakeCluster {
     }
 
     async fn revoke_token(&self, _: &str) -> Result<(), Fault> {
-        Err(Fault::new(ErrorCode::NotFound, "there is none"))
+        Err(Fault::not_found("there is none"))
     }
 
     async fn login(&self, _: v1::LoginRequest) -> Result<v1::NewToken, Fault> {

@@ -42,9 +42,10 @@ impl Execution<'_> {
             None => self.list_jobs(false).await?,
             Some(JobSet::Query(query)) => {
                 let ids = Box::pin(self.ids(query)).await?;
-                match show.when_complete {
-                    true => self.jobs_when_over(&ids).await?,
-                    false => self.jobs(&ids).await?,
+                if show.when_complete {
+                    self.jobs_when_over(&ids).await?
+                } else {
+                    self.jobs(&ids).await?
                 }
             }
             // SHOW does not accept this form.
@@ -55,9 +56,10 @@ impl Execution<'_> {
                 jobs
             }
         };
-        let leader = match jobs.is_empty() {
-            true => 0,
-            false => self.api().cluster_status().await?.leader,
+        let leader = if jobs.is_empty() {
+            0
+        } else {
+            self.api().cluster_status().await?.leader
         };
         let with_details = show.options.has("execution details");
         for job in jobs {
@@ -224,9 +226,10 @@ fn details(job: &v1::Job) -> Value {
 /// Returns a job's row in the order of `columns_of_jobs`, up to the errors column.
 fn row(job: v1::Job, is_list: bool, leader: u64) -> Vec<Value> {
     let is_over = state_of(&job).is_some_and(JobState::is_terminal);
-    let description = match is_list && job.description.chars().count() > DESCRIPTION {
-        true => job.description.chars().take(DESCRIPTION).collect(),
-        false => job.description,
+    let description = if is_list && job.description.chars().count() > DESCRIPTION {
+        job.description.chars().take(DESCRIPTION).collect()
+    } else {
+        job.description
     };
     let error = job.error.map(|fault| fault.message).unwrap_or_default();
     let running_status = match job.pause_reason.as_str() {

@@ -230,9 +230,10 @@ impl Execution<'_> {
         is_full: bool,
     ) -> Result<Vec<v1::Schedule>, SqlError> {
         // In a pair, the incremental schedule comes first.
-        let chosen = match is_full {
-            true => schedules.last(),
-            false => schedules.first(),
+        let chosen = if is_full {
+            schedules.last()
+        } else {
+            schedules.first()
         };
         let Some(chosen) = chosen.map(|schedule| schedule.id) else {
             return Ok(schedules);
@@ -444,18 +445,17 @@ fn made_rows(schedules: Vec<v1::Schedule>) -> Rows {
 /// Returns a schedule's row in the column order of SHOW SCHEDULES.
 fn row(schedule: v1::Schedule, is_for_backup: bool) -> Vec<Value> {
     let statement = backup_of(&schedule);
-    let command = match is_for_backup {
-        true => Value::Text(statement),
-        false => {
-            let mut json = serde_json::json!({ "backup_statement": statement });
-            if schedule.backup_type == "INCREMENTAL" {
-                json["backup_type"] = 1.into();
-            }
-            if schedule.partner != 0 {
-                json["dependent_schedule_id"] = schedule.partner.into();
-            }
-            Value::Json(json.to_string())
+    let command = if is_for_backup {
+        Value::Text(statement)
+    } else {
+        let mut json = serde_json::json!({ "backup_statement": statement });
+        if schedule.backup_type == "INCREMENTAL" {
+            json["backup_type"] = 1.into();
         }
+        if schedule.partner != 0 {
+            json["dependent_schedule_id"] = schedule.partner.into();
+        }
+        Value::Json(json.to_string())
     };
     let on_previous = match schedule.on_previous_running.as_str() {
         "start" => "NO_WAIT".to_owned(),

@@ -114,7 +114,7 @@ impl Execution<'_> {
             count => format!(", and {} more objects", count - 1),
         };
         let message = format!("{}: {}{more}", text("object"), text("what"));
-        let fault = Fault::new(ErrorCode::FailedPrecondition, message);
+        let fault = Fault::precondition(message);
         Err(match text("remedy") {
             "" => fault,
             remedy => fault.hint(remedy),

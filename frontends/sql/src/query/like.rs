@@ -10,9 +10,12 @@ pub(super) fn like(value: &Value, pattern: &Value, ignores_case: bool) -> Result
     let (Value::Text(text), Value::Text(pattern)) = (value, pattern) else {
         return Err(mismatch("LIKE compares text, not a value of type", value));
     };
-    let fold = |text: &str| match ignores_case {
-        true => text.to_lowercase(),
-        false => text.to_owned(),
+    let fold = |text: &str| {
+        if ignores_case {
+            text.to_lowercase()
+        } else {
+            text.to_owned()
+        }
     };
     let text: Vec<char> = fold(text).chars().collect();
     let mut pattern_chars = Vec::new();

@@ -53,9 +53,7 @@ pub(super) fn find_column(
             format!("no such table in FROM: \"{table}\""),
         ));
     }
-    let place = columns
-        .iter()
-        .position(|context| context.name == column.name);
+    let place = columns.iter().position(|known| known.name == column.name);
     place.ok_or_else(|| {
         let error = SqlError::new(
             state::UNDEFINED_COLUMN,
@@ -63,7 +61,7 @@ pub(super) fn find_column(
         );
         match nearest(
             &column.name,
-            columns.iter().map(|context| context.name.as_str()),
+            columns.iter().map(|column| column.name.as_str()),
         ) {
             Some(meant) => error.hint(format!("did you mean {meant}?")),
             None => error,
@@ -132,9 +130,10 @@ pub(super) fn scalar(
                     None => has_null = true,
                 }
             }
-            Ok(match has_null {
-                true => Value::Null,
-                false => Value::Bool(*is_negated),
+            Ok(if has_null {
+                Value::Null
+            } else {
+                Value::Bool(*is_negated)
             })
         }
         Expr::Between {
@@ -449,9 +448,10 @@ fn as_int(value: Value) -> Result<Value, SqlError> {
         Value::Bool(value) => Ok(Value::Int(i64::from(value))),
         Value::Float(number) => {
             let rounded = number.round_ties_even();
-            match rounded.abs() < i64::MAX as f64 {
-                true => Ok(Value::Int(rounded as i64)),
-                false => Err(out_of_range()),
+            if rounded.abs() < i64::MAX as f64 {
+                Ok(Value::Int(rounded as i64))
+            } else {
+                Err(out_of_range())
             }
         }
         value => Err(no_cast(ColumnType::Int, &value)),

@@ -97,7 +97,7 @@ pub(crate) fn evaluate(
     if select.is_distinct {
         let mut distinct: Vec<(Vec<Value>, Vec<Value>)> = Vec::new();
         for result in results {
-            if !distinct.iter().any(|context| same(&context.1, &result.1)) {
+            if !distinct.iter().any(|kept| same(&kept.1, &result.1)) {
                 distinct.push(result);
             }
         }
@@ -307,9 +307,9 @@ impl<'a> Scope<'a> {
         for by in &select.order_by {
             // A result column's name takes precedence, as in PostgreSQL.
             let named = match &by.expr {
-                Expr::Column(column) if column.table.is_none() => columns
-                    .iter()
-                    .position(|context| context.name == column.name),
+                Expr::Column(column) if column.table.is_none() => {
+                    columns.iter().position(|known| known.name == column.name)
+                }
                 Expr::Number(number) => {
                     let place = number.parse::<usize>().ok().and_then(|n| n.checked_sub(1));
                     let place = place.filter(|place| *place < row.len());

@@ -1,13 +1,14 @@
 //! The server's TLS certificate.
 
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{self, SHA256, SHA384, SHA512};
 use holdfast_env::{Env, without_mark};
 use holdfast_node::Tls;
-use holdfast_types::{EndPointHash, ErrorCode, Fault};
+use holdfast_types::{EndPointHash, Fault};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -103,8 +104,8 @@ impl Certificate {
         })
     }
 
-    fn known(&self) -> std::sync::MutexGuard<'_, CachedIdentity> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn known(&self) -> parking_lot::MutexGuard<'_, CachedIdentity> {
+        self.known.lock()
     }
 
     /// Returns the current identity. While the files are unusable, returns the previous one.
@@ -145,12 +146,8 @@ async fn read(
     let disk = Arc::clone(&env.disk);
     env.blocking(move || {
         let read = |path: &str| {
-            disk.read(path).map_err(|error| {
-                Fault::new(
-                    ErrorCode::NotFound,
-                    format!("cannot read the file {path}: {error}"),
-                )
-            })
+            disk.read(path)
+                .map_err(|error| Fault::not_found(format!("cannot read the file {path}: {error}")))
         };
         let (certificate, key) = (read(&files.certificate)?, read(&files.key)?);
         let mut both = digest::Context::new(&SHA256);
@@ -167,10 +164,9 @@ async fn read(
 }
 
 fn unusable(path: &str, why: impl fmt::Display) -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("the file {path} cannot be used to encrypt SQL: {why}"),
-    )
+    Fault::invalid(format!(
+        "the file {path} cannot be used to encrypt SQL: {why}"
+    ))
 }
 
 fn parse(files: &CertificateFiles, certificate: &[u8], key: &[u8]) -> Result<Identity, Fault> {

@@ -70,13 +70,11 @@ impl Decoder for Codec {
         let Some(mut header) = source.get(type_length..type_length + 4) else {
             return Ok(None);
         };
-        let shortest = match self.is_started {
-            true => 4,
-            false => MIN_STARTUP,
-        };
-        let longest = match self.is_admitted {
-            true => MAX_MESSAGE,
-            false => MAX_STARTUP,
+        let shortest = if self.is_started { 4 } else { MIN_STARTUP };
+        let longest = if self.is_admitted {
+            MAX_MESSAGE
+        } else {
+            MAX_STARTUP
         };
         let length = usize::try_from(header.get_i32()).unwrap_or(usize::MAX);
         if length < shortest {
@@ -87,9 +85,10 @@ impl Decoder for Codec {
                 state::PROGRAM_LIMIT_EXCEEDED,
                 format!("a message may have at most {longest} bytes"),
             );
-            return Err(WireError::Broken(match self.is_admitted {
-                true => error.hint("name all tables of a schema together, as database.schema.*, and exclude others by patterns"),
-                false => error,
+            return Err(WireError::Broken(if self.is_admitted {
+                error.hint("name all tables of a schema together, as database.schema.*, and exclude others by patterns")
+            } else {
+                error
             }));
         }
         let whole = type_length + length;

@@ -128,9 +128,10 @@ fn array(texts: &[String]) -> String {
         let is_plain = !text.is_empty()
             && !text.eq_ignore_ascii_case("null")
             && !text.contains(|c: char| c.is_whitespace() || "{}\",\\".contains(c));
-        match is_plain {
-            true => text.clone(),
-            false => format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")),
+        if is_plain {
+            text.clone()
+        } else {
+            format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
         }
     });
     format!("{{{}}}", quoted.collect::<Vec<_>>().join(","))

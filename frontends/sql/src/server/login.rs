@@ -82,9 +82,10 @@ pub(super) async fn check(
         wire.feed(PgWireBackendMessage::Authentication(message))
             .await?;
     }
-    let name = match is_token {
-        true => api.who_am_i().await.map_err(SqlError::from)?.name,
-        false => user.to_owned(),
+    let name = if is_token {
+        api.who_am_i().await.map_err(SqlError::from)?.name
+    } else {
+        user.to_owned()
     };
     Ok((name, api))
 }
@@ -226,9 +227,10 @@ fn first(mut body: Bytes) -> Result<(String, Bytes), SqlError> {
         return Err(malformed());
     }
     let length = usize::try_from(body.get_i32()).map_err(|_| malformed())?;
-    match length == body.len() {
-        true => Ok((name, body)),
-        false => Err(malformed()),
+    if length == body.len() {
+        Ok((name, body))
+    } else {
+        Err(malformed())
     }
 }
 

@@ -43,9 +43,10 @@ pub(super) fn read(
     let Some(bytes) = bytes else {
         return Ok(Value::Null);
     };
-    let value = match is_binary {
-        true => read_binary(known, type_id, bytes),
-        false => read_text(known, type_id, bytes),
+    let value = if is_binary {
+        read_binary(known, type_id, bytes)
+    } else {
+        read_text(known, type_id, bytes)
     };
     value.ok_or_else(|| {
         SqlError::new(

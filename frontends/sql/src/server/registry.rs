@@ -1,7 +1,8 @@
 //! Routes cancel requests to sessions.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use holdfast_env::Entropy;
 use tokio_util::sync::CancellationToken;
@@ -48,10 +49,7 @@ impl Registration {
     /// Starts a new statement and returns its cancellation token.
     pub(super) fn begin(&self) -> CancellationToken {
         let token = CancellationToken::new();
-        let mut present = self
-            .statement
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut present = self.statement.lock();
         *present = token.clone();
         token
     }
@@ -65,8 +63,8 @@ impl Registry {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Sessions> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Sessions> {
+        self.sessions.lock()
     }
 
     /// Registers a session.
@@ -105,11 +103,7 @@ impl Registry {
         if let Some(entry) = sessions.known.get(&number)
             && secret == Some(entry.secret)
         {
-            entry
-                .statement
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .cancel();
+            entry.statement.lock().cancel();
         }
     }
 }

@@ -164,9 +164,10 @@ impl Exchange {
         let fits =
             constant_time::verify_slices_are_equal(found.as_ref(), &verifier.stored_key).is_ok();
         let proof = STANDARD.encode(sign(&verifier.server_key, &auth_message));
-        match fits && self.credential.exists {
-            true => Ok(format!("v={proof}")),
-            false => Err(ScramError::WrongPassword),
+        if fits && self.credential.exists {
+            Ok(format!("v={proof}"))
+        } else {
+            Err(ScramError::WrongPassword)
         }
     }
 }

@@ -81,12 +81,13 @@ impl Wire {
         let read = self.framed.read_buffer_mut().split().freeze();
         let (reader, writer) = tokio::io::split(self.take());
         let clear = tokio::io::join(std::io::Cursor::new(read).chain(reader), writer);
-        match self.handshake(Box::new(clear), identity).await? {
-            true => Ok(()),
-            false => Err(WireError::Broken(SqlError::new(
+        if self.handshake(Box::new(clear), identity).await? {
+            Ok(())
+        } else {
+            Err(WireError::Broken(SqlError::new(
                 state::PROTOCOL_VIOLATION,
                 "received direct SSL connection request without ALPN protocol negotiation extension",
-            ))),
+            )))
         }
     }
 

@@ -486,9 +486,12 @@ fn objects() -> BoxedStrategy<Statement> {
 fn statement() -> BoxedStrategy<Statement> {
     let plain = prop_oneof![backup(), restore(), shows(), schedules(), objects()];
     (plain, any::<bool>())
-        .prop_map(|(statement, is_explained)| match is_explained {
-            true => Statement::Explain(Box::new(statement)),
-            false => statement,
+        .prop_map(|(statement, is_explained)| {
+            if is_explained {
+                Statement::Explain(Box::new(statement))
+            } else {
+                statement
+            }
         })
         .boxed()
 }

@@ -4,9 +4,9 @@ use holdfast_ledger::{
     Action, Command, ExpiredChain, Grant, LastExpiry, PartRef, Report, ReportBody,
 };
 use holdfast_types::{
-    BackupSpec, ByteCount, ClusterId, ControlVerb, Digest, Epoch, ErrorCode, Fault, HoldId,
-    Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, Millis, Party, RowCount,
-    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, TaskId, Timestamp,
+    BackupSpec, ByteCount, ClusterId, ControlVerb, Digest, Epoch, Fault, HoldId, Incarnation,
+    JobId, JobOptions, JobSpec, KeepChange, LayerPath, Millis, Party, RowCount, RunResult,
+    ScheduleChange, ScheduleId, ScheduleVerb, TaskId, Timestamp,
 };
 
 use crate::specs;
@@ -45,7 +45,7 @@ pub(super) fn later_commands() -> Vec<Command> {
     };
     world.done(begun(since, LastExpiry::Job(JobId(5))));
     world.apply(begun(since, LastExpiry::Nothing));
-    let fault = Fault::new(ErrorCode::Unavailable, "away");
+    let fault = Fault::unavailable("away");
     world.apply(begun(since, LastExpiry::Refused(fault)));
     world.log.into_iter().map(|(_, command)| command).collect()
 }
@@ -154,7 +154,7 @@ pub(super) fn waiting_commands() -> Vec<Command> {
         ..specs::full("app", &["eu", "us"], 20)
     }));
     world.done(Action::StartJob { job });
-    let away = || Fault::new(ErrorCode::Unavailable, "away");
+    let away = || Fault::unavailable("away");
     let parties = [Some(Party::Store(0)), None];
     for (view, party) in world.lease_all(job).iter().zip(parties) {
         let fault = away();
@@ -240,7 +240,7 @@ pub(super) fn commands() -> Vec<Command> {
     let full = world.submit(JobSpec::Backup(specs::full("app", &["eu"], 30)));
     world.apply(Action::FailJob {
         job: full,
-        fault: Fault::new(ErrorCode::Internal, "a reason").hint("a way out"),
+        fault: Fault::internal("a reason").hint("a way out"),
     });
     world.done(Action::JobSwept {
         job: full,
@@ -355,7 +355,7 @@ fn odd_actions() -> Vec<Action> {
                     fingerprint: Some(Digest::of(b"f")),
                 }),
                 report(ReportBody::Failed {
-                    fault: Fault::new(ErrorCode::Unavailable, "away"),
+                    fault: Fault::unavailable("away"),
                 }),
                 report(ReportBody::Notes {
                     notes: vec!["an extension of another version".to_owned()],

@@ -1,7 +1,7 @@
 //! A state machine that stores numbers.
 
 use holdfast_raft::{LogPosition, StateMachine};
-use holdfast_types::{Digest, ErrorCode, Fault};
+use holdfast_types::{Digest, Fault};
 use std::io;
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(crate) struct Toy {
 }
 
 fn number(bytes: &[u8]) -> Result<u64, Fault> {
-    let invalid = || Fault::new(ErrorCode::Corrupted, "not a number");
+    let invalid = || Fault::corrupted("not a number");
     let (number, _) = bytes.split_first_chunk().ok_or_else(invalid)?;
     Ok(u64::from_le_bytes(*number))
 }
@@ -98,7 +98,7 @@ impl StateMachine for Toy {
 
     fn read_snapshot(bytes: &[u8]) -> Result<Self, Fault> {
         let rest = bytes.get(16..).unwrap_or_default();
-        let invalid = || Fault::new(ErrorCode::Corrupted, "not a state");
+        let invalid = || Fault::corrupted("not a state");
         let (chain, values) = rest.split_first_chunk().ok_or_else(invalid)?;
         Ok(Self {
             values: values.chunks(8).map(number).collect::<Result<_, _>>()?,

@@ -107,9 +107,10 @@ impl ServerState {
         };
         self.end = self.end.plus(RECORD);
         self.next_xid += 1;
-        let delay = match self.rng.random_bool(WAITING) {
-            true => self.rng.random_range(WAITS),
-            false => self.rng.random_range(0..=LONGEST_INVISIBLE),
+        let delay = if self.rng.random_bool(WAITING) {
+            self.rng.random_range(WAITS)
+        } else {
+            self.rng.random_range(0..=LONGEST_INVISIBLE)
         };
         // A later commit may become visible earlier, unless both write the same rows and one had to
         // wait for the other.
@@ -197,8 +198,13 @@ impl ServerState {
                     ballast: ballast.clone().unwrap_or_default(),
                     extra: extra.clone(),
                 };
-                let keys = (old_key.unwrap_or(*key), *key);
-                let has_moved = heap.put(keys, row, ballast.is_none(), &mut self.rng);
+                let has_moved = heap.put(
+                    old_key.unwrap_or(*key),
+                    *key,
+                    row,
+                    ballast.is_none(),
+                    &mut self.rng,
+                );
                 self.moves += u64::from(has_moved);
             }
             Write::AddColumn { attnum, value, .. } => heap.add_column(*attnum, *value),

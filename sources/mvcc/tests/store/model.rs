@@ -5,9 +5,10 @@ use async_trait::async_trait;
 use holdfast_env::{BlockFile, Clock, Compute, Connection, Disk, Entropy, Env, Listener, Net};
 use holdfast_env_testing::MemoryDisk;
 use holdfast_types::Timestamp;
+use parking_lot::{Mutex, MutexGuard};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// A wall clock that tests move manually, in either direction.
@@ -74,7 +75,7 @@ pub(crate) struct FusedDisk(Arc<Mutex<Fuse>>);
 
 impl FusedDisk {
     fn fuse(&self) -> MutexGuard<'_, Fuse> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Cuts the power after this many writes and syncs.

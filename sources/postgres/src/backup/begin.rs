@@ -313,16 +313,19 @@ fn present(backup: &LoggedBackup, report: &preflight::Report) -> Result<(), Faul
         })
         .collect();
     let stands_for_one = |name: &TableName| found.iter().any(|table| name.covers(table));
-    let is_there = |name: &TableName| match name.is_pattern() {
-        true => name.table == "*" || stands_for_one(name),
-        false => found.contains(name),
+    let is_there = |name: &TableName| {
+        if name.is_pattern() {
+            name.table == "*" || stands_for_one(name)
+        } else {
+            found.contains(name)
+        }
     };
     let missing = names.iter().find(|name| !is_there(name));
     missing.map_or(Ok(()), |name| {
-        Err(Fault::new(
-            ErrorCode::NotFound,
-            format!("there is no table {}", name.to_string().escape_debug()),
-        )
+        Err(Fault::not_found(format!(
+            "there is no table {}",
+            name.to_string().escape_debug()
+        ))
         .hint("name tables as database.schema.table, or database.schema.* for a whole schema"))
     })
 }
@@ -443,10 +446,7 @@ async fn start(
         _ => place(member, backup, &session, &dsn, &names, seen).await?,
     };
     let publication = stamps.publication.ok_or_else(|| {
-        Fault::new(
-            ErrorCode::Unavailable,
-            "the publication was dropped while the hold was being placed",
-        )
+        Fault::unavailable("the publication was dropped while the hold was being placed")
     })?;
     let log = LogPlan {
         names,
@@ -567,7 +567,7 @@ async fn look(
     let mut facts = system_catalog::read(session).await?;
     let stamps = stamps::read(session, &names.publication, &names.slot).await?;
     session.execute("COMMIT").await?;
-    let covered = covered_relations((&backup.target, database), &BTreeSet::new(), &facts);
+    let covered = covered_relations(&backup.target, database, &BTreeSet::new(), &facts);
     facts.retain(|facts| covered.contains(&facts.layout.oid));
     let gaps = Gaps::find(session, backup, database).await?;
     let left = (facts.into_iter()).filter(|facts| !gaps.has(facts.layout.oid));

@@ -9,11 +9,10 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_env::Env;
 use holdfast_source::{LayerReader, LayerWriter, LoggedCompaction, Row, TupleBlock};
-use holdfast_types::{
-    ByteCount, ErrorCode, Fault, Hlc, KeyRange, MemberEnd, Relation, SettledDatabase,
-};
+use holdfast_types::{ByteCount, Fault, Hlc, KeyRange, MemberEnd, Relation, SettledDatabase};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use super::PostgresMember;
 use super::read::RowWriter;
@@ -198,11 +197,12 @@ impl LayerMerge<'_> {
         for entry in &mut relations {
             if let Some(made) = self.lineages.get(&entry.layout.oid) {
                 entry.truncated = made.lineage.truncated.filter(|_| !made.is_rebuilt);
-                entry.content = match made.is_rebuilt {
-                    false => Content::Continued,
-                    true => Content::Whole {
+                entry.content = if made.is_rebuilt {
+                    Content::Whole {
                         objects: Vec::new(),
-                    },
+                    }
+                } else {
+                    Content::Continued
                 };
             }
         }
@@ -387,12 +387,8 @@ impl LayerMerge<'_> {
 }
 
 fn columns_of(layout: &Layout) -> Result<u16, Fault> {
-    u16::try_from(layout.columns.len()).map_err(|_| {
-        Fault::new(
-            ErrorCode::Corrupted,
-            format!("{} has too many columns", layout.display_name()),
-        )
-    })
+    u16::try_from(layout.columns.len())
+        .map_err(|_| Fault::corrupted(format!("{} has too many columns", layout.display_name())))
 }
 
 /// Returns the rows of a block that did not change later. Blocking.
@@ -414,7 +410,7 @@ fn untouched(
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// Reads the changed rows that exist at the end, one relation at a time.

@@ -13,7 +13,7 @@ pub(super) mod waiting_backup;
 
 use async_trait::async_trait;
 use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow};
-use holdfast_types::{ErrorCode, Fault, RelationId, Timestamp};
+use holdfast_types::{Fault, RelationId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -93,16 +93,16 @@ pub(crate) async fn start(
 async fn check_database(session: &Session, database: Oid) -> Result<(), Fault> {
     if session.info().in_recovery {
         let message = "the address leads to a standby, and the log is kept on the primary";
-        return Err(Fault::new(ErrorCode::Unavailable, message));
+        return Err(Fault::unavailable(message));
     }
     let sql =
         "SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
-    match Oid(session.query_one(sql, &[]).await?.get(0)) == database {
-        true => Ok(()),
-        false => Err(Fault::new(
-            ErrorCode::NotFound,
+    if Oid(session.query_one(sql, &[]).await?.get(0)) == database {
+        Ok(())
+    } else {
+        Err(Fault::not_found(
             "the database was dropped, and another one has its name",
-        )),
+        ))
     }
 }
 
@@ -153,7 +153,7 @@ impl LogFollower for Follower {
         let base = BaseState::read(&env, self.request.database, layer_reader).await?;
         if base.catalog.timeline != self.base.catalog.timeline {
             let message = "the chain continues on a promoted standby";
-            return Err(Fault::new(ErrorCode::Unavailable, message));
+            return Err(Fault::unavailable(message));
         }
         self.base = base;
         self.gaps = None;
@@ -191,10 +191,11 @@ impl LogFollower for Follower {
             && !waiting_backup::is_awaited(session).await?;
         let round = LogRound {
             end: self.position.0,
-            until: match read_end.is_behind {
+            until: if read_end.is_behind {
                 // An earlier time ends before one of these commits.
-                true => Timestamp::from_micros(read.latest.as_micros().saturating_sub(1)),
-                false => read_end.now,
+                Timestamp::from_micros(read.latest.as_micros().saturating_sub(1))
+            } else {
+                read_end.now
             },
             is_behind: read_end.is_behind,
             is_quiet,

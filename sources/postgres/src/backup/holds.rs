@@ -3,8 +3,8 @@
 use futures::{StreamExt, stream};
 use holdfast_source::LoggedBackup;
 use holdfast_types::{ErrorCode, Fault, HoldId, Position};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{PostgresMember, any_database};
 use crate::layer::catalog::end_after;
@@ -25,7 +25,7 @@ pub(super) struct UnplacedHolds(Mutex<BTreeSet<HoldId>>);
 
 impl UnplacedHolds {
     fn lock(&self) -> MutexGuard<'_, BTreeSet<HoldId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn add(&self, hold: HoldId) {
@@ -88,9 +88,10 @@ pub(crate) async fn advance(
 pub(crate) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(), Fault> {
     let is_unplaced = member.unplaced.remove(hold);
     // An idle session may be with a former primary, which only matters if there is a slot.
-    let idle = match is_unplaced {
-        true => (member.idle.take(&member.dsn.database, Purpose::Control)).await,
-        false => None,
+    let idle = if is_unplaced {
+        (member.idle.take(&member.dsn.database, Purpose::Control)).await
+    } else {
+        None
     };
     let session = match idle {
         Some(session) => session,

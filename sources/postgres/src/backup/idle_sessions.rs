@@ -4,7 +4,8 @@
 //! # Concurrency
 //! An unused session is closed after a moment, so that it does not block dropping its database.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::server::session::{Purpose, Session};
@@ -37,7 +38,7 @@ pub(super) struct IdleSessions(Mutex<IdleState>);
 
 impl IdleSessions {
     fn lock(&self) -> MutexGuard<'_, IdleState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Takes an idle session for this database and purpose, if there is one that still works. The

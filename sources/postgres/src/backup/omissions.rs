@@ -260,7 +260,8 @@ fn covers(target: &TargetIndex<'_>, database: &str, table: &str) -> bool {
 /// The first problem, if the job is strict.
 pub(super) fn report_unknown_sequences(
     notes: &Notes,
-    (database, role): (&str, &str),
+    database: &str,
+    role: &str,
     sequences: &[SequenceValue],
 ) -> Result<(), Fault> {
     for sequence in sequences.iter().filter(|it| it.is_unknown) {
@@ -295,8 +296,14 @@ async fn candidates(
         let is_excluded = patterns.has_table(database, &schema, &name);
         let mut findings = Vec::new();
         if row.get(6) && !is_excluded {
-            let of = ("TABLE", schema.as_str(), name.as_str());
-            findings = relation::missing(of, row.get(3), row.get(4), role);
+            findings = relation::missing(
+                "TABLE",
+                schema.as_str(),
+                name.as_str(),
+                row.get(3),
+                row.get(4),
+                role,
+            );
             if findings.is_empty() && row.get(5) {
                 findings.push(relation::hidden(&schema, &name, role));
             }
@@ -348,7 +355,7 @@ pub(crate) fn refuse<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> Res
         more => format!(", and {more} more findings"),
     };
     let message = format!("{}: {}{more}", first.about, first.message);
-    let fault = Fault::new(ErrorCode::FailedPrecondition, message);
+    let fault = Fault::precondition(message);
     Err(match &first.mend {
         Some(mend) => fault.hint(mend.clone()),
         None => fault,
@@ -410,13 +417,14 @@ fn refuse_tables(backup: &LoggedBackup, report: &Report) -> Result<(), Fault> {
     let (unread, read): (Vec<_>, Vec<_>) =
         requested.partition(|(_, relation)| blocking(&relation.findings).next().is_some());
     let is_nothing = matches!(backup.target, Target::Tables(_)) && read.is_empty();
-    match is_nothing || backup.notes.is_strict() {
-        true => refuse(
+    if is_nothing || backup.notes.is_strict() {
+        refuse(
             unread
                 .iter()
                 .flat_map(|(_, relation)| blocking(&relation.findings)),
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }
 

@@ -1,7 +1,7 @@
 //! The plans that [`begin`](super::begin) stores in relation definitions, so that later steps can
 //! run on any worker.
 
-use holdfast_types::{ErrorCode, Exclusions, Fault, Relation};
+use holdfast_types::{Exclusions, Fault, Relation};
 use serde::{Deserialize, Serialize};
 
 use crate::layer::catalog::{PublicationMark, RelationStamp, from_json, split_relation_id};
@@ -71,9 +71,10 @@ impl RelationPlan {
         let mut parts = Vec::new();
         let mut page = start;
         loop {
-            let next = match page < self.last_page {
-                true => page.saturating_add(self.part_pages.max(1)),
-                false => u32::MAX,
+            let next = if page < self.last_page {
+                page.saturating_add(self.part_pages.max(1))
+            } else {
+                u32::MAX
             };
             let next = (next != u32::MAX).then_some(next);
             let cut = match (next, end) {
@@ -111,13 +112,10 @@ pub(super) fn relation_plan(relation: &Relation) -> Result<RelationPlan, Fault> 
 }
 
 fn another(relation: &Relation) -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!(
-            "the definition of {} belongs to another relation",
-            relation.name
-        ),
-    )
+    Fault::invalid(format!(
+        "the definition of {} belongs to another relation",
+        relation.name
+    ))
 }
 
 #[cfg(test)]

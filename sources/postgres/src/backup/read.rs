@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use holdfast_source::{LayerWriter, LoggedBackup, TupleWriter};
-use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, Relation};
+use holdfast_types::{ByteCount, Fault, KeyRange, Relation};
 
 use super::plan::{RelationPlan, relation_plan};
 use super::spans::page_bound;
@@ -121,10 +121,10 @@ async fn follow(
         return Ok(false);
     };
     if renames > MAX_RENAME_RETRIES {
-        return Err(Fault::new(
-            ErrorCode::Unavailable,
-            format!("{} keeps being renamed", plan.layout.display_name()),
-        ));
+        return Err(Fault::unavailable(format!(
+            "{} keeps being renamed",
+            plan.layout.display_name()
+        )));
     }
     plan.layout.schema = now.layout.schema;
     plan.layout.name = now.layout.name;
@@ -143,10 +143,7 @@ fn page(bound: &Bytes) -> Result<Option<u32>, Fault> {
     match (bound.is_empty(), bound.first_chunk()) {
         (true, _) => Ok(None),
         (false, Some(bytes)) if bound.len() == bytes.len() => Ok(Some(u32::from_be_bytes(*bytes))),
-        _ => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            "the bound of a span is not a page number",
-        )),
+        _ => Err(Fault::invalid("the bound of a span is not a page number")),
     }
 }
 
@@ -184,10 +181,7 @@ impl<'a> RowWriter<'a> {
         layout: &Layout,
     ) -> Result<Self, Fault> {
         let columns = u16::try_from(layout.columns.len()).map_err(|_| {
-            Fault::new(
-                ErrorCode::Corrupted,
-                format!("{} has too many columns", layout.display_name()),
-            )
+            Fault::corrupted(format!("{} has too many columns", layout.display_name()))
         })?;
         layer_writer.begin_tuples(columns).await?;
         Ok(Self {
@@ -204,9 +198,10 @@ impl<'a> RowWriter<'a> {
             return self.layer_writer.tuples(rows).await;
         }
         self.block.extend_from_slice(&rows);
-        match self.block.len() >= BLOCK {
-            true => self.layer_writer.tuples(self.block.split().freeze()).await,
-            false => Ok(()),
+        if self.block.len() >= BLOCK {
+            self.layer_writer.tuples(self.block.split().freeze()).await
+        } else {
+            Ok(())
         }
     }
 
@@ -235,9 +230,10 @@ impl<'a> RowWriter<'a> {
     /// Ends the object of a relation that cannot be read completely, so that another can begin.
     /// Nothing will refer to it. Returns `fault`, or the error from ending the object.
     pub(super) async fn cut_short(self, fault: Fault) -> Fault {
-        match is_permanent_read_error(&fault) {
-            true => self.end().await.err().unwrap_or(fault),
-            false => fault,
+        if is_permanent_read_error(&fault) {
+            self.end().await.err().unwrap_or(fault)
+        } else {
+            fault
         }
     }
 

@@ -22,8 +22,9 @@ mod yielding_dump;
 use futures::{FutureExt, try_join};
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
 use holdfast_types::{ByteCount, ErrorCode, Fault, Relation, TargetIndex};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::omissions::{Gaps, report_unknown_sequences};
@@ -115,10 +116,11 @@ async fn settle_database(
     window: Window,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
-    let session = match plan.is_exact {
-        true => member.pooled(&plan.name, Purpose::Control).await?,
+    let session = if plan.is_exact {
+        member.pooled(&plan.name, Purpose::Control).await?
+    } else {
         // This session checks the server, so it must be with the one that the address leads to now.
-        false => member.control(&plan.name).await?,
+        member.control(&plan.name).await?
     };
     throttle::check_spare_connections(&session).await?;
     let mut settling = SettleContext {
@@ -205,7 +207,7 @@ impl SettleContext<'_> {
     }
 
     fn restless(&self) -> MutexGuard<'_, BTreeMap<Oid, SmallRelation>> {
-        self.restless.lock().unwrap_or_else(PoisonError::into_inner)
+        self.restless.lock()
     }
 
     /// Publishes the relations created since the hold was placed, so that the next window has their
@@ -288,8 +290,12 @@ impl SettleContext<'_> {
 
     /// Returns the relations that the backup covers.
     fn covered(&self, relations: &[RelationFacts]) -> BTreeSet<Oid> {
-        let target = (&self.backup.target, self.plan.name.as_str());
-        covered_relations(target, &self.window.by_number, relations)
+        covered_relations(
+            &self.backup.target,
+            self.plan.name.as_str(),
+            &self.window.by_number,
+            relations,
+        )
     }
 
     /// Determines the currently omitted objects.
@@ -306,16 +312,15 @@ impl SettleContext<'_> {
         let (env, dsn) = (&self.member.env, &self.dsn);
         let asked_at = clock(&self.session).await?;
         let is_exact = self.plan.log.is_some() || self.plan.is_exact;
-        let mut held = match is_exact {
-            true => {
-                let (notes, steps) = (&self.backup.notes, &self.backup.steps);
-                steps.begin("taking the final snapshot", 0, 0);
-                let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
-                let show = |waiting: &HoldWait| reporter.tell(waiting);
-                let deadline = self.member.limits.hold_deadline;
-                HeldSnapshot::exact_showing(env, dsn, deadline, &show).await?
-            }
-            false => HeldSnapshot::plain(env, dsn).await?,
+        let mut held = if is_exact {
+            let (notes, steps) = (&self.backup.notes, &self.backup.steps);
+            steps.begin("taking the final snapshot", 0, 0);
+            let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
+            let show = |waiting: &HoldWait| reporter.tell(waiting);
+            let deadline = self.member.limits.hold_deadline;
+            HeldSnapshot::exact_showing(env, dsn, deadline, &show).await?
+        } else {
+            HeldSnapshot::plain(env, dsn).await?
         };
         if let Some(system_id) = held.system_id() {
             self.check_server(system_id)?;
@@ -350,7 +355,8 @@ impl SettleContext<'_> {
                         self.gather(
                             log,
                             gathered,
-                            (held.lsn(), Reach::Complete),
+                            held.lsn(),
+                            Reach::Complete,
                             &mut *layer_writer,
                         )
                         .await
@@ -387,8 +393,12 @@ impl SettleContext<'_> {
         held.keep(env, dsn).await?;
         gaps.tell(&self.backup.notes, &self.plan.name)?;
         Box::pin(self.report_unseen(&view, &gaps)).await?;
-        let whose = (self.plan.name.as_str(), self.session.info().user.as_str());
-        report_unknown_sequences(&self.backup.notes, whose, &view.sequences)?;
+        report_unknown_sequences(
+            &self.backup.notes,
+            self.plan.name.as_str(),
+            self.session.info().user.as_str(),
+            &view.sequences,
+        )?;
         if let Some(changes) = &changes {
             view.measure(&self.session, &changes.replaced).await?;
             // Text may hold names, and only the individual copies check those again.
@@ -454,7 +464,7 @@ impl SettleContext<'_> {
         )
         .await?;
         let now = log_end(&self.session).await?;
-        self.gather(log, &mut gathered, (now, Reach::Available), layer_writer)
+        self.gather(log, &mut gathered, now, Reach::Available, layer_writer)
             .await?;
         Ok(gathered)
     }
@@ -463,7 +473,8 @@ impl SettleContext<'_> {
         &self,
         log: &LogPlan,
         gathered: &mut ChangeCollector,
-        (upto, reach): (Lsn, Reach),
+        upto: Lsn,
+        reach: Reach,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         self.check_wal_budget().await?;

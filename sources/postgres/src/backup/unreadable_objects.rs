@@ -106,10 +106,7 @@ pub(super) async fn server_session(
     fault: Fault,
 ) -> Result<Session, Fault> {
     let session = any_database(member).await;
-    session.map_err(|other| match other.is_retryable() {
-        true => other,
-        false => fault,
-    })
+    session.map_err(|other| if other.is_retryable() { other } else { fault })
 }
 
 /// Builds the finding for an omitted relation, with the reason and a remedy.
@@ -118,12 +115,13 @@ pub(crate) fn finding(database: &str, layout: &Layout, fault: Fault) -> Finding 
     let message = fault.message.strip_prefix(&format!("{about}: "));
     let message = message.unwrap_or(&fault.message).to_owned();
     let is_damaged = |state: &str| state.starts_with("XX") || state.starts_with("58");
-    let mend = match sql_state(&fault).is_some_and(is_damaged) {
-        true => Some(format!(
+    let mend = if sql_state(&fault).is_some_and(is_damaged) {
+        Some(format!(
             "REINDEX TABLE {}; or, if its rows are damaged, recover it from an earlier backup with `holdfast restore --table {database}.{about} --as-of TIME`",
             qualified(&layout.schema, &layout.name)
-        )),
-        false => fault.hint,
+        ))
+    } else {
+        fault.hint
     };
     Finding {
         mend,

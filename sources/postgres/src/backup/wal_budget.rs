@@ -8,8 +8,8 @@
 
 use holdfast_source::Notes;
 use holdfast_types::{ErrorCode, Fault, HoldId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use super::{PostgresMember, holds};
@@ -50,7 +50,7 @@ pub(super) struct SlotChecks(Mutex<BTreeMap<String, SlotCheck>>);
 
 impl SlotChecks {
     fn is_fresh(&self, slot: &str, now: Duration) -> bool {
-        let looks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let looks = self.0.lock();
         looks
             .get(slot)
             .is_some_and(|last_check| now.saturating_sub(last_check.at) < SLOT_CHECK_INTERVAL)
@@ -58,7 +58,7 @@ impl SlotChecks {
 
     /// Records a check. Returns `true` if the usage has reached a new warning step.
     fn note(&self, slot: &str, now: Duration, percent: u64) -> bool {
-        let mut looks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut looks = self.0.lock();
         if looks.len() >= MAX_TRACKED_SLOTS {
             looks.clear();
         }
@@ -83,9 +83,10 @@ pub(super) async fn check_now_and_then(
     notes: &Notes,
 ) -> Result<(), Fault> {
     let now = member.env.clock.monotonic();
-    match member.looks.is_fresh(&names.slot, now) {
-        true => Ok(()),
-        false => check(member, session, hold, names, Some(notes)).await,
+    if member.looks.is_fresh(&names.slot, now) {
+        Ok(())
+    } else {
+        check(member, session, hold, names, Some(notes)).await
     }
 }
 

@@ -5,7 +5,7 @@
 
 use futures::future::{Either, select};
 use holdfast_source::LoggedRestore;
-use holdfast_types::{ByteCount, ErrorCode, Fault};
+use holdfast_types::{ByteCount, Fault};
 use std::time::Duration;
 
 use super::{PostgresMember, any_database, wal_budget};
@@ -70,6 +70,6 @@ async fn check(session: &Session, budget: u64) -> Result<(), Fault> {
         ByteCount(retained),
         ByteCount(limit)
     );
-    Err(Fault::new(ErrorCode::FailedPrecondition, message)
+    Err(Fault::precondition(message)
         .hint("give the restore test a scratch source on another server, or raise the WAL budget"))
 }

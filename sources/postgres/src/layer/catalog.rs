@@ -8,8 +8,8 @@ mod json;
 
 use bytes::Bytes;
 use holdfast_types::{
-    ErrorCode, Fault, HeldRows, Hlc, MemberEnd, MissingObjects, Position, Relation, RelationId,
-    RowSum, SettledDatabase, TableName, Timestamp,
+    Fault, HeldRows, Hlc, MemberEnd, MissingObjects, Position, Relation, RelationId, RowSum,
+    SettledDatabase, TableName, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -275,11 +275,12 @@ impl DatabaseCatalog {
     /// Encodes the catalog in the oldest version that can represent it.
     ///
     /// # Errors
-    /// [`ErrorCode::Internal`] if it cannot be serialised as JSON.
+    /// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if it cannot be serialised as JSON.
     pub fn encode(&mut self) -> Result<Bytes, Fault> {
-        self.version = match self.shared.is_empty() {
-            true => WITHOUT_SHARED,
-            false => VERSION,
+        self.version = if self.shared.is_empty() {
+            WITHOUT_SHARED
+        } else {
+            VERSION
         };
         to_json(self)
     }
@@ -287,7 +288,7 @@ impl DatabaseCatalog {
     /// Decodes a catalog of any version.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if it is malformed. [`ErrorCode::Unsupported`] if a newer release
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if it is malformed. [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) if a newer release
     /// wrote it.
     pub fn decode(bytes: &[u8]) -> Result<Self, Fault> {
         check_version(bytes)?;
@@ -366,9 +367,10 @@ impl DatabaseCatalog {
             entry.content != Content::Definition || entry.layout.handling == partitioned
         });
         let tables = tables.map(|entry| {
-            let created_at = match goes_on(entry) {
-                true => start,
-                false => last_before(self.end),
+            let created_at = if goes_on(entry) {
+                start
+            } else {
+                last_before(self.end)
             };
             let layout = &entry.layout;
             let name = table_name(name, layout);
@@ -485,15 +487,14 @@ pub fn last_before(end: Lsn) -> Position {
 /// Converts a position to an exclusive end that includes none of its transaction's later changes.
 ///
 /// # Errors
-/// [`ErrorCode::InvalidArgument`] if the position belongs to another kind of source.
+/// [`ErrorCode::InvalidArgument`](holdfast_types::ErrorCode::InvalidArgument) if the position belongs to another kind of source.
 pub fn end_after(position: Position) -> Result<Lsn, Fault> {
     match position {
         Position::Lsn(at) if at.ordinal == u32::MAX => Ok(Lsn(at.lsn.saturating_add(1))),
         Position::Lsn(at) => Ok(Lsn(at.lsn)),
-        other => Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!("{other} is not a PostgreSQL position"),
-        )),
+        other => Err(Fault::invalid(format!(
+            "{other} is not a PostgreSQL position"
+        ))),
     }
 }
 
@@ -503,10 +504,9 @@ fn check_version(bytes: &[u8]) -> Result<(), Fault> {
     if version <= VERSION {
         return Ok(());
     }
-    Err(Fault::new(
-        ErrorCode::Unsupported,
-        format!("the layer's catalog has version {version}, and this build reads up to {VERSION}"),
-    )
+    Err(Fault::unsupported(format!(
+        "the layer's catalog has version {version}, and this build reads up to {VERSION}"
+    ))
     .hint("use the version of Holdfast that made the backup, or a newer one"))
 }
 

@@ -30,9 +30,10 @@ fn of_database(catalog: &DatabaseCatalog, archive: &Archive) -> Vec<ObjectDefini
     for entry in archive.entries.iter().filter(|entry| is_object(entry)) {
         places.insert(entry.id, (objects.len(), entry));
         objects.push(ObjectDefinition {
-            relation: match entry.is_relation(entry.oid) {
-                true => catalog.relation_id(entry.oid),
-                false => RelationId(0),
+            relation: if entry.is_relation(entry.oid) {
+                catalog.relation_id(entry.oid)
+            } else {
+                RelationId(0)
             },
             database: catalog.facts.name.clone(),
             schema: entry.schema.clone().unwrap_or_default(),

@@ -1,7 +1,7 @@
 //! The description of a database that accompanies each segment of its log. It has the evidence that
 //! a layer's catalog has too, so the two can be compared. Both parts are stored as JSON.
 
-use holdfast_types::{ErrorCode, Fault, Timestamp};
+use holdfast_types::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -100,7 +100,7 @@ impl Description {
             ..=VERSION => from_json(bytes),
             newer => {
                 let message = format!("the log has a description of version {newer}");
-                Err(Fault::new(ErrorCode::Unsupported, message)
+                Err(Fault::unsupported(message)
                     .hint("use the version of Holdfast that wrote it, or a newer one"))
             }
         }
@@ -122,6 +122,7 @@ impl Description {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     const VERSION_1: &str = include_str!("../../../../tests/compat/postgres-log-v1.json");
 

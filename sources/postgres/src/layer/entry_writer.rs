@@ -2,7 +2,7 @@
 
 use holdfast_env::Env;
 use holdfast_source::{LayerWriter, Row, RowBatch};
-use holdfast_types::{ErrorCode, Fault, HeldRows};
+use holdfast_types::{Fault, HeldRows};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -109,10 +109,9 @@ impl EntryWriter {
                 };
                 bytes += row.logical_len();
                 if bytes - before > MAX_ROW_VERSIONS_BYTES && batch.len() > start {
-                    return Err(Fault::new(
-                        ErrorCode::Unsupported,
-                        format!("one row's versions take more than {MAX_ROW_VERSIONS_BYTES} bytes"),
-                    )
+                    return Err(Fault::unsupported(format!(
+                        "one row's versions take more than {MAX_ROW_VERSIONS_BYTES} bytes"
+                    ))
                     .hint("back up with history more often"));
                 }
                 batch.push(row);
@@ -144,12 +143,11 @@ impl EntryWriter {
             let (relation, key) = row.key.split_at_checked(4).unwrap_or_default();
             relation == entry.version.relation.0.to_be_bytes() && key == entry.version.key.bytes()
         });
-        match is_same {
-            true => Ok(Some(entry)),
-            false => {
-                self.ahead = Some(entry);
-                Ok(None)
-            }
+        if is_same {
+            Ok(Some(entry))
+        } else {
+            self.ahead = Some(entry);
+            Ok(None)
         }
     }
 }

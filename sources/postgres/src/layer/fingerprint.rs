@@ -15,7 +15,7 @@ use crate::server::identifier::qualified;
 use crate::server::layout::{Layout, Oid};
 use crate::server::search_path::{AS_PLANNED, set_path};
 use crate::server::session::{Purpose, Session};
-use holdfast_types::{ErrorCode, Fault, RowSum};
+use holdfast_types::{Fault, RowSum};
 
 /// Reads a table and sums its rows. The table's name and column order may differ from the layout.
 /// Columns are read by name, in the layout's formats.
@@ -31,13 +31,10 @@ pub async fn fingerprint(
 ) -> Result<RowSum, Fault> {
     let info = session.info();
     if info.client_encoding != info.server_encoding {
-        return Err(Fault::new(
-            ErrorCode::InvalidArgument,
-            format!(
-                "row checksums need a data session, not this one ({:?})",
-                Purpose::Data
-            ),
-        ));
+        return Err(Fault::invalid(format!(
+            "row checksums need a data session, not this one ({:?})",
+            Purpose::Data
+        )));
     }
     let forms = RowForms::read(session, layout, schema, table).await?;
     let named = Layout {

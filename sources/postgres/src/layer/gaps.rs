@@ -193,7 +193,8 @@ fn table_gap(
 /// The chain's exclusions are invalid.
 pub(crate) fn new_databases<'a>(
     base: &DatabaseCatalog,
-    (known, missing): (&BTreeSet<Oid>, &BTreeSet<String>),
+    known: &BTreeSet<Oid>,
+    missing: &BTreeSet<String>,
     now: &'a Description,
 ) -> Result<Vec<&'a String>, Fault> {
     let exclude = base.left_out.exclude.read()?;
@@ -284,7 +285,7 @@ impl GapReport {
             all.push((is_lasting, name.to_owned(), reason.to_owned()));
         };
         if *target == Target::Source {
-            for name in new_databases(catalog, (&base.databases, &base.missing), now)? {
+            for name in new_databases(catalog, &base.databases, &base.missing, now)? {
                 add(false, &format!("database {name}"), NEW);
             }
             if base.globals != now.globals {

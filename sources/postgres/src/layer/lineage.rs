@@ -3,7 +3,7 @@
 
 use futures::stream::BoxStream;
 use holdfast_source::{LayerReader, TupleBlock};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::catalog::{Content, DatabaseCatalog, RelationEntry};
@@ -211,9 +211,10 @@ pub(crate) async fn read_part(
             Some(catalog) => append(&mut chain, layer, catalog)?,
         }
     }
-    match chain.is_empty() {
-        true => Err(broken("the last layer does not contain it")),
-        false => Ok(chain),
+    if chain.is_empty() {
+        Err(broken("the last layer does not contain it"))
+    } else {
+        Ok(chain)
     }
 }
 
@@ -247,8 +248,7 @@ fn check_follows(parent: &DatabaseCatalog, layer: &DatabaseCatalog) -> Result<()
 }
 
 pub(crate) fn broken(why: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("the layers of a database do not form a chain: {why}"),
-    )
+    Fault::corrupted(format!(
+        "the layers of a database do not form a chain: {why}"
+    ))
 }

@@ -146,10 +146,10 @@ impl ReadGroup {
         let mut all = Vec::with_capacity(self.relations.len());
         for layout in &self.relations {
             let sql = copy_unplanned(layout, spelling).ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::Unsupported,
-                    format!("{} can only be copied with a query", layout.display_name()),
-                )
+                Fault::unsupported(format!(
+                    "{} can only be copied with a query",
+                    layout.display_name()
+                ))
             })?;
             all.push(blocks(throttle, session, &sql, &mut room).await?);
         }
@@ -247,12 +247,8 @@ impl RelationRows {
 
 /// Distributes the rows of a combined block to the buffers of their relations.
 fn divide(block: &Bytes, group: &ReadGroup, buffers: &mut [BytesMut]) -> Result<(), Fault> {
-    let malformed = || {
-        Fault::new(
-            ErrorCode::Corrupted,
-            "the result for several relations does not match their columns",
-        )
-    };
+    let malformed =
+        || Fault::corrupted("the result for several relations does not match their columns");
     for row in rows_of(block, 2) {
         let mut fields = fields_of(row?);
         let (Some(Field::Value(place)), Some(Field::Value(value))) = (fields.next(), fields.next())

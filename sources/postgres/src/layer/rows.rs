@@ -10,7 +10,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use holdfast_source::{Change, Row};
-use holdfast_types::{ErrorCode, Fault, KeyRange, Position};
+use holdfast_types::{Fault, KeyRange, Position};
 
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{Entry, Op, Version};
@@ -40,7 +40,7 @@ pub fn relation_range(relation: Oid) -> KeyRange {
 /// Returns the relation that a row belongs to.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] if the row is not from this kind of source.
+/// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the row is not from this kind of source.
 pub fn relation_of(row: &Row) -> Result<Oid, Fault> {
     let bytes = row.key.first_chunk().ok_or_else(malformed)?;
     Ok(Oid(u32::from_be_bytes(*bytes)))
@@ -49,17 +49,17 @@ pub fn relation_of(row: &Row) -> Result<Oid, Fault> {
 /// Encodes a fold entry as a final row.
 ///
 /// # Errors
-/// [`ErrorCode::Unsupported`] if its transaction has more than 2^32 changes.
-/// [`ErrorCode::Internal`] if the row is incomplete.
+/// [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) if its transaction has more than 2^32 changes.
+/// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if the row is incomplete.
 pub fn final_row(entry: Entry) -> Result<Row, Fault> {
     let change = match entry.op {
         Op::Delete => Change::Delete,
         Op::Put { row, .. } if row.is_whole() => Change::Put(row.bytes().clone()),
         Op::Put { .. } => {
-            return Err(Fault::new(
-                ErrorCode::Internal,
-                format!("a row of relation {} is incomplete", entry.version.relation),
-            ));
+            return Err(Fault::internal(format!(
+                "a row of relation {} is incomplete",
+                entry.version.relation
+            )));
         }
     };
     with_key(&entry.version, change)
@@ -68,7 +68,7 @@ pub fn final_row(entry: Entry) -> Result<Row, Fault> {
 /// Decodes a final row as a fold entry.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] if the row does not match `layout`.
+/// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the row does not match `layout`.
 pub fn read_final_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
     let op = match &row.change {
         Change::Delete => Op::Delete,
@@ -86,7 +86,7 @@ pub fn read_final_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
 /// Encodes a fold entry as a history version.
 ///
 /// # Errors
-/// [`ErrorCode::Unsupported`] if its transaction has more than 2^32 changes.
+/// [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) if its transaction has more than 2^32 changes.
 pub fn version_row(entry: Entry) -> Result<Row, Fault> {
     let change = match entry.op {
         Op::Delete => Change::Delete,
@@ -106,7 +106,7 @@ pub fn version_row(entry: Entry) -> Result<Row, Fault> {
 /// [`crate::log::fold::KeepVersions::All`].
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] if the row does not match `layout`.
+/// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the row does not match `layout`.
 pub fn read_version_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
     let op = match &row.change {
         Change::Delete => Op::Delete,
@@ -142,13 +142,10 @@ fn with_key(version: &Version, change: Change) -> Result<Row, Fault> {
         (u64::MAX, _) | (_, Ok(u32::MAX)) => u32::MAX,
         (_, Ok(ordinal)) => ordinal,
         (_, Err(_)) => {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
-                    "the transaction committed at {} has more than 2^32 changes",
-                    version.position.commit
-                ),
-            ));
+            return Err(Fault::unsupported(format!(
+                "the transaction committed at {} has more than 2^32 changes",
+                version.position.commit
+            )));
         }
     };
     Ok(Row {
@@ -180,8 +177,5 @@ fn version(row: &Row, layout: &Layout) -> Result<Version, Fault> {
 }
 
 fn malformed() -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        "a row in the backup does not have this source's format",
-    )
+    Fault::corrupted("a row in the backup does not have this source's format")
 }

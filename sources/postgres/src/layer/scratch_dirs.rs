@@ -6,9 +6,10 @@
 
 use holdfast_env::{Disk, Env};
 use holdfast_types::{ErrorCode, Fault, Party};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::OnceCell;
 
 /// The maximum depth to which subdirectories are searched for files.
@@ -53,7 +54,7 @@ impl ScratchDirs {
                 emptied.map_err(|error| fault(&self.directory, &error))
             })
             .await?;
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.taken.lock();
         let number = (0..u32::MAX).find(|number| !taken.contains(number));
         let number = number.ok_or_else(|| {
             Fault::new(ErrorCode::ResourceExhausted, "too many scratch directories")
@@ -100,11 +101,7 @@ struct ScratchGuard {
 
 impl Drop for ScratchGuard {
     fn drop(&mut self) {
-        let mut taken = self
-            .scratch_dirs
-            .taken
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.scratch_dirs.taken.lock();
         taken.remove(&self.number);
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use holdfast_source::{LayerReader, LayerWriter, NumberedRows, TupleBlock};
-use holdfast_types::{ErrorCode, Fault, Position};
+use holdfast_types::{Fault, Position};
 
 use super::catalog::last_before;
 use super::rows::relation_range;
@@ -60,12 +60,8 @@ impl SharedWriter {
         for block in blocks {
             let count = u32::try_from(block.rows.len()).ok();
             let end = count.and_then(|count| next.checked_add(count));
-            let end = end.ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::Internal,
-                    "a small relation has more than 2^32 rows",
-                )
-            })?;
+            let end =
+                end.ok_or_else(|| Fault::internal("a small relation has more than 2^32 rows"))?;
             let rows = NumberedRows {
                 group: relation.0,
                 first: std::mem::replace(&mut next, end),
@@ -94,9 +90,10 @@ impl SharedWriter {
     async fn pass_on(&mut self, layer_writer: &mut dyn LayerWriter) -> Result<(), Fault> {
         self.batch_bytes = 0;
         let batch = std::mem::take(&mut self.batch);
-        match batch.is_empty() {
-            true => Ok(()),
-            false => layer_writer.numbered_rows(batch).await,
+        if batch.is_empty() {
+            Ok(())
+        } else {
+            layer_writer.numbered_rows(batch).await
         }
     }
 

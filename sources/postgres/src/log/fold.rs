@@ -208,10 +208,7 @@ impl Fold {
 }
 
 fn wrong_kind() -> Fault {
-    Fault::new(
-        holdfast_types::ErrorCode::Internal,
-        "a fold was finished in a different mode than it was started in",
-    )
+    Fault::internal("a fold was finished in a different mode than it was started in")
 }
 
 #[cfg(test)]

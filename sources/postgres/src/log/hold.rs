@@ -34,7 +34,7 @@ pub use slot::{SlotState, WalStatus, advance, release, state, verify};
 pub(crate) use slot::{drop_slot, has_slots, verify_present};
 pub(crate) use wait_reporter::WaitReporter;
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 
 /// The names of a hold on the server.
@@ -61,8 +61,7 @@ impl HoldNames {
         const LONGEST_TAG: usize = 40;
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
         if tag.is_empty() || tag.len() > LONGEST_TAG || !tag.bytes().all(fits) {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
+            return Err(Fault::invalid(
                 "a hold's tag must have 1 to 40 lower-case letters, digits and underscores",
             ));
         }

@@ -6,7 +6,7 @@
 //! Every row version is therefore found under exactly the bytes that it was written with.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::fmt;
 
 use crate::server::tuple::{Field, Tuple, fields_of, take};
@@ -27,7 +27,7 @@ impl Key {
     /// bytes are copied, so the key does not keep the row in memory.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if a key column is missing, null or marked as unchanged.
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if a key column is missing, null or marked as unchanged.
     pub fn of(row: &Tuple, columns: &[usize]) -> Result<Self, Fault> {
         let mut bytes = Vec::new();
         key_into(row.bytes(), columns, &mut bytes)?;
@@ -37,7 +37,7 @@ impl Key {
     /// Builds a key from its parts, in key order.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if there are no parts, or one is missing.
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if there are no parts, or one is missing.
     pub fn join(parts: &[Option<&[u8]>]) -> Result<Self, Fault> {
         if parts.is_empty() {
             return Err(missing());
@@ -55,7 +55,7 @@ impl Key {
     /// Parses a key of `columns` columns.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if the bytes are not such a key.
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the bytes are not such a key.
     pub fn parse(bytes: Bytes, columns: usize) -> Result<Self, Fault> {
         let key = Self(bytes);
         let length: usize = key.parts().map(|part| part.len() + 4).sum();
@@ -113,7 +113,7 @@ pub(crate) fn key_into(row: &[u8], columns: &[usize], key: &mut Vec<u8>) -> Resu
 
 #[cold]
 fn missing() -> Fault {
-    Fault::new(ErrorCode::Corrupted, "a row has no value in a key column")
+    Fault::corrupted("a row has no value in a key column")
 }
 
 #[cfg(test)]

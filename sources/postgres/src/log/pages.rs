@@ -214,9 +214,10 @@ async fn open(
             return Err(context(fault));
         }
     };
-    let found = match locked {
-        true => compare(&session, layout).await.map_err(context)?,
-        false => RelationState::Changed(LayoutChange::Gone),
+    let found = if locked {
+        compare(&session, layout).await.map_err(context)?
+    } else {
+        RelationState::Changed(LayoutChange::Gone)
     };
     let has_expressions = match found {
         RelationState::AsPlanned { has_expressions } => has_expressions,
@@ -227,9 +228,10 @@ async fn open(
             return Ok(OpenOutcome::Changed(Box::new(session), change));
         }
     };
-    let log_end = match owns_transaction {
-        true => Some(log_end(&session).await?),
-        false => None,
+    let log_end = if owns_transaction {
+        Some(log_end(&session).await?)
+    } else {
+        None
     };
     let sql = statement(layout, range, session.spelling(), has_expressions);
     if sql.contains(AS_PLANNED) {
@@ -294,9 +296,10 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fa
     if !holds_lock(session, layout).await? {
         return Ok(RelationState::Changed(LayoutChange::Gone));
     }
-    Ok(match has_columns(session, layout).await? {
-        true => RelationState::AsPlanned { has_expressions },
-        false => RelationState::Changed(LayoutChange::Columns),
+    Ok(if has_columns(session, layout).await? {
+        RelationState::AsPlanned { has_expressions }
+    } else {
+        RelationState::Changed(LayoutChange::Columns)
     })
 }
 
@@ -379,9 +382,10 @@ pub fn select_list(layout: &Layout, spelling: Spelling) -> String {
         .iter()
         .map(|column| {
             let name = spelling.identifier(&column.name);
-            match column.as_text {
-                true => format!("{name}::pg_catalog.text"),
-                false => name,
+            if column.as_text {
+                format!("{name}::pg_catalog.text")
+            } else {
+                name
             }
         })
         .collect();
@@ -436,9 +440,10 @@ pub(crate) fn composite_row(value: &[u8], layout: &Layout, rows: &mut BytesMut) 
     }
     rows.put_i16(i16::try_from(count).ok()?);
     for column in &layout.columns {
-        let expected = match column.as_text {
-            true => TEXT,
-            false => column.type_oid.0,
+        let expected = if column.as_text {
+            TEXT
+        } else {
+            column.type_oid.0
         };
         if u32::from_be_bytes(take::<4>(&mut rest)?) != expected {
             return None;

@@ -11,7 +11,7 @@
 
 use futures::try_join;
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::time::Duration;
 
 use crate::log::hold::{HoldWait, create_slot};
@@ -185,10 +185,7 @@ impl HeldSnapshot {
 }
 
 fn lost() -> Fault {
-    Fault::new(
-        ErrorCode::Unavailable,
-        "the snapshot is gone: every session that held it ended",
-    )
+    Fault::unavailable("the snapshot is gone: every session that held it ended")
 }
 
 /// The SQLSTATEs of an import whose exporter has ended. The snapshot's file is missing (22023, or
@@ -208,8 +205,7 @@ pub async fn import(session: &Session, snapshot: &str) -> Result<(), Fault> {
         Ok(()) => Ok(()),
         Err(fault) if sql_state(&fault).is_some_and(|state| EXPORTER_ENDED.contains(&state)) => {
             session.execute("ROLLBACK").await?;
-            Err(Fault::new(
-                ErrorCode::Unavailable,
+            Err(Fault::unavailable(
                 "the snapshot cannot be imported: the session that exported it ended",
             ))
         }
@@ -236,7 +232,7 @@ pub async fn log_end(session: &Session) -> Result<Lsn, Fault> {
 /// Parses an LSN that the server returned.
 pub(crate) fn parse_lsn(text: Option<&str>) -> Result<Lsn, Fault> {
     text.and_then(|text| text.parse().ok())
-        .ok_or_else(|| Fault::new(ErrorCode::Internal, "the server returned no WAL position"))
+        .ok_or_else(|| Fault::internal("the server returned no WAL position"))
 }
 
 /// A relation that was truncated, rewritten or dropped after the session's snapshot.

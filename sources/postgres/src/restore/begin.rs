@@ -215,8 +215,8 @@ async fn cut_all(
     }
     let per_span = objects_per_span(objects.iter().sum());
     let relations = apart.into_iter().zip(objects);
-    let cut = relations
-        .map(|(relation, objects)| cut(database, relation, part_size, (objects, per_span)));
+    let cut =
+        relations.map(|(relation, objects)| cut(database, relation, part_size, objects, per_span));
     let together = database.cut_groups().transpose();
     cut.chain(together).collect()
 }
@@ -231,7 +231,8 @@ fn cut(
     database: &SelectedDatabase,
     relation: &SelectedRelation,
     part_size: ByteCount,
-    (objects, per_span): (usize, usize),
+    objects: usize,
+    per_span: usize,
 ) -> Result<LoggedRelation, Fault> {
     let newest = database.newest()?;
     let oid = relation.layout.oid;

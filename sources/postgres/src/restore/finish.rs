@@ -340,9 +340,10 @@ impl Restorer {
         place: &str,
     ) -> Result<(), Fault> {
         let mut made = definitions.subset.entries.iter();
-        match made.any(|entry| entry.label == "TABLE") && self.target.is_vacant(place).await? {
-            true => Err(new.gone()),
-            false => Ok(()),
+        if made.any(|entry| entry.label == "TABLE") && self.target.is_vacant(place).await? {
+            Err(new.gone())
+        } else {
+            Ok(())
         }
     }
 

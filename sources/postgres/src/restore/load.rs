@@ -15,10 +15,11 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_source::{LayerReader, LoadProgress, LoggedRestore, TupleBlock};
-use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, Relation, RowCount, RowSum};
+use holdfast_types::{ByteCount, Fault, KeyRange, Relation, RowCount, RowSum};
+use parking_lot::Mutex;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use self::postponed_rows::{postpone, postponed};
 use super::begin::bound;
@@ -49,13 +50,15 @@ struct RangeContents {
 
 impl RangeContents {
     fn of(range: &KeyRange) -> Result<Self, Fault> {
-        let start = match range.start.is_empty() {
-            true => (0, 0),
-            false => read_bound(&range.start)?,
+        let start = if range.start.is_empty() {
+            (0, 0)
+        } else {
+            read_bound(&range.start)?
         };
-        let end = match range.end.is_empty() {
-            true => (1, u32::MAX),
-            false => read_bound(&range.end)?,
+        let end = if range.end.is_empty() {
+            (1, u32::MAX)
+        } else {
+            read_bound(&range.end)?
         };
         Ok(Self {
             base: (
@@ -75,8 +78,7 @@ fn read_bound(bytes: &[u8]) -> Result<(u8, u32), Fault> {
     let parsed = take::<1>(&mut rest).zip(take::<4>(&mut rest));
     match parsed {
         Some(([kind @ 0..=1], number)) if rest.is_empty() => Ok((kind, u32::from_be_bytes(number))),
-        _ => Err(Fault::new(
-            ErrorCode::InvalidArgument,
+        _ => Err(Fault::invalid(
             "the span's bounds are invalid for a restore",
         )),
     }
@@ -187,7 +189,8 @@ impl Restorer {
         self.put_checks_off(
             restore,
             database,
-            (Some(relation.layout.oid), range),
+            Some(relation.layout.oid),
+            range,
             loaded.await,
         )
         .await
@@ -199,7 +202,8 @@ impl Restorer {
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
-        (table, range): (Option<Oid>, &KeyRange),
+        table: Option<Oid>,
+        range: &KeyRange,
         loaded: Result<(), Fault>,
     ) -> Result<(), Fault> {
         match loaded {
@@ -207,12 +211,13 @@ impl Restorer {
                 let destination = self.destination(restore, database).await?;
                 let table = table.map_or(0, |oid| oid.0);
                 let load = format!("{table}/{:x}", range.start);
-                Err(match destination.put_checks_off(&load).await? {
-                    true => Fault::new(
-                        ErrorCode::Unavailable,
-                        format!("retrying without check constraints: {}", fault.message),
-                    ),
-                    false => fault,
+                Err(if destination.put_checks_off(&load).await? {
+                    Fault::unavailable(format!(
+                        "retrying without check constraints: {}",
+                        fault.message
+                    ))
+                } else {
+                    fault
                 })
             }
             other => other,
@@ -285,13 +290,10 @@ fn find<'a>(
         })
         .find_map(|selected| Some((selected, selected.relation(oid)?)))
         .ok_or_else(|| {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!(
-                    "relation {} is not part of the restore",
-                    relation.name.to_string().escape_debug()
-                ),
-            )
+            Fault::not_found(format!(
+                "relation {} is not part of the restore",
+                relation.name.to_string().escape_debug()
+            ))
         })
 }
 
@@ -319,9 +321,10 @@ impl PartLoader<'_> {
         upto: Bytes,
         done: PartTotals,
     ) -> Result<(), Fault> {
-        let written = match self.writes {
-            true => done.sum.bytes,
-            false => ByteCount(0),
+        let written = if self.writes {
+            done.sum.bytes
+        } else {
+            ByteCount(0)
         };
         progress
             .advance(Some(upto), ByteCount(done.read), written, done.sum.rows)

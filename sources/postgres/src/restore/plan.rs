@@ -111,9 +111,10 @@ impl Restorer {
             let must_join = !plan.target.is_superuser
                 && restore.options.owners
                 && restore.job_options.globals != Scope::Only;
-            let owners = match must_join {
-                true => owners(selection, layer_reader).await?,
-                false => BTreeSet::new(),
+            let owners = if must_join {
+                owners(selection, layer_reader).await?
+            } else {
+                BTreeSet::new()
             };
             let (statements, findings) =
                 plan_globals(maintenance, globals, &owners, &mut plan.target).await?;
@@ -304,11 +305,10 @@ fn lone_children(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> V
             list(&children)
         );
         // Only the catalogs of TimescaleDB, which come with the whole database, make them its chunks.
-        let help = match children.iter().all(|it| it.starts_with("_hyper_")) {
-            true => {
-                "restore the whole database under another name, and copy the hypertable's rows from there"
-            }
-            false => "name those tables too, or restore the whole database",
+        let help = if children.iter().all(|it| it.starts_with("_hyper_")) {
+            "restore the whole database under another name, and copy the hypertable's rows from there"
+        } else {
+            "name those tables too, or restore the whole database"
         };
         Finding::missing(format!("a part of the rows of {parent}"), why).help(help)
     };
@@ -365,22 +365,23 @@ async fn of_large_objects(
         return Ok(None);
     }
     let object = format!("{count} large objects");
-    let mut owners = match restore.options.owners {
-        true => large_objects::owners(selected, layer_reader).await?,
-        false => BTreeSet::new(),
+    let mut owners = if restore.options.owners {
+        large_objects::owners(selected, layer_reader).await?
+    } else {
+        BTreeSet::new()
     };
     owners.retain(|owner| !target.roles.contains(owner));
     let owners = listed(&owners);
-    Ok(Some(match restore.options.skip_missing_roles {
-        _ if owners.is_empty() => Finding::restored(object),
-        true => Finding::changed(
+    Ok(Some(if owners.is_empty() {
+        Finding::restored(object)
+    } else if restore.options.skip_missing_roles {
+        Finding::changed(
             object,
             format!("those whose owners do not exist will belong to the restoring role: {owners}"),
-        ),
-        false => {
-            let why = format!("some of their owners do not exist: {owners}");
-            Finding::blocks(object, why, MISSING_ROLE)
-        }
+        )
+    } else {
+        let why = format!("some of their owners do not exist: {owners}");
+        Finding::blocks(object, why, MISSING_ROLE)
     }))
 }
 

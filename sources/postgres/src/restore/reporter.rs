@@ -2,8 +2,8 @@
 
 use holdfast_source::{LoggedRestore, Notes, Steps};
 use holdfast_types::Fault;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use super::lock;
 use crate::restore::RestoreProgress;

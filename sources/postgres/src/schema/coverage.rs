@@ -15,7 +15,8 @@ use crate::server::session::Session;
 /// name (`schema.table`) and, for a partition, its parent. The OIDs in `by_number` are covered
 /// regardless of their names.
 pub(crate) fn covered(
-    (target, database): (&Target, &str),
+    target: &Target,
+    database: &str,
     by_number: &BTreeSet<Oid>,
     relations: impl Iterator<Item = (Oid, String, Option<Oid>)>,
 ) -> BTreeSet<Oid> {
@@ -45,7 +46,8 @@ pub(crate) fn covered(
 
 /// Like `covered`, for relations read from the catalogs.
 pub(crate) fn covered_relations(
-    target: (&Target, &str),
+    target: &Target,
+    database: &str,
     by_number: &BTreeSet<Oid>,
     relations: &[RelationFacts],
 ) -> BTreeSet<Oid> {
@@ -53,7 +55,7 @@ pub(crate) fn covered_relations(
         let layout = &relation.layout;
         (layout.oid, layout.display_name(), relation.partition_of)
     });
-    covered(target, by_number, relations)
+    covered(target, database, by_number, relations)
 }
 
 /// Extends a target with the current names of its tables' partitions.
@@ -78,7 +80,7 @@ WHERE c.relkind IN ('r', 'p', 'f') AND (c.relkind = 'p' OR c.relispartition)";
         let partition_of: Option<u32> = row.get(2);
         (Oid(row.get(0)), row.get(1), partition_of.map(Oid))
     });
-    let covered = covered((target, database), &BTreeSet::new(), relations);
+    let covered = covered(target, database, &BTreeSet::new(), relations);
     let along = rows.iter().filter(|row| covered.contains(&Oid(row.get(0))));
     let along = along.map(|row| TableName {
         database: database.to_owned(),
@@ -107,7 +109,7 @@ mod tests {
             let relations = relations.iter().map(|(oid, name, partition_of)| {
                 (Oid(*oid), (*name).to_owned(), partition_of.map(Oid))
             });
-            let covered = covered((&target, "db"), &BTreeSet::from([Oid(6)]), relations);
+            let covered = covered(&target, "db", &BTreeSet::from([Oid(6)]), relations);
             covered.into_iter().map(|oid| oid.0).collect()
         };
         assert_eq!(covers(&["db.public.parent"]), [1, 2, 3, 6]);

@@ -7,7 +7,7 @@ use crate::server::session::{Session, fault as session_fault};
 use crate::server::text_row::ask;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -164,12 +164,8 @@ pub fn read_object(
         let fault = |error: tokio_postgres::Error| {
             session_fault(&error).context(format!("cannot read large object {oid}"))
         };
-        let at = i64::try_from(offset).map_err(|_| {
-            Fault::new(
-                ErrorCode::Internal,
-                format!("large object {oid} is too long"),
-            )
-        })?;
+        let at = i64::try_from(offset)
+            .map_err(|_| Fault::internal(format!("large object {oid} is too long")))?;
         let row = session
             .client()
             .query_one(

@@ -138,11 +138,12 @@ impl Lookups {
             let is_checked = runs && !matches!(entry.kind(), Kind::Index | Kind::Constraint);
             let uses_are_known =
                 self.objects.is_some() || !(runs || self.has_operators && is_unnamed);
-            let (first, other) = match is_checked || !uses_are_known {
-                true => (Some(self.application.clone()), String::new()),
+            let (first, other) = if is_checked || !uses_are_known {
+                (Some(self.application.clone()), String::new())
+            } else {
                 // Definitions run in sessions without a search path. Indexes run with the
                 // application's.
-                false => (runs.then(String::new), self.application.clone()),
+                (runs.then(String::new), self.application.clone())
             };
             return Lookup {
                 first,

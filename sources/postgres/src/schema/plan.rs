@@ -87,9 +87,10 @@ impl Step {
         let lines: Vec<&str> = lines.map(str::trim).filter(|it| !it.is_empty()).collect();
         let line = lines.join(" ");
         let may_hold_password = line.to_lowercase().contains("password");
-        match line.len() > MAX_REPAIR_SQL_BYTES || line.contains("--") || may_hold_password {
-            true => SEE_BACKUP.to_owned(),
-            false => line,
+        if line.len() > MAX_REPAIR_SQL_BYTES || line.contains("--") || may_hold_password {
+            SEE_BACKUP.to_owned()
+        } else {
+            line
         }
     }
 }

@@ -275,14 +275,16 @@ fn set_statement(value: &SequenceValue) -> String {
 fn raise_statement(value: &SequenceValue) -> Option<String> {
     let (schema, table, column) = value.owned_by.as_ref()?;
     let (table, column) = (qualified(schema, table), format!("t.{}", quote(column)));
-    let (furthest, reaches, bounds) = match value.increment < 0 {
-        true => ("min", "<=", "s.seqmin - s.seqincrement AND s.seqmax"),
-        false => ("max", ">=", "s.seqmin AND s.seqmax - s.seqincrement"),
+    let (furthest, reaches, bounds) = if value.increment < 0 {
+        ("min", "<=", "s.seqmin - s.seqincrement AND s.seqmax")
+    } else {
+        ("max", ">=", "s.seqmin AND s.seqmax - s.seqincrement")
     };
     let step = if value.is_called { value.increment } else { 0 };
-    let next = match value.is_unknown {
-        true => "s.seqstart".to_owned(),
-        false => format!("({})", value.last_value.checked_add(step)?),
+    let next = if value.is_unknown {
+        "s.seqstart".to_owned()
+    } else {
+        format!("({})", value.last_value.checked_add(step)?)
     };
     let condition = match value.mode {
         _ if value.is_unknown => String::new(),

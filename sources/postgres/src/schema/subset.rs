@@ -3,7 +3,7 @@
 use super::pg_dump::archive::Archive;
 use super::pg_dump::entry::{Entry, EntryId, Kind, PG_CLASS};
 use crate::server::layout::Oid;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Archive {
@@ -23,12 +23,9 @@ impl Archive {
         let tables: BTreeMap<Oid, EntryId> = tables.map(|entry| (entry.oid, entry.id)).collect();
         let mut chosen = BTreeSet::new();
         for oid in relations {
-            let id = tables.get(oid).ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::NotFound,
-                    format!("relation {oid} is not in the schema"),
-                )
-            })?;
+            let id = tables
+                .get(oid)
+                .ok_or_else(|| Fault::not_found(format!("relation {oid} is not in the schema")))?;
             chosen.insert(*id);
         }
         let mut kept = BTreeSet::new();
@@ -108,14 +105,11 @@ impl Archive {
                     .filter(|other| other.is_table() && !chosen.contains(need))
             });
             if let Some(parent) = parent {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!(
-                        "{} inherits from {}, which is not restored",
-                        entry.display_name(),
-                        parent.display_name()
-                    ),
-                )
+                return Err(Fault::precondition(format!(
+                    "{} inherits from {}, which is not restored",
+                    entry.display_name(),
+                    parent.display_name()
+                ))
                 .hint("restore both tables"));
             }
         }

@@ -11,9 +11,12 @@ pub(crate) fn to_standard(sql: &str) -> String {
 
 /// Converts standard SQL so that it means the same with the setting on or off.
 pub(crate) fn to_escaped(sql: &str) -> String {
-    map_plain_literals(sql, |literal| match literal.contains('\\') {
-        true => format!(" E{}", literal.replace('\\', r"\\")),
-        false => literal.to_owned(),
+    map_plain_literals(sql, |literal| {
+        if literal.contains('\\') {
+            format!(" E{}", literal.replace('\\', r"\\"))
+        } else {
+            literal.to_owned()
+        }
     })
 }
 
@@ -23,9 +26,10 @@ fn map_plain_literals(sql: &str, replace: impl Fn(&str) -> String) -> String {
     let mut rest = sql;
     while !rest.is_empty() {
         let (token, after) = rest.split_at(token_length(rest).unwrap_or(rest.len()));
-        match token.starts_with('\'') {
-            true => mapped.push_str(&replace(token)),
-            false => mapped.push_str(token),
+        if token.starts_with('\'') {
+            mapped.push_str(&replace(token))
+        } else {
+            mapped.push_str(token)
         }
         rest = after;
     }

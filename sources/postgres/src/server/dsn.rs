@@ -4,7 +4,7 @@ pub mod connection_string;
 mod fresh_password;
 pub mod keywords;
 
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -131,7 +131,7 @@ impl Dsn {
             None => (name.unwrap_or_else(|| "localhost".to_owned()), None),
         };
         if host.contains(',') {
-            return Err(invalid(
+            return Err(Fault::invalid(
                 "the connection string names several hosts, but a member is one server",
             )
             .hint(
@@ -139,18 +139,18 @@ impl Dsn {
             ));
         }
         if host.starts_with('@') {
-            return Err(
-                invalid("the host is an abstract Unix socket, which is not supported")
-                    .hint("give the server's socket directory or its address"),
-            );
+            return Err(Fault::invalid(
+                "the host is an abstract Unix socket, which is not supported",
+            )
+            .hint("give the server's socket directory or its address"));
         }
         let port = match take("port").map(|text| text.trim().parse::<u16>()) {
             Some(Ok(port)) if port > 0 => port,
-            Some(_) => return Err(invalid("the port must be a number from 1 to 65535")),
+            Some(_) => return Err(Fault::invalid("the port must be a number from 1 to 65535")),
             None => DEFAULT_PORT,
         };
         let user = take("user").ok_or_else(|| {
-            invalid("the connection string names no role").hint(
+            Fault::invalid("the connection string names no role").hint(
                 "write postgres://ROLE@HOST/DATABASE: the role does not default to the operating \
                  system user",
             )
@@ -162,7 +162,7 @@ impl Dsn {
             Some("disable") => Binding::Disable,
             Some("require") => Binding::Require,
             Some(_) => {
-                return Err(invalid(
+                return Err(Fault::invalid(
                     "channel_binding must be one of disable, prefer, require",
                 ));
             }
@@ -171,12 +171,17 @@ impl Dsn {
             // As in libpq, a value of zero or less counts as unset.
             Some(Ok(..=0)) | None => CONNECT_TIMEOUT,
             Some(Ok(seconds)) => Duration::from_secs(u64::from(seconds.unsigned_abs())),
-            Some(Err(_)) => return Err(invalid("connect_timeout must be a number of seconds")),
+            Some(Err(_)) => {
+                return Err(Fault::invalid(
+                    "connect_timeout must be a number of seconds",
+                ));
+            }
         };
         let dsn = Self {
-            host: match host.starts_with('/') {
-                true => Host::Local(host.trim_end_matches('/').to_owned()),
-                false => Host::Tcp(host),
+            host: if host.starts_with('/') {
+                Host::Local(host.trim_end_matches('/').to_owned())
+            } else {
+                Host::Tcp(host)
             },
             certificate_name,
             port,
@@ -214,7 +219,7 @@ fn tls_mode(mode: Option<&str>, root: Option<&str>) -> Result<TlsMode, Fault> {
         Some("verify-ca") => TlsMode::VerifyCa,
         Some("verify-full") => TlsMode::VerifyFull,
         Some(_) => {
-            return Err(invalid(
+            return Err(Fault::invalid(
                 "sslmode must be one of disable, prefer, require, verify-ca, verify-full",
             ));
         }
@@ -235,11 +240,6 @@ impl FromStr for Dsn {
     fn from_str(text: &str) -> Result<Self, Fault> {
         Self::from_settings(connection_string::parse(text.trim())?)
     }
-}
-
-/// Builds a parse error. It must never quote the string, which may contain a password.
-fn invalid(message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
 }
 
 #[cfg(test)]

@@ -54,12 +54,13 @@ impl LockCapacity {
         let what =
             "all tables are locked at once, and the server's lock table is too small for that";
         let fault = fault.context(what).hint(self.mend(locks));
-        match own.saturating_mul(2) > self.locks {
-            true => Fault {
+        if own.saturating_mul(2) > self.locks {
+            Fault {
                 code: ErrorCode::FailedPrecondition,
                 ..fault
-            },
-            false => fault,
+            }
+        } else {
+            fault
         }
     }
 }

@@ -92,10 +92,10 @@ impl ReplicationSession {
         match opened.await {
             Ok(Ok(session)) => Ok(session),
             Ok(Err(fault)) => Err(Fault::context(fault, dsn)),
-            Err(_) => Err(Fault::new(
-                ErrorCode::Unavailable,
-                format!("{dsn} did not respond within {:?}", dsn.connect_timeout),
-            )),
+            Err(_) => Err(Fault::unavailable(format!(
+                "{dsn} did not respond within {:?}",
+                dsn.connect_timeout
+            ))),
         }
     }
 
@@ -116,12 +116,7 @@ impl ReplicationSession {
                 .and_then(Option::as_deref)
                 .unwrap_or_default()
         };
-        let malformed = |_| {
-            Fault::new(
-                ErrorCode::Internal,
-                "IDENTIFY_SYSTEM returned an unexpected result",
-            )
-        };
+        let malformed = |_| Fault::internal("IDENTIFY_SYSTEM returned an unexpected result");
         Ok(SystemIdentity {
             system_id: field(0).parse().map_err(|_| malformed(()))?,
             timeline: field(1).parse().map_err(|_| malformed(()))?,
@@ -150,10 +145,7 @@ impl ReplicationSession {
         let row = self.command(deadline, &sql).await?;
         let field = |index: usize| row.get(index).and_then(Option::clone).unwrap_or_default();
         let consistent_point = field(1).parse().map_err(|_| {
-            Fault::new(
-                ErrorCode::Internal,
-                "CREATE_REPLICATION_SLOT returned an unexpected result",
-            )
+            Fault::internal("CREATE_REPLICATION_SLOT returned an unexpected result")
         })?;
         Ok(CreatedSlot {
             consistent_point,

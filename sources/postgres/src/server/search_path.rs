@@ -53,8 +53,9 @@ pub(crate) async fn widen_path(session: &Session, relation: Oid) -> Result<(), F
 pub(crate) async fn set_path(session: &Session, relation: Oid) -> Result<(), Fault> {
     let sql = format!("SELECT {HAS_EXPRESSIONS}, pg_catalog.set_config('search_path', '', true)");
     let row = session.query_one(&sql, &[&relation.0]).await?;
-    match row.get(0) {
-        true => widen_path(session, relation).await,
-        false => Ok(()),
+    if row.get(0) {
+        widen_path(session, relation).await
+    } else {
+        Ok(())
     }
 }

@@ -81,10 +81,10 @@ impl Session {
         let opened = tokio::time::timeout(dsn.connect_timeout, Self::start(env, dsn, purpose));
         match opened.await {
             Ok(session) => session,
-            Err(_) => Err(Fault::new(
-                ErrorCode::Unavailable,
-                format!("{dsn} did not respond within {:?}", dsn.connect_timeout),
-            )),
+            Err(_) => Err(Fault::unavailable(format!(
+                "{dsn} did not respond within {:?}",
+                dsn.connect_timeout
+            ))),
         }
     }
 
@@ -310,9 +310,10 @@ impl Session {
             done => done,
         };
         if is_inside {
-            let end = match done.is_ok() {
-                true => "RELEASE SAVEPOINT attempt",
-                false => "ROLLBACK TO SAVEPOINT attempt; RELEASE SAVEPOINT attempt",
+            let end = if done.is_ok() {
+                "RELEASE SAVEPOINT attempt"
+            } else {
+                "ROLLBACK TO SAVEPOINT attempt; RELEASE SAVEPOINT attempt"
             };
             self.execute(end).await?;
         }

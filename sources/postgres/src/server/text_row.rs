@@ -4,7 +4,7 @@
 use crate::server::backslashes;
 use crate::server::layout::Oid;
 use crate::server::session::{STATEMENT_DEADLINE, Session};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::borrow::Cow;
 use std::str::FromStr;
 use std::time::Duration;
@@ -40,10 +40,7 @@ impl TextRow {
         self.maybe(column)
             .and_then(|text| text.parse().ok())
             .ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::Internal,
-                    format!("the query result has no number in column {column}"),
-                )
+                Fault::internal(format!("the query result has no number in column {column}"))
             })
     }
 
@@ -57,10 +54,7 @@ impl TextRow {
         match self.maybe(column) {
             None => Ok(Vec::new()),
             Some(text) => parse_list(text).ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::Internal,
-                    format!("the query result has no list in column {column}"),
-                )
+                Fault::internal(format!("the query result has no list in column {column}"))
             }),
         }
     }
@@ -119,9 +113,10 @@ pub(crate) async fn run(session: &Session, context: &str, sql: &str) -> Result<(
 }
 
 fn as_sent<'a>(session: &Session, sql: &'a str) -> Cow<'a, str> {
-    match session.escapes_literals {
-        true => Cow::Owned(backslashes::to_escaped(sql)),
-        false => Cow::Borrowed(sql),
+    if session.escapes_literals {
+        Cow::Owned(backslashes::to_escaped(sql))
+    } else {
+        Cow::Borrowed(sql)
     }
 }
 

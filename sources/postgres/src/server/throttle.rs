@@ -2,8 +2,9 @@
 //! spare connections for the application.
 
 use holdfast_env::Clock;
-use holdfast_types::{ErrorCode, Fault};
-use std::sync::{Arc, Mutex, PoisonError};
+use holdfast_types::Fault;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -87,10 +88,7 @@ impl MemberThrottle {
         };
         let wait = {
             let now = self.clock.monotonic();
-            let mut used_until = self
-                .used_until
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut used_until = self.used_until.lock();
             let from = (*used_until).max(now.saturating_sub(BURST));
             let takes = u128::from(bytes) * 1_000_000 / u128::from(rate.max(1));
             *used_until = from + Duration::from_micros(u64::try_from(takes).unwrap_or(u64::MAX));
@@ -115,7 +113,7 @@ fn readers(streams: usize) -> usize {
 }
 
 fn closed() -> Fault {
-    Fault::new(ErrorCode::Internal, "the member's client was closed")
+    Fault::internal("the member's client was closed")
 }
 
 /// Checks that the server has spare connections for its application.
@@ -136,13 +134,10 @@ pub(crate) async fn check_spare_connections(session: &Session) -> Result<(), Fau
     if free >= SPARE_CONNECTIONS {
         return Ok(());
     }
-    Err(Fault::new(
-        ErrorCode::Unavailable,
-        format!(
-            "the server has only {} free connections, which are left for the application",
-            free.max(0)
-        ),
-    )
+    Err(Fault::unavailable(format!(
+        "the server has only {} free connections, which are left for the application",
+        free.max(0)
+    ))
     .hint("Holdfast will retry; raise max_connections, or give backups fewer streams"))
 }
 

@@ -1,7 +1,7 @@
 //! A row's values in the tuple format of `COPY … BINARY`, which is also the storage format.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::fmt;
 
 /// The length that represents null.
@@ -55,7 +55,7 @@ impl Tuple {
     /// Parses bytes as a tuple.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if they are not exactly one tuple of `columns` columns.
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if they are not exactly one tuple of `columns` columns.
     pub fn parse(bytes: Bytes, columns: usize) -> Result<Self, Fault> {
         check(&bytes, columns).map(|_| Self(bytes))
     }
@@ -63,7 +63,7 @@ impl Tuple {
     /// Builds a tuple from its fields.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if a value's length or the number of columns exceeds the format's
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if a value's length or the number of columns exceeds the format's
     /// limits.
     pub fn build<'a>(fields: impl ExactSizeIterator<Item = Field<'a>>) -> Result<Self, Fault> {
         if fields.len() > MAX_COLUMNS {
@@ -107,7 +107,7 @@ impl Tuple {
     /// Returns this row with its unchanged values filled in from the previous row version.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if the two have different numbers of columns.
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the two have different numbers of columns.
     pub fn filled_from(&self, before: &Self) -> Result<Self, Fault> {
         let mut fields = Vec::new();
         let mut older = before.fields();
@@ -132,7 +132,7 @@ impl Tuple {
 /// known.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] if it is not.
+/// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if it is not.
 pub(crate) fn check(bytes: &[u8], columns: usize) -> Result<bool, Fault> {
     let mut rest = bytes;
     let count = take::<2>(&mut rest).map(i16::from_be_bytes);
@@ -144,9 +144,10 @@ pub(crate) fn check(bytes: &[u8], columns: usize) -> Result<bool, Fault> {
         let field = next_field(&mut rest).ok_or_else(|| malformed("it ends inside a column"))?;
         is_whole &= field != Field::Unchanged;
     }
-    match rest.is_empty() {
-        true => Ok(is_whole),
-        false => Err(malformed("bytes follow the last column")),
+    if rest.is_empty() {
+        Ok(is_whole)
+    } else {
+        Err(malformed("bytes follow the last column"))
     }
 }
 
@@ -183,7 +184,7 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Option<Field<'a>> {
 
 #[cold]
 fn malformed(why: &str) -> Fault {
-    Fault::new(ErrorCode::Corrupted, format!("a row is malformed: {why}"))
+    Fault::corrupted(format!("a row is malformed: {why}"))
 }
 
 #[cfg(test)]

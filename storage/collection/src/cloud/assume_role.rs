@@ -87,12 +87,13 @@ impl Sts {
         }
         let shown: String = text.chars().take(SHOWN).collect();
         let why = format!("role {}: {status}: {shown}", role.arn);
-        match status.is_client_error() {
-            true => Err(Error::PermissionDenied {
+        if status.is_client_error() {
+            Err(Error::PermissionDenied {
                 path: role.arn.clone(),
                 source: why.into(),
-            }),
-            false => Err(failed(&why)),
+            })
+        } else {
+            Err(failed(&why))
         }
     }
 }
@@ -210,7 +211,7 @@ mod tests {
     use super::*;
     use object_store::StaticCredentialProvider;
     use object_store::client::{HttpError, HttpErrorKind, HttpResponse, HttpService};
-    use std::sync::Mutex as SyncMutex;
+    use parking_lot::Mutex as SyncMutex;
 
     /// A token service whose sessions last an hour, and a clock.
     #[derive(Debug, Default)]
@@ -223,12 +224,12 @@ mod tests {
 
     impl Service {
         fn pass(&self, minutes: u64) {
-            let mut now = self.now.lock().expect("lock");
+            let mut now = self.now.lock();
             *now = now.plus(Millis(minutes * 60_000));
         }
 
         fn asked(&self) -> Vec<String> {
-            std::mem::take(&mut *self.asked.lock().expect("lock"))
+            std::mem::take(&mut *self.asked.lock())
         }
     }
 
@@ -237,7 +238,7 @@ mod tests {
 
     impl Clock for Service {
         fn now(&self) -> Timestamp {
-            *self.now.lock().expect("lock")
+            *self.now.lock()
         }
 
         fn monotonic(&self) -> Duration {
@@ -249,7 +250,7 @@ mod tests {
     impl HttpService for Stub {
         async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
             let service = &self.0;
-            if *service.is_dead.lock().expect("lock") {
+            if *service.is_dead.lock() {
                 let error = std::io::Error::other("nobody there");
                 return Err(HttpError::new(HttpErrorKind::Connect, error));
             }
@@ -264,7 +265,7 @@ mod tests {
             let token = header("x-amz-security-token");
             let form = request.body().as_bytes().cloned().unwrap_or_default();
             let form = String::from_utf8_lossy(&form).into_owned();
-            let mut asked = service.asked.lock().expect("lock");
+            let mut asked = service.asked.lock();
             asked.push(format!("{key} {token} {form}"));
             let role = form
                 .split("RoleArn=")
@@ -331,7 +332,7 @@ mod tests {
         assert_eq!(asks(54).await, (true, 0), "good for six minutes more");
         assert_eq!(asks(2).await, (true, 1), "less than five minutes are left");
         assert_eq!(asks(54).await, (true, 0), "the second began then");
-        let dead = |is_dead| *service.is_dead.lock().expect("lock") = is_dead;
+        let dead = |is_dead| *service.is_dead.lock() = is_dead;
         dead(true);
         assert_eq!(
             asks(3).await,

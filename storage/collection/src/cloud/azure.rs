@@ -112,12 +112,11 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Azure
     });
     let container =
         container.ok_or_else(|| invalid("the endpoint is not a valid URL".to_owned()))?;
-    let mut builder = match settings.implicit {
-        true => {
-            context.check_implicit()?;
-            MicrosoftAzureBuilder::from_env()
-        }
-        false => MicrosoftAzureBuilder::new(),
+    let mut builder = if settings.implicit {
+        context.check_implicit()?;
+        MicrosoftAzureBuilder::from_env()
+    } else {
+        MicrosoftAzureBuilder::new()
     };
     builder = builder
         .with_account(settings.account)

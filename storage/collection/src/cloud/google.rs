@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
 use std::sync::Arc;
 
@@ -57,9 +57,7 @@ impl<'a> GoogleSettings<'a> {
 const FEDERATED: &str = "external_account";
 
 fn federated() -> Fault {
-    Fault::new(
-        ErrorCode::Unsupported,
-        format!("the credentials are of type {FEDERATED}: workload identity federation is not supported"),
+    Fault::unsupported(format!("the credentials are of type {FEDERATED}: workload identity federation is not supported"),
     )
     .hint("give a service account key in CREDENTIALS or a token in BEARER_TOKEN, or run on a machine or pod that has its own service account")
 }
@@ -98,12 +96,11 @@ pub(super) fn open(
     context.check_endpoint(settings.endpoint)?;
     context.check_endpoint(settings.account.as_deref().and_then(endpoint_of).as_deref())?;
     let build = || -> Result<GoogleCloudStorageBuilder, Fault> {
-        let mut builder = match settings.implicit {
-            true => {
-                context.check_implicit()?;
-                GoogleCloudStorageBuilder::from_env()
-            }
-            false => GoogleCloudStorageBuilder::new(),
+        let mut builder = if settings.implicit {
+            context.check_implicit()?;
+            GoogleCloudStorageBuilder::from_env()
+        } else {
+            GoogleCloudStorageBuilder::new()
         };
         builder = builder
             .with_bucket_name(uri.bucket())
@@ -126,16 +123,18 @@ pub(super) fn open(
     };
     let guarded = || Ok::<_, Fault>(build()?.with_http_connector(context.connector.clone()));
     // The process's own credentials may come from the metadata service, which the guard refuses.
-    let first = match settings.implicit {
-        true => build()?,
-        false => guarded()?,
+    let first = if settings.implicit {
+        build()?
+    } else {
+        guarded()?
     };
-    let store = first
-        .build()
-        .map_err(|error| match error.to_string().contains(FEDERATED) {
-            true => federated(),
-            false => refused(uri, &error),
-        })?;
+    let store = first.build().map_err(|error| {
+        if error.to_string().contains(FEDERATED) {
+            federated()
+        } else {
+            refused(uri, &error)
+        }
+    })?;
     if settings.roles.is_empty() && !settings.implicit {
         return Ok(store);
     }
@@ -157,6 +156,7 @@ mod tests {
     use super::*;
     use crate::options::StoreOptions;
     use holdfast_env::Env;
+    use holdfast_types::ErrorCode;
 
     #[test]
     fn credentials_are_decoded_and_never_repeated() {

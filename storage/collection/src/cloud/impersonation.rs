@@ -104,12 +104,13 @@ impl ImpersonationProvider {
             let text = String::from_utf8_lossy(&body);
             let shown: String = text.chars().take(SHOWN).collect();
             let why = format!("account {account}: {status}: {shown}");
-            return Err(match status.is_client_error() {
-                true => Error::PermissionDenied {
+            return Err(if status.is_client_error() {
+                Error::PermissionDenied {
                     path: account.clone(),
                     source: why.into(),
-                },
-                false => failed(&why),
+                }
+            } else {
+                failed(&why)
             });
         }
         let answer: TokenResponse =

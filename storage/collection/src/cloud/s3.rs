@@ -1,6 +1,6 @@
 //! Amazon S3 and compatible services.
 
-use holdfast_types::{AwsRole, ErrorCode, Fault, aws_domain};
+use holdfast_types::{AwsRole, Fault, aws_domain};
 use object_store::StaticCredentialProvider;
 use object_store::aws::{
     AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider, Checksum,
@@ -299,10 +299,9 @@ fn environment(
         .with_client_options(context.client(None)?)
         .with_retry(retry());
     let found = from_env.build().map_err(|error| {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("{uri}: no AWS credentials were found in this process's environment: {error}"),
-        )
+        Fault::precondition(format!(
+            "{uri}: no AWS credentials were found in this process's environment: {error}"
+        ))
         .hint("docs/STORAGE.md lists the credentials that AUTH=implicit uses")
     })?;
     Ok(Arc::clone(found.credentials()))

@@ -97,7 +97,7 @@ impl HourCheck {
             let message = format!("the segment before {at} is missing");
             report.add(Damage {
                 object: at.to_string(),
-                fault: Fault::new(ErrorCode::NotFound, message),
+                fault: Fault::not_found(message),
             });
         }
         if self.depth == Depth::Length {

@@ -1,6 +1,6 @@
 use holdfast_env::Env;
 use holdfast_format::{DataKey, Envelope, SegmentGaps};
-use holdfast_types::{ClusterId, Epoch, JobId, TaskId};
+use holdfast_types::{ClusterId, Epoch, ErrorCode, JobId, TaskId};
 use object_store::ObjectStoreExt;
 use std::sync::Arc;
 

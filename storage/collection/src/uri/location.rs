@@ -150,9 +150,10 @@ impl Location {
     /// As for parsing a URI.
     pub fn of_exposed(text: &str) -> Result<Self, Fault> {
         let stores: Vec<CollectionUri> = text.lines().map(str::parse).collect::<Result<_, _>>()?;
-        match stores.is_empty() {
-            true => Err(invalid("the collection's location is missing".to_owned())),
-            false => Ok(Self { stores }),
+        if stores.is_empty() {
+            Err(invalid("the collection's location is missing".to_owned()))
+        } else {
+            Ok(Self { stores })
         }
     }
 }

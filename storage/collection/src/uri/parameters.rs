@@ -1,6 +1,6 @@
 //! The known parameters of a URI, and which of them are secret.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::fmt;
 use url::Url;
@@ -161,9 +161,10 @@ impl Parameters {
             let Some(known) = known(scheme).iter().find(|known| known.name == spelled) else {
                 return Err(unknown(scheme, &given));
             };
-            let value = match known.has_plus {
-                true => value.replace(' ', "+"),
-                false => value.into_owned(),
+            let value = if known.has_plus {
+                value.replace(' ', "+")
+            } else {
+                value.into_owned()
             };
             if parameters.0.insert(known.name, value).is_some() {
                 return Err(invalid(format!(
@@ -261,11 +262,12 @@ impl Parameters {
                 && url.query().is_none()
                 && url.fragment().is_none()
         });
-        match is_service {
-            true => Ok(Some(value.trim_end_matches('/'))),
-            false => Err(invalid(format!(
+        if is_service {
+            Ok(Some(value.trim_end_matches('/')))
+        } else {
+            Err(invalid(format!(
                 "{name} must be a service address, https://HOST[:PORT], without a user or parameters"
-            ))),
+            )))
         }
     }
 
@@ -278,9 +280,12 @@ impl Parameters {
     pub(super) fn redacted(&self, scheme: Scheme) -> String {
         self.written(
             |_| true,
-            |name, value| match is(scheme, name, |known| known.secret) {
-                true => REDACTED.to_owned(),
-                false => value.to_owned(),
+            |name, value| {
+                if is(scheme, name, |known| known.secret) {
+                    REDACTED.to_owned()
+                } else {
+                    value.to_owned()
+                }
             },
         )
     }
@@ -339,8 +344,7 @@ fn is(scheme: Scheme, name: &str, what: impl Fn(&ParameterSpec) -> bool) -> bool
 }
 
 pub(crate) fn invalid(message: String) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message)
-        .hint("docs/STORAGE.md lists every scheme with its parameters")
+    Fault::invalid(message).hint("docs/STORAGE.md lists every scheme with its parameters")
 }
 
 fn unknown(scheme: Scheme, given: &str) -> Fault {
@@ -354,7 +358,7 @@ fn unknown(scheme: Scheme, given: &str) -> Fault {
         "unknown parameter \"{}\" in a {scheme}: URI",
         given.escape_debug()
     );
-    let fault = Fault::new(ErrorCode::InvalidArgument, message);
+    let fault = Fault::invalid(message);
     match nearest {
         Some(name) => fault.hint(format!("did you mean {name}?")),
         None => fault.hint(format!(

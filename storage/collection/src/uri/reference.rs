@@ -38,9 +38,10 @@ impl std::fmt::Display for External {
     /// Prints the reference as it was written, without its parameters.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "external://{}", self.connection)?;
-        match self.path.is_empty() {
-            true => Ok(()),
-            false => write!(f, "/{}", self.path),
+        if self.path.is_empty() {
+            Ok(())
+        } else {
+            write!(f, "/{}", self.path)
         }
     }
 }
@@ -73,18 +74,20 @@ impl External {
     /// As for parsing a URI. A parameter that both have is a duplicate.
     pub fn resolve(&self, connection: &str) -> Result<CollectionUri, Fault> {
         let (base, query) = connection.split_once('?').unwrap_or((connection, ""));
-        let path = match self.path.is_empty() {
-            true => String::new(),
-            false => format!("/{}", self.path),
+        let path = if self.path.is_empty() {
+            String::new()
+        } else {
+            format!("/{}", self.path)
         };
         let queries: Vec<&str> = [query, &self.query]
             .into_iter()
             .filter(|query| !query.is_empty())
             .collect();
         let base = base.trim_end_matches('/');
-        let text = match queries.is_empty() {
-            true => format!("{base}{path}"),
-            false => format!("{base}{path}?{}", queries.join("&")),
+        let text = if queries.is_empty() {
+            format!("{base}{path}")
+        } else {
+            format!("{base}{path}?{}", queries.join("&"))
         };
         let resolved = text.parse::<CollectionUri>();
         resolved.map_err(|fault| fault.context(format_args!("connection {}", self.connection)))

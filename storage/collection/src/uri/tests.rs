@@ -1,6 +1,7 @@
 //! Tests the parsing and rejection of URIs.
 
 use super::*;
+use holdfast_types::ErrorCode;
 
 fn uri(text: &str) -> CollectionUri {
     text.parse()

@@ -10,8 +10,9 @@ use holdfast_types::{
 };
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// Counts the operations on a store.
 #[derive(Debug, Default)]
@@ -20,15 +21,13 @@ struct Counts(Mutex<BTreeMap<StoreOp, u64>>);
 impl Counts {
     /// Returns the counts since the last call.
     fn take(&self) -> BTreeMap<StoreOp, u64> {
-        std::mem::take(&mut *self.0.lock().expect("the lock"))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 
 impl FaultPlan for Counts {
     fn next(&self, operation: StoreOp, _: &str) -> Injection {
-        *(self.0.lock().expect("the lock"))
-            .entry(operation)
-            .or_default() += 1;
+        *(self.0.lock()).entry(operation).or_default() += 1;
         Injection::NONE
     }
 }

@@ -19,7 +19,8 @@ use holdfast_types::{
 };
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 const CLUSTER: ClusterId = ClusterId([3; 16]);
 const HOUR: u64 = 3600;
@@ -39,7 +40,7 @@ struct Plan(Mutex<DeleteFailure>);
 
 impl FaultPlan for Plan {
     fn next(&self, operation: StoreOp, path: &str) -> Injection {
-        let mut failure = self.0.lock().expect("the lock");
+        let mut failure = self.0.lock();
         let fault = match (operation, &mut *failure) {
             (StoreOp::Delete, DeleteFailure::After(0)) => Some(StoreFault::Reject),
             (StoreOp::Delete, DeleteFailure::After(left)) => {
@@ -89,7 +90,7 @@ async fn world(uris: &[&str]) -> World {
 
 impl World {
     fn failure(&self, failure: DeleteFailure) {
-        *self.plan.0.lock().expect("the lock") = failure;
+        *self.plan.0.lock() = failure;
     }
 
     async fn keys(&self) -> Vec<String> {

@@ -18,8 +18,9 @@ use holdfast_types::{
 };
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 const CLAIM: Claim = Claim {
     cluster: ClusterId([1; 16]),
@@ -213,7 +214,7 @@ struct OneBit {
 
 impl FaultPlan for OneBit {
     fn next(&self, operation: StoreOp, path: &str) -> Injection {
-        let mut damaged = self.damaged.lock().expect("the lock");
+        let mut damaged = self.damaged.lock();
         let is_first = operation == StoreOp::Chunk && damaged.insert(path.to_owned());
         Injection {
             fault: is_first.then_some(StoreFault::Flip(self.bit)),

@@ -212,15 +212,12 @@ async fn layer(world: &World, key: &DataKey, second: u64) -> Vec<ManifestEntry> 
 async fn read(world: &World, key: &DataKey, second: u64) -> Result<u64, Fault> {
     let path = path(second);
     let info = world.clear.key_info(&path.full).await?;
-    let info = info.ok_or_else(|| Fault::new(ErrorCode::NotFound, "no key info"))?;
+    let info = info.ok_or_else(|| Fault::not_found("no key info"))?;
     info.check(key)?;
     let store = world.sealed(key);
     let latest = store.latest().await?;
     if latest != path.full {
-        return Err(Fault::new(
-            ErrorCode::Corrupted,
-            "another full is the latest",
-        ));
+        return Err(Fault::corrupted("another full is the latest"));
     }
     let chain = store.load_chain(&path.full).await?;
     let layer = chain.all_layers().next().expect("a full");

@@ -106,9 +106,10 @@ impl Chain {
             },
         };
         let is_later = layers().all(|layer| layer.manifest.end < asked);
-        let later = match is_later && layers().next().is_some() {
-            true => "; a new incremental WITH revision_history would cover the time since then",
-            false => "",
+        let later = if is_later && layers().next().is_some() {
+            "; a new incremental WITH revision_history would cover the time since then"
+        } else {
+            ""
         };
         let mut broken = chains.iter().flat_map(Self::broken);
         let unusable = match broken.next() {

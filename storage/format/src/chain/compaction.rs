@@ -1,6 +1,6 @@
 //! Chooses the layers of a chain to merge, so that a restore reads fewer.
 
-use holdfast_types::{Digest, ErrorCode, Fault, Hlc, LayerPath, ParentLayer, Target};
+use holdfast_types::{Digest, Fault, Hlc, LayerPath, ParentLayer, Target};
 
 use super::restore::first_layer;
 use super::{Chain, Layer, MemberPlan, RestorePlan, RestorePoint, RestoreRelation};
@@ -33,13 +33,10 @@ impl Chain {
         let way = self.shortest();
         let count = way.len().saturating_sub(1);
         self.merge(&way, count).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "there is nothing to compact: restoring the end of the chain reads {} layer(s)",
-                    way.len()
-                ),
-            )
+            Fault::precondition(format!(
+                "there is nothing to compact: restoring the end of the chain reads {} layer(s)",
+                way.len()
+            ))
             .hint("compact the chain when more incrementals have been taken")
         })
     }
@@ -115,13 +112,10 @@ impl RestorePlan {
             (next.start() != Some(ended.end) || !ends.eq(starts)).then_some(next)
         });
         if let Some(layer) = gap {
-            return Err(Fault::new(
-                ErrorCode::Corrupted,
-                format!(
-                    "layer {} does not start where the previous layer in the merge ends",
-                    layer.path
-                ),
-            ));
+            return Err(Fault::corrupted(format!(
+                "layer {} does not start where the previous layer in the merge ends",
+                layer.path
+            )));
         }
         let last = layers.last().ok_or_else(super::no_layer)?;
         let point = RestorePoint {

@@ -27,7 +27,8 @@ impl DatabaseRun {
     #[must_use]
     pub fn new(
         member: MemberName,
-        (database, name): (RelationId, &str),
+        database: RelationId,
+        name: &str,
         start: u64,
         mut listed: Vec<SegmentId>,
     ) -> Self {

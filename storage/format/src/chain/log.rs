@@ -81,10 +81,9 @@ impl Chain {
     /// `NotCovered`, with the restorable positions, if no layer covers the LSN.
     pub fn resolve_log(&self, member: &MemberName, place: Lsn) -> Result<RestorePoint<'_>, Fault> {
         if !self.newest_is_logged() {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("{place} is a log position, but the backup's source has no log"),
-            )
+            return Err(Fault::invalid(format!(
+                "{place} is a log position, but the backup's source has no log"
+            ))
             .hint("restore AS OF a time instead"));
         }
         let stretches = || {
@@ -92,10 +91,9 @@ impl Chain {
             links.filter_map(|(at, link)| Some((at, log_range(&link.layer.manifest, member)?)))
         };
         if stretches().next().is_none() {
-            return Err(Fault::new(
-                ErrorCode::NotFound,
-                format!("the backup has no member {member}"),
-            ));
+            return Err(Fault::not_found(format!(
+                "the backup has no member {member}"
+            )));
         }
         let exact = || stretches().filter(|(_, log_range)| log_range.end == place);
         // Prefer a layer with history: the member's other databases end later, and only history can

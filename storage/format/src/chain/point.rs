@@ -168,9 +168,10 @@ fn position_in_log(
         PointRequest::Latest => {
             let reached = runs.iter().map(DatabaseRun::until).min()??;
             let follows = runs.iter().all(|run| run.follows_layer);
-            let ended = match follows {
-                true => base.history_until(),
-                false => base.ended_by(),
+            let ended = if follows {
+                base.history_until()
+            } else {
+                base.ended_by()
             };
             (reached > ended.wall).then(|| Hlc::at(reached).into())
         }
@@ -215,9 +216,10 @@ pub fn describe_unreachable_log(runs: &[DatabaseRun], reached: Timestamp) -> Vec
     });
     let mut found: Vec<String> = holes.collect();
     let has_empty = runs.iter().any(|run| run.segments.is_empty());
-    let usual = match has_empty {
-        true => reached,
-        false => reached.plus(USUAL_LEAD),
+    let usual = if has_empty {
+        reached
+    } else {
+        reached.plus(USUAL_LEAD)
     };
     let ahead = runs.iter().find_map(|run| {
         let mut later = run.segments.iter().filter(|id| id.until > reached);

@@ -60,9 +60,12 @@ impl Chain {
                 let mut names = names.iter();
                 names.all(|name| whole.contains(name) && (members.is_empty() || is_held(name)))
             }
-            Target::Tables(names) => names.iter().all(|name| match name.is_pattern() {
-                true => held.iter().any(|table| name.covers(table)),
-                false => held.contains(name),
+            Target::Tables(names) => names.iter().all(|name| {
+                if name.is_pattern() {
+                    held.iter().any(|table| name.covers(table))
+                } else {
+                    held.contains(name)
+                }
             }),
         }
     }
@@ -80,9 +83,10 @@ impl Chain {
             } else if name.is_pattern() && !schema.is_empty() {
                 names.insert(format!("{}.{schema}.*", held.database), schema);
             } else if !name.is_pattern() && !held.is_database() {
-                let own = match table.is_empty() {
-                    true => held.table.as_str(),
-                    false => table,
+                let own = if table.is_empty() {
+                    held.table.as_str()
+                } else {
+                    table
                 };
                 names.insert(held.to_string(), own);
             }

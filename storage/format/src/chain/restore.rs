@@ -225,13 +225,10 @@ impl<'chain> LayerContents<'chain> {
     fn resolve(&self, target: &Target) -> Result<Target, Fault> {
         match target {
             Target::Source if self.manifest.target == Target::Source => Ok(Target::Source),
-            Target::Source => Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!(
-                    "the whole source cannot be restored from a backup of {}",
-                    self.manifest.target
-                ),
-            )
+            Target::Source => Err(Fault::precondition(format!(
+                "the whole source cannot be restored from a backup of {}",
+                self.manifest.target
+            ))
             .hint("name the databases or tables to restore")),
             Target::Databases(names) => {
                 names
@@ -254,10 +251,9 @@ impl<'chain> LayerContents<'chain> {
             return Ok(());
         }
         if is_there {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("the backup holds only some tables of database \"{name}\""),
-            )
+            return Err(Fault::precondition(format!(
+                "the backup holds only some tables of database \"{name}\""
+            ))
             .hint("restore its tables by name"));
         }
         let known = |manifest: &Manifest| {
@@ -276,24 +272,25 @@ impl<'chain> LayerContents<'chain> {
         let mut selected: BTreeSet<&TableName> = BTreeSet::new();
         for name in names {
             let before = selected.len();
-            match name.is_pattern() {
-                true => selected.extend(held.iter().filter(|table| name.covers(table))),
-                false => selected.extend(held.get(name)),
+            if name.is_pattern() {
+                selected.extend(held.iter().filter(|table| name.covers(table)))
+            } else {
+                selected.extend(held.get(name))
             }
             if name.is_pattern() && !self.holds_all_of(name) {
                 if selected.len() == before {
                     self.check_database(&name.database)?;
                 }
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!("the backup holds only some tables of {name}"),
-                )
+                return Err(Fault::precondition(format!(
+                    "the backup holds only some tables of {name}"
+                ))
                 .hint("restore its tables by name"));
             }
-            let is_there = match name.is_pattern() {
+            let is_there = if name.is_pattern() {
                 // A pattern for a whole database may match no tables.
-                true => name.table == "*" || held.iter().any(|table| name.covers(table)),
-                false => selected.contains(name),
+                name.table == "*" || held.iter().any(|table| name.covers(table))
+            } else {
+                selected.contains(name)
             };
             if !is_there {
                 let known = |manifest: &Manifest| {
@@ -317,9 +314,10 @@ impl<'chain> LayerContents<'chain> {
 
     /// Returns a hint that gives a time at which the missing object exists.
     fn other_time_hint(&self, name: &TableName) -> String {
-        let target = match name.is_database() {
-            true => Target::Databases(vec![name.database.clone()]),
-            false => Target::Tables(vec![name.clone()]),
+        let target = if name.is_database() {
+            Target::Databases(vec![name.database.clone()])
+        } else {
+            Target::Tables(vec![name.clone()])
         };
         let nearest = match self.at {
             Position::Hlc(at) => self.chain.nearest_with(&target, at),
@@ -336,9 +334,10 @@ impl<'chain> LayerContents<'chain> {
 
     /// Builds the error for an object that is missing at this instant, or from the whole chain.
     fn missing(&self, name: &TableName, known: impl Fn(&Manifest) -> bool) -> Fault {
-        let what = match name.is_database() {
-            true => "database",
-            false => "table",
+        let what = if name.is_database() {
+            "database"
+        } else {
+            "table"
         };
         let holds = |manifest: &Manifest| known(manifest) && manifest.why_missing(name).is_none();
         let fault = if self.chain.all_layers().any(|layer| holds(&layer.manifest)) {
@@ -351,16 +350,14 @@ impl<'chain> LayerContents<'chain> {
             )
             .hint(self.other_time_hint(name))
         } else {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!("the backup has no {what} \"{name}\""),
+            Fault::not_found(format!("the backup has no {what} \"{name}\"")).hint(
+                match self.chain.names_like(name).as_slice() {
+                    names @ [_, ..] if self.manifest.why_missing(name).is_none() => {
+                        format!("similar names: {}; {SHOW_BACKUP}", names.join(", "))
+                    }
+                    _ => SHOW_BACKUP.to_owned(),
+                },
             )
-            .hint(match self.chain.names_like(name).as_slice() {
-                names @ [_, ..] if self.manifest.why_missing(name).is_none() => {
-                    format!("similar names: {}; {SHOW_BACKUP}", names.join(", "))
-                }
-                _ => SHOW_BACKUP.to_owned(),
-            })
         };
         match self.manifest.why_missing(name) {
             Some(why) => Fault {

@@ -3,7 +3,7 @@
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk};
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
-use holdfast_types::{Digest, ErrorCode, Fault, KeyId};
+use holdfast_types::{Digest, Fault, KeyId};
 use std::fmt;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -44,7 +44,7 @@ fn derive(secret: &[u8], salt: &[u8], info: &[u8], out: &mut [u8]) -> Result<(),
     } else {
         aws_lc_rs::hkdf::Salt::new(HKDF_SHA256, salt).extract(secret)
     };
-    let failed = |_| Fault::new(ErrorCode::Internal, "a key could not be derived");
+    let failed = |_| Fault::internal("a key could not be derived");
     let info = [info];
     let okm = prk.expand(&info, Length(out.len())).map_err(failed)?;
     okm.fill(out).map_err(failed)
@@ -77,14 +77,11 @@ impl DataKey {
     pub fn from_slice(secret: &[u8]) -> Result<Self, Fault> {
         let mut bytes = Zeroizing::new([0; Self::LENGTH]);
         if secret.len() != Self::LENGTH {
-            return Err(Fault::new(
-                ErrorCode::Corrupted,
-                format!(
-                    "a data key has {} bytes instead of {}",
-                    secret.len(),
-                    Self::LENGTH
-                ),
-            ));
+            return Err(Fault::corrupted(format!(
+                "a data key has {} bytes instead of {}",
+                secret.len(),
+                Self::LENGTH
+            )));
         }
         bytes.copy_from_slice(secret);
         Self::new(bytes)
@@ -129,7 +126,7 @@ impl DataKey {
         )?;
         UnboundKey::new(&AES_256_GCM, bytes.as_ref())
             .map(LessSafeKey::new)
-            .map_err(|_| Fault::new(ErrorCode::Internal, "a key could not be created"))
+            .map_err(|_| Fault::internal("a key could not be created"))
     }
 
     /// Signs bytes, to prove that their writer had the key.

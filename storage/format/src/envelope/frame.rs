@@ -6,7 +6,7 @@
 
 use aws_lc_rs::aead::{Aad, LessSafeKey, Nonce};
 use bytes::{Bytes, BytesMut};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -123,9 +123,7 @@ impl Frame {
         let (version, suite) = (decoder.u16()?, decoder.u16()?);
         let size = decoder.u32()?;
         if (version, suite, u64::from(size)) != (VERSION, SUITE, CHUNK) {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
+            return Err(Fault::unsupported(format!(
                     "{} uses encryption version {version}, suite {suite} and chunks of {size} bytes, which this build cannot read",
                     what()
                 ),
@@ -186,11 +184,13 @@ impl Frame {
     pub fn open(&self, clear: &Range<u64>, stored: Bytes) -> Result<Bytes, Fault> {
         let range_length = clear.end.saturating_sub(clear.start);
         let Some(sealed) = &self.sealed else {
-            return match stored.len() as u64 == range_length {
+            return if stored.len() as u64 != range_length {
+                Err(self.damaged("it is shorter than its manifest says"))
+            } else if clear.start == 0 && stored.starts_with(MAGIC) {
                 // The first bytes show whether the object needs a key.
-                true if clear.start == 0 && stored.starts_with(MAGIC) => Err(needs_key(&self.path)),
-                true => Ok(stored),
-                false => Err(self.damaged("it is shorter than its manifest says")),
+                Err(needs_key(&self.path))
+            } else {
+                Ok(stored)
             };
         };
         let chunks = chunks_of(clear);
@@ -227,9 +227,10 @@ impl Frame {
             .saturating_sub(chunks.start.saturating_mul(CHUNK));
         let range = usize::try_from(start).unwrap_or(usize::MAX)
             ..usize::try_from(start.saturating_add(range_length)).unwrap_or(usize::MAX);
-        match range.end <= opened.len() {
-            true => Ok(opened.freeze().slice(range)),
-            false => Err(self.damaged("it is shorter than its manifest says")),
+        if range.end <= opened.len() {
+            Ok(opened.freeze().slice(range))
+        } else {
+            Err(self.damaged("it is shorter than its manifest says"))
         }
     }
 

@@ -2,7 +2,7 @@
 
 use aws_lc_rs::aead::Aad;
 use bytes::{Bytes, BytesMut};
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hasher};
+use holdfast_types::{ByteCount, Digest, Fault, Hasher};
 
 use super::data_key::DataKey;
 use super::frame::{CHUNK, TAG, bound, chunks, head, nonce};
@@ -84,12 +84,7 @@ pub(super) fn seal(
         let is_last = index.saturating_add(1) == count;
         let tag = file_key
             .seal_in_place_separate_tag(nonce(index, is_last), Aad::from(&bound), &mut sealed)
-            .map_err(|_| {
-                Fault::new(
-                    ErrorCode::Internal,
-                    format!("object {path} could not be encrypted"),
-                )
-            })?;
+            .map_err(|_| Fault::internal(format!("object {path} could not be encrypted")))?;
         // Hash the chunk while it is in the CPU cache.
         hasher.update(&sealed).update(tag.as_ref());
         tags.extend_from_slice(tag.as_ref());

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use holdfast_types::{
-    ByteCount, ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath, Locality, ParentLayer,
-    Position, Relation, RelationId, RowCount, SourceKind, TableName, Target, Tier, Window,
+    ByteCount, ClusterId, Digest, Fault, JobId, LayerPath, Locality, ParentLayer, Position,
+    Relation, RelationId, RowCount, SourceKind, TableName, Target, Tier, Window,
 };
 use std::collections::BTreeMap;
 
@@ -42,13 +42,10 @@ impl Manifest {
     /// `Internal` if a position is of the wrong kind for the source.
     pub fn encode(&self) -> Result<Bytes, Fault> {
         if let Some(stray) = self.stray_position() {
-            return Err(Fault::new(
-                ErrorCode::Internal,
-                format!(
-                    "layer {} of a {} source has position {stray}",
-                    self.path, self.kind
-                ),
-            ));
+            return Err(Fault::internal(format!(
+                "layer {} of a {} source has position {stray}",
+                self.path, self.kind
+            )));
         }
         let mut encoder = Encoder::default();
         let flag = |is_empty: bool, flag: u16| if is_empty { 0 } else { flag };
@@ -97,10 +94,10 @@ impl Manifest {
         let digest = Digest::of(&encoder.0);
         encoder.digest(&digest);
         if encoder.0.len() as u64 > Self::MAX_LENGTH {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!("the manifest of layer {} would be too large", self.path),
-            )
+            return Err(Fault::unsupported(format!(
+                "the manifest of layer {} would be too large",
+                self.path
+            ))
             .hint("back up fewer relations at once"));
         }
         Ok(encoder.finish())
@@ -127,12 +124,9 @@ impl Manifest {
         let version = decoder.u16()?;
         let flags = decoder.u16()?;
         if !(1..=VERSION).contains(&version) || flags & !(WITH_TIERS | WITH_OPTIONS) != 0 {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
-                    "a manifest has format version {version}, and this build reads up to {VERSION}"
-                ),
-            )
+            return Err(Fault::unsupported(format!(
+                "a manifest has format version {version}, and this build reads up to {VERSION}"
+            ))
             .hint("use the version of holdfast that wrote it, or a newer one"));
         }
         let mut manifest = read_fields(&mut decoder)?;
@@ -162,13 +156,10 @@ impl Manifest {
     fn write_tiers(&self, encoder: &mut Encoder) -> Result<(), Fault> {
         let tiers = u16::try_from(self.tiers.len()).unwrap_or(u16::MAX);
         if let Some(stray) = self.parts.iter().find(|part| part.store > tiers) {
-            return Err(Fault::new(
-                ErrorCode::Internal,
-                format!(
-                    "part {} of layer {} is in store {}, but the highest store number is {tiers}",
-                    stray.name, self.path, stray.store
-                ),
-            ));
+            return Err(Fault::internal(format!(
+                "part {} of layer {} is in store {}, but the highest store number is {tiers}",
+                stray.name, self.path, stray.store
+            )));
         }
         if self.tiers.is_empty() {
             return Ok(());
@@ -384,9 +375,10 @@ fn read_member(decoder: &mut Decoder<'_>, kind: SourceKind) -> Result<ManifestMe
             upto: decoder.position()?,
             history: decoder.flag()?,
         },
-        complete_until: match kind.is_logged() {
-            true => decoder.option(Decoder::hlc)?,
-            false => None,
+        complete_until: if kind.is_logged() {
+            decoder.option(Decoder::hlc)?
+        } else {
+            None
         },
         relations: decoder.list(|decoder| {
             Ok(LayerRelation {

@@ -1,7 +1,7 @@
 //! Writing span files.
 
 use bytes::Bytes;
-use holdfast_types::{ByteCount, ErrorCode, Fault, Hasher, Position, PositionKind, RowCount};
+use holdfast_types::{ByteCount, Fault, Hasher, Position, PositionKind, RowCount};
 use std::fmt;
 
 use super::block::BlockBuilder;
@@ -110,13 +110,10 @@ impl SpanFileWriter {
     ) -> Result<(), Fault> {
         let value_length = value.map_or(0, <[u8]>::len);
         if key.len() > MAX_KEY_LENGTH || value_length > MAX_VALUE_LENGTH {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!(
-                    "a row with a key of {} bytes and a value of {value_length} bytes cannot be stored",
-                    key.len()
-                ),
-            )
+            return Err(Fault::invalid(format!(
+                "a row with a key of {} bytes and a value of {value_length} bytes cannot be stored",
+                key.len()
+            ))
             .hint(format!(
                 "the limits are {MAX_KEY_LENGTH} and {MAX_VALUE_LENGTH} bytes"
             )));
@@ -151,7 +148,7 @@ impl SpanFileWriter {
         let blocks = blocks.filter(|_| part.written == part.ready.len() as u64);
         self.emit(blocks.ok_or_else(|| {
             let message = "bytes were taken from a span file that is appended to another";
-            Fault::new(ErrorCode::Internal, message)
+            Fault::internal(message)
         })?);
         self.index.raw(&part.index.0);
         self.blocks = self.blocks.saturating_add(part.blocks);
@@ -168,14 +165,11 @@ impl SpanFileWriter {
         if self.header.is_empty() {
             self.start(position.kind())?;
         } else if position.kind() != self.kind {
-            return Err(Fault::new(
-                ErrorCode::Internal,
-                format!(
-                    "a row at {position} cannot be written to a span file with positions of kind \
+            return Err(Fault::internal(format!(
+                "a row at {position} cannot be written to a span file with positions of kind \
                      {}",
-                    self.kind
-                ),
-            ));
+                self.kind
+            )));
         }
         match &mut self.last {
             None => {
@@ -184,8 +178,7 @@ impl SpanFileWriter {
             }
             Some((last, at)) => {
                 if !order(last, *at, key, position).is_lt() {
-                    return Err(Fault::new(
-                        ErrorCode::Internal,
+                    return Err(Fault::internal(
                         "rows were written to the span file out of order",
                     ));
                 }
@@ -296,10 +289,7 @@ impl SpanFileWriter {
         let compressed = match &mut self.compressor {
             None => None,
             Some(compressor) => Some(compressor.compress(self.block.bytes()).map_err(|error| {
-                Fault::new(
-                    ErrorCode::Internal,
-                    format!("a block cannot be compressed: {error}"),
-                )
+                Fault::internal(format!("a block cannot be compressed: {error}"))
             })?),
         };
         // Store a block uncompressed if it does not shrink, which makes reading it free.

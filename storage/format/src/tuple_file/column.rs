@@ -164,9 +164,10 @@ pub(super) fn write_head(
     output: &mut ColumnOutput<'_>,
 ) -> Result<(), Fault> {
     let mut start = Encoder::default();
-    start.u8(match fields.nulls.is_empty() {
-        true => code | head::NO_NULLS,
-        false => code | head::SOME_NULL,
+    start.u8(if fields.nulls.is_empty() {
+        code | head::NO_NULLS
+    } else {
+        code | head::SOME_NULL
     });
     if let Some(number) = number {
         start.varint(number);

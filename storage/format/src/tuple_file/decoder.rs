@@ -181,7 +181,8 @@ impl TupleDecoder {
                 recoding,
                 &mut source,
                 column,
-                (rows, present),
+                rows,
+                present,
                 scratch,
                 *budget,
             )?;

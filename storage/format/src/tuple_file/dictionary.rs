@@ -210,9 +210,11 @@ fn read_planes(
 /// Reads a dictionary of `count` entries and the indices of `present` fields. Appends the fields to
 /// `data`, and returns their lengths. `budget` is the maximum total length.
 pub(super) fn read(
-    (size, count): (Size, u64),
+    size: Size,
+    count: u64,
     source: &mut BlockInput<'_>,
-    (present, budget): (usize, usize),
+    present: usize,
+    budget: usize,
     stream: &mut Vec<u8>,
     data: &mut Vec<u8>,
 ) -> Result<Vec<u32>, Fault> {

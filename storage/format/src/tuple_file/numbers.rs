@@ -52,9 +52,10 @@ impl Packing {
         let (mut all, mut before) = (0u64, 0u64);
         for number in numbers {
             let own = scaled(*number);
-            *number = match is_delta {
-                true => zigzag(own.wrapping_sub(before)),
-                false => own,
+            *number = if is_delta {
+                zigzag(own.wrapping_sub(before))
+            } else {
+                own
             };
             (all, before) = (all | *number, own);
         }

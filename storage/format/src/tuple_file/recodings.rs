@@ -102,7 +102,8 @@ pub(super) fn read(
     (recoding, argument): (Recoding, u64),
     source: &mut BlockInput<'_>,
     column: &mut Column,
-    (rows, present): (usize, usize),
+    rows: usize,
+    present: usize,
     (stream, numbers): (&mut Vec<u8>, &mut Vec<u64>),
     budget: usize,
 ) -> Result<usize, Fault> {
@@ -110,8 +111,8 @@ pub(super) fn read(
     column.in_place = None;
     if let Recoding::Dictionary(size) = recoding {
         let data = &mut column.unpacked;
-        let lengths = dictionary::read((size, argument), source, (present, budget), stream, data)?;
-        set_lengths(column, &lengths, (rows, present));
+        let lengths = dictionary::read(size, argument, source, present, budget, stream, data)?;
+        set_lengths(column, &lengths, rows, present);
         return Ok(column.unpacked.len());
     }
     let packing = source.take(Packing::decode)?;
@@ -144,7 +145,7 @@ pub(super) fn read(
     if !is_sound {
         return Err(unknown_encoding());
     }
-    set_lengths(column, &lengths, (rows, present));
+    set_lengths(column, &lengths, rows, present);
     Ok(column.unpacked.len())
 }
 
@@ -157,7 +158,7 @@ fn set_fields<const N: usize>(fields: impl ExactSizeIterator<Item = [u8; N]>, da
 }
 
 /// Sets the lengths of the non-null fields. `lengths` holds one length for all, or one for each.
-fn set_lengths(column: &mut Column, lengths: &[u32], (rows, present): (usize, usize)) {
+fn set_lengths(column: &mut Column, lengths: &[u32], rows: usize, present: usize) {
     column.shape = FieldWidth::Varied;
     match lengths.first() {
         _ if rows != present => {

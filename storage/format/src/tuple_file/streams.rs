@@ -1,6 +1,6 @@
 //! The streams of a block, each compressed with settings for its kind of data.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use zstd::zstd_safe::zstd_sys::ZSTD_EndDirective;
 use zstd::zstd_safe::{CParameter, InBuffer, OutBuffer, Strategy};
 
@@ -128,8 +128,10 @@ impl Compressor {
     /// Appends a zstd frame, and updates the choice for the next block.
     fn compress_by_choice(
         &mut self,
-        (stream, choice): (Stream, &mut SearchChoice),
-        (bytes, planes): (&[u8], usize),
+        stream: Stream,
+        choice: &mut SearchChoice,
+        bytes: &[u8],
+        planes: usize,
         stored: &mut Vec<u8>,
     ) -> Result<(), Fault> {
         let start = stored.len();
@@ -201,10 +203,7 @@ impl Compressor {
 }
 
 fn refused(error: impl std::fmt::Display) -> Fault {
-    Fault::new(
-        ErrorCode::Internal,
-        format!("a column cannot be compressed: {error}"),
-    )
+    Fault::internal(format!("a column cannot be compressed: {error}"))
 }
 
 /// Appends one column to a block.
@@ -236,7 +235,7 @@ impl ColumnOutput<'_> {
         let mut shrank = false;
         let choice = self.choices.0.get_mut(stream as usize);
         if let (Some(compressor), Some(choice)) = (&mut self.compressor, choice) {
-            compressor.compress_by_choice((stream, choice), (bytes, planes), self.stored)?;
+            compressor.compress_by_choice(stream, choice, bytes, planes, self.stored)?;
             shrank = self.stored.len().saturating_sub(begin) < bytes.len();
         }
         if !shrank {

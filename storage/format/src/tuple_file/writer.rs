@@ -1,7 +1,7 @@
 //! Writing tuple files.
 
 use bytes::Bytes;
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hasher, RowCount};
+use holdfast_types::{ByteCount, Digest, Fault, Hasher, RowCount};
 use std::fmt;
 
 use super::column::{ColumnPlan, ColumnWriter};
@@ -82,11 +82,10 @@ impl TupleFileWriter {
     /// `InvalidArgument` if zstd rejects the level, or there are more columns than COPY can count.
     pub fn new(columns: u16, options: TupleFileOptions) -> Result<Self, Fault> {
         if columns > MAX_COLUMNS {
-            return Err(Fault::new(
-                ErrorCode::InvalidArgument,
-                format!("a tuple file cannot hold {columns} columns"),
-            )
-            .hint(format!("the limit is {MAX_COLUMNS}")));
+            return Err(
+                Fault::invalid(format!("a tuple file cannot hold {columns} columns"))
+                    .hint(format!("the limit is {MAX_COLUMNS}")),
+            );
         }
         Ok(Self {
             options: TupleFileOptions {
@@ -264,9 +263,10 @@ impl TupleFileWriter {
             .u32(u32::try_from(self.block_length).unwrap_or(u32::MAX))
             .u32(self.block_rows)
             .raw(&checksum_of(digest));
-        self.hasher.update(match self.needs_encryption {
-            true => &digest.0,
-            false => stored,
+        self.hasher.update(if self.needs_encryption {
+            &digest.0
+        } else {
+            stored
         });
         self.written = self.written.saturating_add(stored.len() as u64);
         self.blocks = self.blocks.saturating_add(1);
@@ -277,9 +277,10 @@ impl TupleFileWriter {
 
     /// Writes the header before the first block, with the oldest version that the block allows.
     fn fill_in_header(&mut self) {
-        match self.plans.iter().any(ColumnPlan::has_large_dictionary) {
-            true => self.version = VERSION_LARGE_DICTIONARY,
-            false => (self.plans.iter_mut()).for_each(ColumnPlan::forbid_large_dictionary),
+        if self.plans.iter().any(ColumnPlan::has_large_dictionary) {
+            self.version = VERSION_LARGE_DICTIONARY
+        } else {
+            (self.plans.iter_mut()).for_each(ColumnPlan::forbid_large_dictionary)
         }
         let header = self.header();
         self.hasher.update(&header);
@@ -292,10 +293,7 @@ impl TupleFileWriter {
 }
 
 fn refused(why: &str) -> Fault {
-    Fault::new(
-        ErrorCode::InvalidArgument,
-        format!("a COPY row cannot be stored: {why}"),
-    )
+    Fault::invalid(format!("a COPY row cannot be stored: {why}"))
 }
 
 fn too_long() -> Fault {

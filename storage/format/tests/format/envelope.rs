@@ -54,7 +54,7 @@ fn open_range(
     let cover = frame.cover(&range);
     let (from, to) = (cover.start as usize, cover.end as usize);
     if to > stored.len() || from > to {
-        return Err(Fault::new(ErrorCode::Corrupted, "it ends too early"));
+        return Err(Fault::corrupted("it ends too early"));
     }
     frame.open(&range, Bytes::copy_from_slice(&stored[from..to]))
 }

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_env::Env;
-use holdfast_types::{AwsRole, ErrorCode, Fault, Secret, aws_domain};
+use holdfast_types::{AwsRole, Fault, Secret, aws_domain};
 use http::Method;
 use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
 use object_store::client::StaticCredentialProvider;
@@ -43,9 +43,10 @@ pub(super) struct AwsKey {
 
 /// Checks that a value is safe to put into a header.
 fn visible(name: &str, text: &str) -> Result<(), Fault> {
-    match text.bytes().all(|byte| byte.is_ascii_graphic()) {
-        true => Ok(()),
-        false => Err(invalid(format!("{name} contains invalid characters"))),
+    if text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        Ok(())
+    } else {
+        Err(invalid(format!("{name} contains invalid characters")))
     }
 }
 
@@ -120,12 +121,9 @@ impl AwsKey {
                 let builder = AmazonS3Builder::from_env()
                     .with_region(&self.region)
                     .with_bucket_name("none");
-                let client = builder.build().map_err(|error| {
-                    Fault::new(
-                        ErrorCode::FailedPrecondition,
-                        format!("no AWS credentials: {error}"),
-                    )
-                })?;
+                let client = builder
+                    .build()
+                    .map_err(|error| Fault::precondition(format!("no AWS credentials: {error}")))?;
                 Arc::clone(client.credentials())
             }
         };
@@ -143,11 +141,12 @@ pub(super) fn endpoint(name: &str, text: &str) -> Result<String, Fault> {
     let is_one = url.is_some_and(|url| {
         matches!(url.scheme(), "http" | "https") && url.has_host() && url.password().is_none()
     });
-    match is_one {
-        true => Ok(text.trim_end_matches('/').to_owned()),
-        false => Err(invalid(format!(
+    if is_one {
+        Ok(text.trim_end_matches('/').to_owned())
+    } else {
+        Err(invalid(format!(
             "{name} must be an address such as https://host:port"
-        ))),
+        )))
     }
 }
 
@@ -184,17 +183,15 @@ impl Aws {
         let mut credential = match got {
             Ok(Ok(credential)) => credential,
             Ok(Err(error)) => {
-                return Err(Fault::new(
-                    ErrorCode::Unavailable,
-                    format!("the coordinator has no AWS credentials of its own: {error}"),
-                )
+                return Err(Fault::unavailable(format!(
+                    "the coordinator has no AWS credentials of its own: {error}"
+                ))
                 .hint(
                     "assign a role to the coordinator's machine, or use AUTH=specified with keys",
                 ));
             }
             Err(_) => {
-                return Err(Fault::new(
-                    ErrorCode::Unavailable,
+                return Err(Fault::unavailable(
                     "the coordinator has no AWS credentials of its own: the lookup timed out",
                 ));
             }

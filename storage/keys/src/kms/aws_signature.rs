@@ -1,7 +1,7 @@
 //! AWS Signature Version 4, for requests to KMS and STS.
 
 use aws_lc_rs::digest::{SHA256, digest};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::HttpRequest;
 
@@ -18,10 +18,5 @@ pub(super) fn sign(
     );
     AwsAuthorizer::new(credential, service, region)
         .try_authorize(request, Some(hash.as_ref()))
-        .map_err(|error| {
-            Fault::new(
-                ErrorCode::Internal,
-                format!("a request cannot be signed: {error}"),
-            )
-        })
+        .map_err(|error| Fault::internal(format!("a request cannot be signed: {error}")))
 }

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -241,10 +241,10 @@ impl Azure {
         let done: KeyOperationResponse = response.json(&self.key.label())?;
         let value = URL_SAFE_NO_PAD.decode(done.value.expose().trim_end_matches('='));
         value.map(Zeroizing::new).map_err(|_| {
-            Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("{} sent a response that cannot be parsed", self.key.label()),
-            )
+            Fault::precondition(format!(
+                "{} sent a response that cannot be parsed",
+                self.key.label()
+            ))
         })
     }
 }

@@ -7,14 +7,14 @@ use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
 use holdfast_env::Env;
 use holdfast_http::{GuardedConnector, policy_error};
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpRequest, HttpRequestBody, HttpResponse, ReqwestConnector,
 };
+use parking_lot::Mutex;
 use std::error::Error;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use url::form_urlencoded::Serializer;
 use zeroize::Zeroizing;
@@ -75,16 +75,13 @@ impl KmsEnvironment {
         let connector = GuardedConnector::new(env, certificate.map(Into::into));
         if let Some(pem) = certificate {
             object_store::Certificate::from_pem_bundle(pem).map_err(|error| {
-                Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!(
-                        "the certificate of the key management service cannot be read: {error}"
-                    ),
-                )
+                Fault::invalid(format!(
+                    "the certificate of the key management service cannot be read: {error}"
+                ))
             })?;
             return connect(&connector).map(KmsClient);
         }
-        let mut known = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.client.lock();
         let client = match &*known {
             Some(client) => client.clone(),
             None => known.insert(connect(&connector)?).clone(),
@@ -105,10 +102,9 @@ impl KmsEnvironment {
 fn connect(connector: &dyn HttpConnector) -> Result<HttpClient, Fault> {
     let options = ClientOptions::new().with_allow_http(true);
     connector.connect(&options).map_err(|error| {
-        Fault::new(
-            ErrorCode::Unavailable,
-            format!("cannot create the client for key management services: {error}"),
-        )
+        Fault::unavailable(format!(
+            "cannot create the client for key management services: {error}"
+        ))
     })
 }
 
@@ -150,10 +146,9 @@ impl KmsClient {
                 },
             };
             if attempt == ATTEMPTS {
-                return Err(Fault::new(
-                    ErrorCode::Unavailable,
-                    format!("{who} cannot be reached or is busy: {why}"),
-                )
+                return Err(Fault::unavailable(format!(
+                    "{who} cannot be reached or is busy: {why}"
+                ))
                 .hint(
                     "the coordinators call the key management service: check that they can reach \
                      it",
@@ -212,10 +207,7 @@ pub(crate) fn request(
         request = request.header(*name, *value);
     }
     request.body(body.into()).map_err(|_| {
-        Fault::new(
-            ErrorCode::InvalidArgument,
-            "the KMS URI contains a value that is not valid in an HTTP request",
-        )
+        Fault::invalid("the KMS URI contains a value that is not valid in an HTTP request")
     })
 }
 
@@ -234,14 +226,11 @@ pub(super) fn refused(
             "check the credentials in the KMS URI, and that the key's policy allows them to use it"
         }
     };
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!(
-            "{who} refused to {what}: {} {}",
-            answer.status,
-            answer.words()
-        ),
-    )
+    Fault::precondition(format!(
+        "{who} refused to {what}: {} {}",
+        answer.status,
+        answer.words()
+    ))
     .hint(hint)
 }
 
@@ -259,12 +248,10 @@ pub(crate) fn to_base64(bytes: &[u8]) -> Zeroizing<String> {
 
 /// Decodes base64, into a buffer that is zeroed on drop.
 pub(crate) fn from_base64(who: &str, text: &str) -> Result<Zeroizing<Vec<u8>>, Fault> {
-    STANDARD.decode(text).map(Zeroizing::new).map_err(|_| {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("{who} sent a response that cannot be parsed"),
-        )
-    })
+    STANDARD
+        .decode(text)
+        .map(Zeroizing::new)
+        .map_err(|_| Fault::precondition(format!("{who} sent a response that cannot be parsed")))
 }
 
 /// Decodes a wrapped key from a response.

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_env::Env;
 use holdfast_http::GuardedConnector;
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 use http::Method;
 use object_store::client::StaticCredentialProvider;
 use object_store::gcp::{GcpCredential, GcpCredentialProvider, GoogleCloudStorageBuilder};
@@ -72,8 +72,7 @@ impl GcpKey {
             ));
         }
         if parameters.take("ASSUME_ROLE").is_some() {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
+            return Err(Fault::unsupported(
                 "ASSUME_ROLE is not supported for Google Cloud KMS keys",
             )
             .hint("give that account's own credentials"));
@@ -119,9 +118,7 @@ impl GcpKey {
     ) -> Result<Box<dyn Kms>, Fault> {
         let built = |builder: GoogleCloudStorageBuilder| {
             let client = builder.with_bucket_name("none").build().map_err(|_| {
-                Fault::new(
-                    ErrorCode::InvalidArgument,
-                    "the Google Cloud credentials cannot be used",
+                Fault::invalid("the Google Cloud credentials cannot be used",
                 )
                 .hint("CREDENTIALS must be a service account's JSON key, in base64; workload identity federation (type external_account) is not supported")
             })?;
@@ -180,10 +177,10 @@ impl Gcp {
         let credential = match tokio::time::timeout(CREDENTIALS_WITHIN, getting).await {
             Ok(Ok(credential)) => credential,
             Ok(Err(_)) | Err(_) => {
-                return Err(Fault::new(
-                    ErrorCode::Unavailable,
-                    format!("{}: cannot get a Google Cloud access token", self.label()),
-                )
+                return Err(Fault::unavailable(format!(
+                    "{}: cannot get a Google Cloud access token",
+                    self.label()
+                ))
                 .hint("check the credentials, and that the coordinator can reach Google Cloud"));
             }
         };

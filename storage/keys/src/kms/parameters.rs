@@ -1,6 +1,6 @@
 //! The parameters of a KMS URI, and the error for an invalid URI.
 
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 use std::collections::BTreeMap;
 use url::Url;
 
@@ -10,7 +10,7 @@ azure-kms:///KEY/VERSION?…, vault://HOST:PORT/transit/KEY?… or pkcs11:token=
 
 /// Builds the error for an invalid URI. It never quotes a value.
 pub(super) fn invalid(message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::InvalidArgument, message).hint(FORMS)
+    Fault::invalid(message).hint(FORMS)
 }
 
 /// The parameters of a URI. Each is taken by name, and any that remain are unknown.

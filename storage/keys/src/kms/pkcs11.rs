@@ -13,11 +13,11 @@ use cryptoki::object::{Attribute, KeyType, ObjectClass};
 use cryptoki::session::{Session, UserType};
 use cryptoki::types::AuthPin;
 use holdfast_env::{Env, PathUse, without_mark};
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 use zeroize::Zeroizing;
 
 use super::parameters::invalid;
@@ -124,15 +124,12 @@ impl TokenKey {
     }
 
     fn fault(&self, what: &str, error: &Error) -> Fault {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("{}: {what}: {error}", self.label()),
-        )
+        Fault::precondition(format!("{}: {what}: {error}", self.label()))
     }
 
     fn library(&self, env: &Env) -> Result<Pkcs11, Fault> {
         let module = env.paths.check(&*env.disk, &self.module, PathUse::File)?;
-        let mut known = LIBRARIES.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = LIBRARIES.lock();
         if let Some(library) = known.get(&module) {
             return Ok(library.clone());
         }
@@ -158,24 +155,17 @@ impl TokenKey {
                 .get_token_info(*slot)
                 .is_ok_and(|info| info.label().trim_end() == self.token)
         });
-        let slot = slot.ok_or_else(|| {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!("{}: there is no such token", self.label()),
-            )
-        })?;
+        let slot = slot
+            .ok_or_else(|| Fault::not_found(format!("{}: there is no such token", self.label())))?;
         let pin = match &self.pin {
             Pin::Value(pin) => Zeroizing::new(pin.expose().to_owned()),
             Pin::File(file) => {
                 let file = env.paths.check(&*env.disk, file, PathUse::File)?;
                 let bytes = env.disk.read(&file).map(Zeroizing::new).map_err(|error| {
-                    Fault::new(
-                        ErrorCode::NotFound,
-                        format!(
-                            "{}: the pin cannot be read on the coordinator: {error}",
-                            self.label()
-                        ),
-                    )
+                    Fault::not_found(format!(
+                        "{}: the pin cannot be read on the coordinator: {error}",
+                        self.label()
+                    ))
                 })?;
                 let text = String::from_utf8_lossy(without_mark(&bytes));
                 Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned())
@@ -208,10 +198,11 @@ impl TokenKey {
             .map_err(|error| self.fault("its keys cannot be listed", &error))?;
         match found.as_slice() {
             [key] => work(&session, *key),
-            _ => Err(Fault::new(
-                ErrorCode::NotFound,
-                format!("{}: {} AES keys have this label", self.label(), found.len()),
-            )),
+            _ => Err(Fault::not_found(format!(
+                "{}: {} AES keys have this label",
+                self.label(),
+                found.len()
+            ))),
         }
     }
 }

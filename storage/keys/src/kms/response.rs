@@ -1,6 +1,6 @@
 //! The response of a key management service.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
@@ -21,11 +21,8 @@ impl KmsResponse {
     /// Parses the body as JSON.
     pub(crate) fn json<'a, T: Deserialize<'a>>(&'a self, who: &str) -> Result<T, Fault> {
         serde_json::from_slice(&self.body).map_err(|_| {
-            Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("{who} sent a response that cannot be parsed"),
-            )
-            .hint("check that the URI points to this kind of service")
+            Fault::precondition(format!("{who} sent a response that cannot be parsed"))
+                .hint("check that the URI points to this kind of service")
         })
     }
 

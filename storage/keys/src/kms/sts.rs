@@ -1,6 +1,6 @@
 //! Assumes an AWS role, or a chain of roles in order.
 
-use holdfast_types::{AssumeRoleResponse, AwsRole, ErrorCode, Fault};
+use holdfast_types::{AssumeRoleResponse, AwsRole, Fault};
 use http::Method;
 use object_store::aws::AwsCredential;
 use std::sync::Arc;
@@ -46,12 +46,8 @@ pub(super) async fn assume(
         return Err(refused(&who, "assume a role", &AWS_STS, &answer));
     }
     let text = std::str::from_utf8(&answer.body).unwrap_or_default();
-    let assumed: AssumeRoleResponse = quick_xml::de::from_str(text).map_err(|_| {
-        Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("{who} sent a response that cannot be parsed"),
-        )
-    })?;
+    let assumed: AssumeRoleResponse = quick_xml::de::from_str(text)
+        .map_err(|_| Fault::precondition(format!("{who} sent a response that cannot be parsed")))?;
     let session = assumed.into_credentials();
     Ok(Arc::new(AwsCredential {
         key_id: session.access_key_id,

@@ -2,7 +2,7 @@
 
 use holdfast_env::Env;
 use holdfast_format::WrapKind;
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 use percent_encoding::percent_decode_str;
 use std::fmt;
 use std::str::FromStr;
@@ -99,9 +99,10 @@ fn path_of(url: &Url) -> Result<String, Fault> {
     let decoded = percent_decode_str(path).decode_utf8();
     let decoded = decoded.map_err(|_| invalid("the name of a key must be UTF-8"))?;
     let decoded = decoded.trim_end_matches('/');
-    match decoded.is_empty() || decoded.chars().any(|c| c.is_control() || c.is_whitespace()) {
-        false => Ok(decoded.to_owned()),
-        true => Err(invalid(format!("a {}: URI must name a key", url.scheme()))),
+    if decoded.is_empty() || decoded.chars().any(|c| c.is_control() || c.is_whitespace()) {
+        Err(invalid(format!("a {}: URI must name a key", url.scheme())))
+    } else {
+        Ok(decoded.to_owned())
     }
 }
 
@@ -154,8 +155,7 @@ impl FromStr for KmsUri {
                 (WrapKind::Azure, key.label(), Service::Azure(key))
             }
             "external" => {
-                return Err(Fault::new(
-                    ErrorCode::Unsupported,
+                return Err(Fault::unsupported(
                     "an external connection cannot be used as a KMS key",
                 )
                 .hint("give the key's own URI"));
@@ -189,11 +189,10 @@ fn pkcs11(text: &str) -> Result<KmsUri, Fault> {
 
 #[cfg(not(feature = "pkcs11"))]
 fn pkcs11(_text: &str) -> Result<KmsUri, Fault> {
-    Err(Fault::new(
-        ErrorCode::Unsupported,
-        "this build does not support PKCS#11 tokens",
+    Err(
+        Fault::unsupported("this build does not support PKCS#11 tokens")
+            .hint("build holdfast with `--features pkcs11`"),
     )
-    .hint("build holdfast with `--features pkcs11`"))
 }
 
 #[cfg(test)]

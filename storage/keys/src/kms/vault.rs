@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_env::{Env, PathUse, without_mark};
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -155,18 +155,15 @@ impl VaultKey {
         let certificates = match &self.certificates {
             None => None,
             Some(path) => Some(env.disk.read(&allowed(path)?).map_err(|error| {
-                Fault::new(
-                    ErrorCode::NotFound,
-                    format!("the certificates in VAULT_CACERT cannot be read on the coordinator: {error}"),
-                )
+                Fault::not_found(format!(
+                    "the certificates in VAULT_CACERT cannot be read on the coordinator: {error}"
+                ))
             })?),
         };
         let login = match &self.login {
             VaultLogin::Implicit => {
                 VaultLogin::Token(environment.vault_token.clone().ok_or_else(|| {
-                    Fault::new(
-                        ErrorCode::FailedPrecondition,
-                        "the coordinator has no VAULT_TOKEN in its environment",
+                    Fault::precondition("the coordinator has no VAULT_TOKEN in its environment",
                     )
                     .hint("start it with VAULT_TOKEN set, or give a token or an AppRole in the URI")
                 })?)
@@ -250,10 +247,7 @@ impl Vault {
                 let logged: LoginResponse = response.json(&label)?;
                 Ok(Arc::new(logged.auth.client_token))
             }
-            VaultLogin::Implicit => Err(Fault::new(
-                ErrorCode::Internal,
-                "the implicit token was not looked up",
-            )),
+            VaultLogin::Implicit => Err(Fault::internal("the implicit token was not looked up")),
         }
     }
 

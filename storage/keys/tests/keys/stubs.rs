@@ -11,9 +11,10 @@ use holdfast_types::{ErrorCode, Fault, Secret};
 use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 const FULL: &str = "2026/11/23-190800.50";
 /// A part of every secret. It must not appear in any error.
@@ -62,7 +63,7 @@ impl Services {
                 .unwrap_or_default()
                 .to_owned()
         };
-        let mut script = self.0.lock().expect("lock");
+        let mut script = self.0.lock();
         script.asked.push(format!("{} {uri}", request.method()));
         if script.dead.iter().any(|dead| host.contains(dead)) {
             let error = std::io::Error::other(format!("no route to {CANARY}"));
@@ -123,18 +124,15 @@ impl Services {
         } else if host == "vault.test" {
             assert_eq!(header("x-vault-token"), CANARY);
             let context = field("associated_data");
-            let data = match uri.contains("/encrypt/") {
-                true => {
-                    let wrapped = wrap("vault", &context, &bytes("plaintext"));
-                    json!({ "ciphertext": format!("vault:v1:{}", STANDARD.encode(wrapped)) })
-                }
-                false => {
-                    let text = field("ciphertext");
-                    let text = text.strip_prefix("vault:v1:").expect("a wrap");
-                    let wrapped = STANDARD.decode(text).expect("base64");
-                    let key = unwrap("vault", &context, &wrapped).expect("this chain's");
-                    json!({ "plaintext": STANDARD.encode(key) })
-                }
+            let data = if uri.contains("/encrypt/") {
+                let wrapped = wrap("vault", &context, &bytes("plaintext"));
+                json!({ "ciphertext": format!("vault:v1:{}", STANDARD.encode(wrapped)) })
+            } else {
+                let text = field("ciphertext");
+                let text = text.strip_prefix("vault:v1:").expect("a wrap");
+                let wrapped = STANDARD.decode(text).expect("base64");
+                let key = unwrap("vault", &context, &wrapped).expect("this chain's");
+                json!({ "plaintext": STANDARD.encode(key) })
             };
             json!({ "data": data })
         } else if host.starts_with("login.") {
@@ -152,9 +150,10 @@ impl Services {
             let value = URL_SAFE_NO_PAD.decode(field("value")).expect("base64url");
             let mark = uri.split("/keys/").nth(1).unwrap_or_default();
             let mark = mark.rsplit_once('/').unwrap_or_default().0;
-            let found = match uri.contains("/wrapkey?") {
-                true => Some(wrap(mark, "", &value)),
-                false => unwrap(mark, "", &value),
+            let found = if uri.contains("/wrapkey?") {
+                Some(wrap(mark, "", &value))
+            } else {
+                unwrap(mark, "", &value)
             };
             match found {
                 Some(value) => json!({ "kid": uri, "value": URL_SAFE_NO_PAD.encode(value) }),
@@ -212,7 +211,7 @@ impl World {
     }
 
     fn script(&self, change: impl FnOnce(&mut Script)) {
-        change(&mut self.services.0.lock().expect("lock"));
+        change(&mut self.services.0.lock());
     }
 
     async fn create(&self, given: &KeyRing) -> (DataKey, KeyInfo) {

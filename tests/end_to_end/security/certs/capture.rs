@@ -3,7 +3,8 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::eventually;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -47,13 +48,13 @@ impl Relay {
     }
 
     fn saw(&self, text: &str) -> bool {
-        let streams = self.streams.lock().expect("no panic");
+        let streams = self.streams.lock();
         (streams.iter()).any(|bytes| memchr::memmem::find(bytes, text.as_bytes()).is_some())
     }
 
     fn assert_only_tls(&self) {
         assert!(!self.saw(ROW) && !self.saw(PASSWORD));
-        let streams = self.streams.lock().expect("no panic");
+        let streams = self.streams.lock();
         let used: Vec<_> = streams.iter().filter(|bytes| !bytes.is_empty()).collect();
         assert!(used.len() >= 2, "the traffic passed the relay");
         assert!(used.iter().all(|bytes| bytes.starts_with(b"\x16\x03")));
@@ -62,13 +63,13 @@ impl Relay {
 
 async fn record(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, streams: Streams) {
     let index = {
-        let mut streams = streams.lock().expect("no panic");
+        let mut streams = streams.lock();
         streams.push(Vec::new());
         streams.len() - 1
     };
     let mut buffer = vec![0; 16 << 10];
     while let Ok(length @ 1..) = from.read(&mut buffer).await {
-        streams.lock().expect("no panic")[index].extend(&buffer[..length]);
+        streams.lock()[index].extend(&buffer[..length]);
         if to.write_all(&buffer[..length]).await.is_err() {
             return;
         }

@@ -14,12 +14,13 @@
 //!   [`io::ErrorKind::StorageFull`] and changes nothing.
 
 use holdfast_env::{BlockFile, Disk};
+use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The unit of allocation, in bytes.
 const PAGE_SIZE: u64 = 4096;
@@ -67,7 +68,7 @@ struct File {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 fn not_found(path: &str) -> io::Error {

@@ -4,10 +4,10 @@
 //! If the system picks a port and releases it, another test or a new connection can take it before
 //! the server binds it. A port from this crate belongs to the test process until it exits.
 
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::net::{TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 /// The first port of the range. Even with [`SECOND`] added, the range is below the ephemeral ports
 /// (32768 and up on Linux).
@@ -38,7 +38,7 @@ pub fn free_port() -> u16 {
             continue;
         };
         if is_free(port) && is_free(port + SECOND) {
-            let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut given = GIVEN.lock();
             given.push(claim);
             allow_one_more_file();
             return port;

@@ -1,10 +1,11 @@
 //! Locates and installs the binaries of each version.
 
+use parking_lot::Mutex;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 
 /// A major version of PostgreSQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -208,7 +209,7 @@ fn find(directory: &Path, name: &str) -> Option<PathBuf> {
 /// Returns the installed tree `name` under the build directory. If it is missing, `fill` creates it
 /// in a sibling directory.
 pub(crate) fn install(name: &str, fill: impl FnOnce(&Path)) -> PathBuf {
-    let _one = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _one = INSTALLING.lock();
     let cache = cache_directory();
     let root = cache.join(name);
     if root.exists() {

@@ -1,9 +1,9 @@
 //! Stops a server when its parent process exits for any reason.
 
+use parking_lot::Mutex;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
 /// The user that a server runs as. PostgreSQL refuses to run as root.
 #[derive(Debug, Clone, Copy)]
@@ -86,7 +86,7 @@ impl Guard {
 
     /// Stops the server and removes its directory now.
     pub(crate) fn clean_up(&self) {
-        let mut shell = self.shell.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shell = self.shell.lock();
         drop(shell.stdin.take());
         // The shell exits by itself within seconds.
         let _ = shell.wait();

@@ -1,7 +1,8 @@
 //! A TCP proxy whose connections can be cut or redirected.
 
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 
@@ -41,7 +42,7 @@ impl Proxy {
                         let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
                     }
                 });
-                let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut kept = kept.lock();
                 kept.retain(|connection| !connection.is_finished());
                 kept.push(passing.abort_handle());
             }
@@ -75,10 +76,7 @@ impl Proxy {
 
     /// Cuts all open connections and returns their number. New ones are still accepted.
     pub fn cut(&self) -> usize {
-        let mut connections = self
-            .connections
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.connections.lock();
         let open = connections.drain(..).filter(|it| !it.is_finished());
         open.map(|connection| connection.abort()).count()
     }

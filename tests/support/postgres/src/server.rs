@@ -1,12 +1,12 @@
 //! A running server.
 
 use holdfast_test_ports::free_port;
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::binaries::{install, local_binaries};
@@ -218,10 +218,7 @@ impl Server {
 
     /// Starts the server. Returns its log on failure.
     fn try_launch(&self) -> Result<(), String> {
-        let mut running = self
-            .postmaster
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.postmaster.lock();
         assert!(running.is_none(), "the server is running");
         let log = fs::File::options()
             .append(true)
@@ -275,10 +272,7 @@ impl Server {
     /// If they do not exit.
     pub fn kill(&self) {
         let children = {
-            let running = self
-                .postmaster
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let running = self.postmaster.lock();
             running
                 .as_ref()
                 .map(|child| children_of(Pid::from_child(child)))
@@ -302,10 +296,7 @@ impl Server {
     }
 
     fn end(&self, signal: Signal) {
-        let mut running = self
-            .postmaster
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.postmaster.lock();
         let Some(mut child) = running.take() else {
             return;
         };
@@ -372,10 +363,7 @@ impl Server {
     #[must_use]
     pub fn create_database(&self, prefix: &str) -> String {
         // Create one at a time, because the template must not be in use.
-        let mut count = self
-            .databases
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut count = self.databases.lock();
         *count += 1;
         let name = format!("{prefix}_{count}");
         self.psql(
@@ -442,10 +430,7 @@ impl Server {
 
     /// Ends the server at once, and removes its directory.
     fn discard(&self) {
-        let mut running = self
-            .postmaster
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.postmaster.lock();
         if let Some(mut child) = running.take() {
             let _ = kill_process(Pid::from_child(&child), Signal::QUIT);
             let _ = child.wait();

@@ -1,11 +1,11 @@
 //! Server processes.
 
+use parking_lot::Mutex;
 use std::fs;
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long a server may take to start on a busy machine.
@@ -63,7 +63,7 @@ impl Server {
             .stderr(log);
         let child = command.spawn().expect("the server starts");
         fs::write(self.directory.join("pid"), child.id().to_string()).expect("a file");
-        *self.child.lock().unwrap_or_else(PoisonError::into_inner) = Some(child);
+        *self.child.lock() = Some(child);
     }
 
     /// Waits until a port accepts connections and `ready` returns true.
@@ -73,7 +73,7 @@ impl Server {
             if TcpStream::connect(("127.0.0.1", port)).is_ok() && ready() {
                 return;
             }
-            let mut child = self.child.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut child = self.child.lock();
             let ended = child
                 .as_mut()
                 .map(|child| child.try_wait().expect("a child"));
@@ -97,7 +97,7 @@ impl Server {
 
     /// Kills the process, like `kill -9`.
     pub(crate) fn kill(&self) {
-        let mut child = self.child.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut child = self.child.lock();
         if let Some(mut child) = child.take() {
             // It may already have exited.
             let _ = child.kill();

@@ -9,12 +9,13 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::fmt::Debug;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 
@@ -60,13 +61,13 @@ pub struct Faults {
 impl Faults {
     /// Appends faults to the script.
     pub fn expect(&self, method: Method, acts: impl IntoIterator<Item = Act>) {
-        let mut script = self.script.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut script = self.script.lock();
         script.extend(acts.into_iter().map(|act| (method.clone(), act)));
     }
 
     /// Returns the number of faults left in the script.
     pub fn left(&self) -> usize {
-        let script = self.script.lock().unwrap_or_else(PoisonError::into_inner);
+        let script = self.script.lock();
         script.len()
     }
 
@@ -79,7 +80,7 @@ impl Faults {
 impl Behaviour for Faults {
     fn request(&self, request: &mut http::request::Parts) -> Act {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        let mut script = self.script.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut script = self.script.lock();
         let at = script
             .iter()
             .position(|(method, _)| *method == request.method);

@@ -262,9 +262,10 @@ impl Seaweed {
             encoded(endpoint),
             encoded(SECRET_KEY)
         );
-        match more.is_empty() {
-            true => format!("s3://{bucket}/a/collection?{parameters}"),
-            false => format!("s3://{bucket}/a/collection?{parameters}&{more}"),
+        if more.is_empty() {
+            format!("s3://{bucket}/a/collection?{parameters}")
+        } else {
+            format!("s3://{bucket}/a/collection?{parameters}&{more}")
         }
     }
 }

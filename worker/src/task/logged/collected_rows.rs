@@ -74,7 +74,7 @@ impl<'a> CollectedRows<'a> {
         let own = point.segments.iter().find(|(name, ..)| *name == plan.name);
         let Some((_, database, last)) = own else {
             let message = format!("the restore has no segment of member {}", plan.name);
-            return Err(Fault::new(ErrorCode::Internal, message));
+            return Err(Fault::internal(message));
         };
         let log = MemberLog {
             store: layers.store.clone(),
@@ -188,16 +188,17 @@ impl<'a> CollectedRows<'a> {
                 return Ok(None);
             }
         }
-        match buffer.is_empty() {
-            true => Ok(Some(rows)),
-            false => Err(incomplete("it ends inside a batch")),
+        if buffer.is_empty() {
+            Ok(Some(rows))
+        } else {
+            Err(incomplete("it ends inside a batch"))
         }
     }
 }
 
 fn incomplete(why: &str) -> Fault {
     let message = format!("the collected log is incomplete: {why}");
-    Fault::new(ErrorCode::Corrupted, message).hint("restore the end of a backup")
+    Fault::corrupted(message).hint("restore the end of a backup")
 }
 
 #[cfg(test)]

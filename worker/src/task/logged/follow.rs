@@ -18,13 +18,14 @@ use holdfast_collection::CollectionStore;
 use holdfast_proto::LeaseReportBody;
 use holdfast_source::{LoggedSource, Source};
 use holdfast_types::{
-    BackupSpec, DatabaseName, ErrorCode, Fault, Hlc, HoldId, HoldUse, LayerPath, LogReport,
-    MemberName, Millis, Relation, RelationId, Timestamp,
+    BackupSpec, DatabaseName, Fault, Hlc, HoldId, HoldUse, LayerPath, LogReport, MemberName,
+    Millis, Relation, RelationId, Timestamp,
 };
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -90,16 +91,17 @@ pub(in crate::task) async fn run(
 ) -> Result<(), Halt> {
     let (HoldUse::Chain(hold), Some(period)) = (&spec.hold, spec.job_options.recovery_point) else {
         let message = "a follow job names no hold or no recovery point";
-        return Err(Fault::new(ErrorCode::Internal, message).into());
+        return Err(Fault::internal(message).into());
     };
     let name = &context.member(member)?.name;
     let follower = MemberFollower {
         context,
         spec,
         hold: *hold,
-        source: match spec.kind.is_logged() {
-            true => FollowedSource::Logged(context.logged(spec.kind, member)?),
-            false => FollowedSource::Versions(context.source(spec.kind, member)?),
+        source: if spec.kind.is_logged() {
+            FollowedSource::Logged(context.logged(spec.kind, member)?)
+        } else {
+            FollowedSource::Versions(context.source(spec.kind, member)?)
         },
         store: context.collection_for(member).await?,
         period: period.min(LONGEST_PERIOD).into(),
@@ -110,7 +112,7 @@ pub(in crate::task) async fn run(
     };
     let Some(first) = follower.layer_after(name, None).await? else {
         let message = format!("the chain {} is not in its collection", spec.path.full);
-        return Err(Fault::new(ErrorCode::NotFound, message).into());
+        return Err(Fault::not_found(message).into());
     };
     let (sender, mut layers) = watch::channel(Arc::new(first));
     let mut watching = pin!(follower.watch_layers(name, sender));
@@ -182,7 +184,7 @@ impl MemberFollower<'_> {
         let mut members = (0u16..).zip(&manifest.members);
         let Some((member, own)) = members.find(|(_, member)| member.name == *name) else {
             let message = format!("layer {path} has no member {name}");
-            return Err(Fault::new(ErrorCode::Corrupted, message));
+            return Err(Fault::corrupted(message));
         };
         let (start, logs) = manifest.logs_of(own).unwrap_or_default();
         let databases = logs.into_iter().map(|(id, name)| (id, name.to_owned()));
@@ -226,10 +228,11 @@ impl MemberFollower<'_> {
 
     /// Records whether a database's last attempt failed. Returns whether all of them did.
     fn note_attempt(&self, id: RelationId, has_failed: bool, base: &BaseLayer) -> bool {
-        let mut failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner);
-        match has_failed {
-            true => failing.insert(id),
-            false => failing.remove(&id),
+        let mut failing = self.failing.lock();
+        if has_failed {
+            failing.insert(id)
+        } else {
+            failing.remove(&id)
         };
         base.databases.keys().all(|id| failing.contains(id))
     }

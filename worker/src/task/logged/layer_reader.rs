@@ -10,8 +10,8 @@ use holdfast_source::{
     LayerReader, LogReader, LoggedBackup, LoggedRestore, Notes, Row, RowBatch, TupleBlock,
 };
 use holdfast_types::{
-    BackupSpec, ByteCount, DatabaseName, ErrorCode, Fault, HoldUse, JobId, JobOptions, KeyRange,
-    LayerPath, MemberName, ObjectRef, Position, RelationId, RestoreSpec, Timestamp,
+    BackupSpec, ByteCount, DatabaseName, Fault, HoldUse, JobId, JobOptions, KeyRange, LayerPath,
+    MemberName, ObjectRef, Position, RelationId, RestoreSpec, Timestamp,
 };
 use std::sync::Arc;
 
@@ -240,9 +240,10 @@ impl LayerReader for JobLayerReader {
 
 /// Returns the sink for a job's problems. They are reported, or fail the job if it is strict.
 fn notes_of(options: &JobOptions) -> Notes {
-    match options.strict {
-        true => Notes::strict(),
-        false => Notes::default(),
+    if options.strict {
+        Notes::strict()
+    } else {
+        Notes::default()
     }
 }
 
@@ -255,7 +256,7 @@ pub(super) async fn backup_of(
     let hold = context
         .grant
         .hold
-        .ok_or_else(|| Fault::new(ErrorCode::Internal, "the grant for a backup has no hold"))?;
+        .ok_or_else(|| Fault::internal("the grant for a backup has no hold"))?;
     let (parent, parent_layer, log) = match &spec.parent {
         None => (Vec::new(), None, None),
         Some(_) => {

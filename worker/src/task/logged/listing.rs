@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures::StreamExt;
-use holdfast_types::{ErrorCode, Fault, LayerPath, MemberName, ObjectKind, ObjectRef, RelationId};
+use holdfast_types::{Fault, LayerPath, MemberName, ObjectKind, ObjectRef, RelationId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -54,10 +54,9 @@ impl MemberObjects {
 }
 
 fn not_listed(name: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("a catalog refers to object {name}, which its layer does not list"),
-    )
+    Fault::corrupted(format!(
+        "a catalog refers to object {name}, which its layer does not list"
+    ))
 }
 
 impl JobLayers {
@@ -73,10 +72,9 @@ impl JobLayers {
         let member = numbered.find(|(_, member)| member.name == *name);
         match member {
             Some((member, _)) => Ok(LayerMember { layer, member }),
-            None => Err(Fault::new(
-                ErrorCode::NotFound,
-                format!("layer {layer} of the backup has no member \"{name}\""),
-            )),
+            None => Err(Fault::not_found(format!(
+                "layer {layer} of the backup has no member \"{name}\""
+            ))),
         }
     }
 
@@ -217,10 +215,10 @@ impl JobLayers {
             let objects = self.objects_of(layer_member, held.relation.id).await?;
             let last = objects.last();
             let Some(object) = last.filter(|object| object.kind() == ObjectKind::Catalog) else {
-                return Err(Fault::new(
-                    ErrorCode::Corrupted,
-                    format!("layer {} has no catalog for {name}", layer.manifest.path),
-                ));
+                return Err(Fault::corrupted(format!(
+                    "layer {} has no catalog for {name}",
+                    layer.manifest.path
+                )));
             };
             let path = &layer.manifest.path;
             let store = self.store.of_member(path, layer_member.member).await?;

@@ -5,7 +5,7 @@ use futures::stream::{self, BoxStream};
 use holdfast_collection::CollectionStore;
 use holdfast_format::Entry;
 use holdfast_source::RowBatch;
-use holdfast_types::{ErrorCode, Fault, KeyRange, LayerPath, ObjectRef};
+use holdfast_types::{Fault, KeyRange, LayerPath, ObjectRef};
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
@@ -79,13 +79,10 @@ impl ObjectMerge {
             }
         }
         if runs.len() > MERGED_RUNS {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!(
-                    "{} objects of layer {path} overlap, and at most {MERGED_RUNS} can be merged",
-                    runs.len()
-                ),
-            ));
+            return Err(Fault::unsupported(format!(
+                "{} objects of layer {path} overlap, and at most {MERGED_RUNS} can be merged",
+                runs.len()
+            )));
         }
         Ok(Self {
             store: layers.store.of_member(&path, place.member).await?,

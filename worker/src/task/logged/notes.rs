@@ -32,9 +32,10 @@ fn report_of(noted: Vec<Note>) -> LeaseReportBody {
         // Log at debug level only, because notes are shown with the job.
         tracing::debug!(note = text, is_problem, "noted");
         text.truncate(text.floor_char_boundary(MAX_NOTE_BYTES));
-        match is_problem {
-            true => problems.push(text),
-            false => notes.push(text),
+        if is_problem {
+            problems.push(text)
+        } else {
+            notes.push(text)
         }
     }
     LeaseReportBody::Notes { notes, problems }

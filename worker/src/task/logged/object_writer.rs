@@ -7,8 +7,9 @@ use holdfast_env::Env;
 use holdfast_format::{TupleFileOptions, TupleFileWriter};
 use holdfast_source::TupleWriter;
 use holdfast_types::{ErrorCode, Fault, LayerPath, ObjectKind, ObjectRef, RowCount};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::RwLock;
 
 use super::draft::ObjectDraft;
@@ -78,7 +79,7 @@ impl SpanObjects {
 
     /// Modifies the progress for the next checkpoint.
     pub(super) fn pending<T>(&self, change: impl FnOnce(&mut SpanProgress) -> T) -> T {
-        change(&mut self.pending.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.pending.lock())
     }
 
     pub(super) fn name(&self, kind: ObjectKind) -> Result<DataName, Fault> {

@@ -1,7 +1,7 @@
 //! Plans the backup of one member: places the hold and splits the member into spans.
 
 use holdfast_source::PLANNED_BYTES;
-use holdfast_types::{BackupSpec, DatabaseName, ErrorCode, Fault};
+use holdfast_types::{BackupSpec, DatabaseName, Fault};
 use std::collections::BTreeMap;
 
 use super::layer_reader::backup_of;
@@ -32,9 +32,7 @@ pub(super) async fn run(context: &TaskContext, spec: &BackupSpec, member: u32) -
         *held += planned.planned_bytes();
         if *held > PLANNED_BYTES {
             return Err(Halt::Failed(
-                Fault::new(
-                    ErrorCode::Unsupported,
-                    format!(
+                Fault::unsupported(format!(
                         "database \"{}\" of member {name} has more relations than one backup can handle",
                         relation.name.database.escape_debug()
                     ),
@@ -69,8 +67,7 @@ pub(super) async fn run(context: &TaskContext, spec: &BackupSpec, member: u32) -
 }
 
 fn broken(member: &str, what: &str) -> Halt {
-    Halt::Failed(Fault::new(
-        ErrorCode::Internal,
-        format!("the plan of member {member} {what}"),
-    ))
+    Halt::Failed(Fault::internal(format!(
+        "the plan of member {member} {what}"
+    )))
 }

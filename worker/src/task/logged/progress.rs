@@ -6,7 +6,8 @@ use bytes::Bytes;
 use holdfast_proto::{LeaseReportBody, SpanWork};
 use holdfast_source::{LoadProgress, Notes};
 use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, Relation, RowCount};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 
 use super::misused;
 use super::notes::tell;
@@ -28,7 +29,7 @@ pub(super) struct SpanFailure(Arc<Mutex<Option<Halt>>>);
 
 impl SpanFailure {
     fn lock(&self) -> MutexGuard<'_, Option<Halt>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Starts a call from the source. Fails after an error, if the caller's previous call did not
@@ -37,9 +38,10 @@ impl SpanFailure {
         if let Some(halt) = &*self.lock() {
             return Err(told(halt));
         }
-        let admission = match is_busy {
-            true => Err(misused("continued after abandoning a call")),
-            false => context.shared.gate.check(),
+        let admission = if is_busy {
+            Err(misused("continued after abandoning a call"))
+        } else {
+            context.shared.gate.check()
         };
         admission.map_err(|fault| self.halted(fault.into()))
     }

@@ -1,7 +1,7 @@
 //! Plans the restore of one member: creates the objects that receive the rows, and splits the work
 //! into spans.
 
-use holdfast_types::{ErrorCode, Fault, RestoreSpec};
+use holdfast_types::{Fault, RestoreSpec};
 
 use super::layer_reader::restore_of;
 use super::notes::noting;
@@ -25,13 +25,10 @@ pub(super) async fn run(
     let mut batches = PlanBatches::new(context);
     for relation in &planned {
         if relation.settles {
-            return Err(Halt::Failed(Fault::new(
-                ErrorCode::Internal,
-                format!(
-                    "the restore plan of member {name} has a settling span, which only backups \
+            return Err(Halt::Failed(Fault::internal(format!(
+                "the restore plan of member {name} has a settling span, which only backups \
                      can have"
-                ),
-            )));
+            ))));
         }
         batches.relation(&relation.relation).await?;
         for (range, weight) in &relation.spans {

@@ -123,9 +123,10 @@ impl SpanWriter {
     }
 
     fn all_ended(&self) -> Result<(), Fault> {
-        match self.objects.are_open() || self.rows.is_some() {
-            true => Err(misused("reported progress without ending its object")),
-            false => Ok(()),
+        if self.objects.are_open() || self.rows.is_some() {
+            Err(misused("reported progress without ending its object"))
+        } else {
+            Ok(())
         }
     }
 

@@ -79,12 +79,13 @@ pub(super) async fn plan(
 pub(super) async fn check(
     context: &TaskContext,
     layers: &JobLayers,
-    (index, depth): (usize, Depth),
+    index: usize,
+    depth: Depth,
     span: &SpanWork,
 ) -> Result<(), Halt> {
     let Some(owner) = logs(layers).get(index).copied() else {
         let message = format!("the verification has no layer or log {}", span.relation.0);
-        return Err(Fault::new(ErrorCode::Internal, message).into());
+        return Err(Fault::internal(message).into());
     };
     let range = context.open_range(&span.frontier, &span.end)?;
     let is_left = |key: &str| {

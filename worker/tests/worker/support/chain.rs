@@ -13,7 +13,8 @@ use holdfast_types::{
 };
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::CLUSTER;
@@ -31,7 +32,7 @@ struct Plan(Mutex<Injection>);
 impl FaultPlan for Plan {
     fn next(&self, operation: StoreOp, _: &str) -> Injection {
         if operation == StoreOp::Put {
-            *self.0.lock().expect("the lock")
+            *self.0.lock()
         } else {
             Injection::NONE
         }
@@ -48,7 +49,7 @@ impl TestStores {
 
     /// Applies `injection` to every later put.
     pub(crate) fn inject(&self, injection: Injection) {
-        *self.plan.0.lock().expect("the lock") = injection;
+        *self.plan.0.lock() = injection;
     }
 
     /// Delays every later put by `delay`.

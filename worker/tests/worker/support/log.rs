@@ -9,12 +9,12 @@ use holdfast_source::{
     LoggedRestore, LoggedSource, MemberCheck, Row, SettledDatabase,
 };
 use holdfast_types::{
-    ByteCount, ErrorCode, Fault, HoldId, JobId, KeyRange, Lsn, MemberEnd, Position, Relation,
-    RelationId, RowCount, RowSum, TableName, Target,
+    ByteCount, Fault, HoldId, JobId, KeyRange, Lsn, MemberEnd, Position, Relation, RelationId,
+    RowCount, RowSum, TableName, Target,
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
 use super::{at, table};
@@ -105,7 +105,7 @@ impl Default for FakeLog {
 
 impl FakeLog {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock")
+        self.state.lock()
     }
 
     /// Writes a row, or deletes it.
@@ -336,17 +336,19 @@ fn number_at(bytes: &[u8], range: Range<usize>) -> u32 {
 
 /// Returns the row numbers on a page. The last page is open-ended.
 fn numbers(page: u32) -> Range<u32> {
-    let end = match page + 1 < PAGES {
-        true => (page + 1) * PAGE,
-        false => u32::MAX,
+    let end = if page + 1 < PAGES {
+        (page + 1) * PAGE
+    } else {
+        u32::MAX
     };
     page * PAGE..end
 }
 
 fn page_of(bound: &[u8], open: u32) -> u32 {
-    match bound.is_empty() {
-        true => open,
-        false => number_at(bound, 0..4),
+    if bound.is_empty() {
+        open
+    } else {
+        number_at(bound, 0..4)
     }
 }
 
@@ -377,7 +379,7 @@ impl LoggedSource for FakeLog {
         self.permit().await;
         let state = self.state();
         if state.misuse.is_some() {
-            return Err(Fault::new(ErrorCode::Unavailable, "nobody answers"));
+            return Err(Fault::unavailable("nobody answers"));
         }
         Ok(MemberCheck {
             server: "a log".to_owned(),
@@ -404,9 +406,10 @@ impl LoggedSource for FakeLog {
         let mut state = self.state();
         let now = state.log.len() as u64;
         state.holds.entry(backup.hold).or_insert(now);
-        let spans = match backup.parent.is_empty() {
-            true => cut(CUT),
-            false => Vec::new(),
+        let spans = if backup.parent.is_empty() {
+            cut(CUT)
+        } else {
+            Vec::new()
         };
         let database = LoggedRelation {
             relation: relation(DATABASE, TableName::of_database("app")),
@@ -499,7 +502,7 @@ impl LoggedSource for FakeLog {
 
     async fn advance_hold(&self, hold: HoldId, to: Position) -> Result<(), Fault> {
         let Position::Lsn(to) = to else {
-            return Err(Fault::new(ErrorCode::InvalidArgument, "not of the log"));
+            return Err(Fault::invalid("not of the log"));
         };
         self.state().holds.insert(hold, to.lsn);
         Ok(())

@@ -8,11 +8,12 @@ use holdfast_source::{
     RowStream, Source, SourceFactory,
 };
 use holdfast_types::{
-    ByteCount, ErrorCode, Fault, Hlc, HoldId, JobId, KeyRange, MemberRecord, Position, Relation,
-    RelationId, RowSum, SourceKind, TableName, Target, Window,
+    ByteCount, Fault, Hlc, HoldId, JobId, KeyRange, MemberRecord, Position, Relation, RelationId,
+    RowSum, SourceKind, TableName, Target, Window,
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 use super::{FakeLog, row_key};
@@ -72,7 +73,7 @@ impl SourceFactory for FakeFactory {
 
 impl FakeSource {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock")
+        self.state.lock()
     }
 
     pub(crate) fn create(&self, relation: Relation) {
@@ -256,7 +257,7 @@ impl Source for Client {
             let source = Arc::clone(&source);
             async move {
                 assert!(!panics, "as the test wishes");
-                let away = |_| Fault::new(ErrorCode::Unavailable, "the source is away");
+                let away = |_| Fault::unavailable("the source is away");
                 source.permits.acquire().await.map_err(away)?.forget();
                 source.state().batches += 1;
                 Ok::<_, Fault>(batch)
@@ -282,7 +283,7 @@ impl Source for Client {
         let mut state = self.0.state();
         state.loads += 1;
         let Some(prepared) = state.prepared.get_mut(table) else {
-            return Err(Fault::new(ErrorCode::NotFound, "no such table"));
+            return Err(Fault::not_found("no such table"));
         };
         for row in rows {
             let Change::Put(value) = row.change else {

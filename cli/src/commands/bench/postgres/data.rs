@@ -3,7 +3,7 @@
 //! bytes. Each has two tables, so that any tool can keep two streams busy.
 
 use futures::future::try_join_all;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use super::server::Server;
 
@@ -231,10 +231,9 @@ pub(super) async fn halves(
         );
         let middle = server.ask(Some(database), &[question]).await?;
         let middle: u64 = middle.parse().map_err(|_| {
-            Fault::new(
-                ErrorCode::Internal,
-                format!("psql returned an invalid page count for table {name}: {middle}"),
-            )
+            Fault::internal(format!(
+                "psql returned an invalid page count for table {name}: {middle}"
+            ))
         })?;
         let half = |sign: &str| {
             format!(

@@ -68,9 +68,10 @@ pub(super) async fn run(bench: &Bench<'_>, size: u64) -> Result<Chains, Fault> {
                     bench.server.ask(Some(database), &changes).await?;
                 }
                 let sample = backup(bench, database, collection, &["--append"]).await?;
-                match database == small {
-                    true => incremental.small.samples.push(sample),
-                    false => incremental.large.samples.push(sample),
+                if database == small {
+                    incremental.small.samples.push(sample)
+                } else {
+                    incremental.large.samples.push(sample)
                 }
             }
         }

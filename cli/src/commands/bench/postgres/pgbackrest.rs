@@ -1,6 +1,6 @@
 //! Comparison with pgBackRest. It reads the server's files, so both must be on this machine.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use tempfile::TempDir;
@@ -104,7 +104,7 @@ impl PgBackRest {
     pub(super) async fn full(&self, bench: &Bench<'_>) -> Result<Sample, Fault> {
         let repository = self.directory.path().join("repository");
         removed(&repository)?;
-        let named = |fault: Fault| Fault::new(ErrorCode::Internal, fault.message);
+        let named = |fault: Fault| Fault::internal(fault.message);
         let create = self.program("stanza-create", &[]);
         bench.server.sealed(create).run().await.map_err(named)?;
         let processes = format!("--process-max={STREAMS}");

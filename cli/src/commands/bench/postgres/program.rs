@@ -2,7 +2,7 @@
 
 use futures::future::try_join_all;
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::path::Path;
@@ -110,7 +110,7 @@ impl Program {
             _ = running.child.wait() => {
                 let message = format!("{} ended too early", running.name);
                 running.end().await?;
-                return Err(Fault::new(ErrorCode::Internal, message));
+                return Err(Fault::internal(message));
             }
             done = work => done,
         };
@@ -129,11 +129,10 @@ impl Program {
         let child = self.command.spawn().map_err(|error| {
             let missing = error.kind() == std::io::ErrorKind::NotFound;
             let fault = broken(&format!("start {}", self.name), &error);
-            match missing {
-                true => {
-                    fault.hint("it comes with PostgreSQL's client programs; put it on the PATH")
-                }
-                false => fault,
+            if missing {
+                fault.hint("it comes with PostgreSQL's client programs; put it on the PATH")
+            } else {
+                fault
             }
         })?;
         Ok(RunningProgram {
@@ -161,15 +160,12 @@ impl RunningProgram {
         let stderr_tail = String::from_utf8_lossy(&output.stderr);
         let stderr_tail: Vec<&str> = stderr_tail.lines().rev().take(SHOWN_LINES).collect();
         let stderr_tail: Vec<&str> = stderr_tail.into_iter().rev().collect();
-        Err(Fault::new(
-            ErrorCode::Internal,
-            format!(
-                "{} failed ({}): {}",
-                self.name,
-                output.status,
-                stderr_tail.join("; ")
-            ),
-        ))
+        Err(Fault::internal(format!(
+            "{} failed ({}): {}",
+            self.name,
+            output.status,
+            stderr_tail.join("; ")
+        )))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The fake cluster's initial data.
 
 use holdfast_client::v1;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 /// A source with one member.
 pub(crate) fn source(name: &str, kind: &str) -> v1::Source {
@@ -201,7 +201,7 @@ pub(super) fn channels() -> v1::ListChannelsResponse {
 
 pub(super) fn channel(name: &str) -> Result<v1::NotificationChannel, Fault> {
     let found = channels().channels.into_iter().find(|it| it.name == name);
-    found.ok_or_else(|| Fault::new(ErrorCode::NotFound, "there is none"))
+    found.ok_or_else(|| Fault::not_found("there is none"))
 }
 
 /// A full backup and one incremental.

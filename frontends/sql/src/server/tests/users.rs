@@ -1,8 +1,9 @@
 //! An in-memory user store.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use holdfast_client::{ControlApi, Credential, Credentials, Logins, Origin, Proof};
@@ -36,7 +37,7 @@ impl FakeUsers {
     }
 
     fn put(&self, user: &str, verifier: Option<ScramVerifier>) {
-        let mut users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.users.lock();
         users.insert(user.to_owned(), verifier);
     }
 
@@ -62,14 +63,15 @@ impl Logins for FakeUsers {
             Proof::Trusted => true,
             _ => false,
         };
-        match is_valid {
-            true => Ok(Arc::clone(&self.cluster) as _),
-            false => Err(Fault::new(ErrorCode::Unauthenticated, "wrong")),
+        if is_valid {
+            Ok(Arc::clone(&self.cluster) as _)
+        } else {
+            Err(Fault::new(ErrorCode::Unauthenticated, "wrong"))
         }
     }
 
     async fn credential(&self, user: &str) -> Result<Option<Credential>, Fault> {
-        let users = self.users.lock().unwrap_or_else(PoisonError::into_inner);
+        let users = self.users.lock();
         if users.is_empty() {
             return Ok(None);
         }

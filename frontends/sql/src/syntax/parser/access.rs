@@ -84,9 +84,10 @@ impl Parser<'_> {
         self.expect("WITH ROLE")?;
         let roles = self.list(Self::role)?;
         let scope = self.scope()?;
-        let lifetime = match self.phrase("EXPIRES", "IN")? {
-            true => Some(self.text("a lifetime such as '90d'")?),
-            false => None,
+        let lifetime = if self.phrase("EXPIRES", "IN")? {
+            Some(self.text("a lifetime such as '90d'")?)
+        } else {
+            None
         };
         Ok(Statement::CreateToken(CreateToken {
             name,

@@ -160,9 +160,10 @@ impl Parser<'_> {
         let collection = self.uris()?;
         let as_of = self.as_of()?;
         let later_at = self.at;
-        let later = match self.phrase("INTO", "SOURCE")? {
-            true => Some(self.name("the name of a source")?),
-            false => None,
+        let later = if self.phrase("INTO", "SOURCE")? {
+            Some(self.name("the name of a source")?)
+        } else {
+            None
         };
         let source = match (earlier, later) {
             (Some(_), Some(_)) => {
@@ -214,9 +215,10 @@ impl Parser<'_> {
             "write VERIFY BACKUP FROM LATEST IN 'collection'",
         )?;
         let collection = self.uris()?;
-        let layer = match self.word("LAYER") {
-            true => Some(self.text("the end of a layer")?),
-            false => None,
+        let layer = if self.word("LAYER") {
+            Some(self.text("the end of a layer")?)
+        } else {
+            None
         };
         let options = self.with_options(&options::VERIFY)?;
         Ok(Statement::Verify(Verify {
@@ -380,9 +382,10 @@ impl Parser<'_> {
     /// Parses the rest of ALTER BACKUP.
     pub(super) fn alter_backup(&mut self) -> ParseResult<Statement> {
         let subdir = normalise_latest(self.text("a subdirectory, or LATEST")?);
-        let collection = match self.word("IN") {
-            true => Some(self.text("a URI")?),
-            false => None,
+        let collection = if self.word("IN") {
+            Some(self.text("a URI")?)
+        } else {
+            None
         };
         self.expect("ADD NEW_KMS")?;
         self.expect_symbol("=")?;

@@ -134,9 +134,10 @@ impl Parser<'_> {
                 is_negated,
             });
         }
-        match is_negated {
-            true => Err(self.unexpected()),
-            false => Ok(left),
+        if is_negated {
+            Err(self.unexpected())
+        } else {
+            Ok(left)
         }
     }
 
@@ -186,9 +187,10 @@ impl Parser<'_> {
 
     /// Parses the rest of a CASE expression.
     fn case(&mut self) -> ParseResult<Expr> {
-        let operand = match self.peek_is(0, "WHEN") {
-            true => None,
-            false => Some(self.expr()?),
+        let operand = if self.peek_is(0, "WHEN") {
+            None
+        } else {
+            Some(self.expr()?)
         };
         self.expect("WHEN")?;
         let mut branches = Vec::new();
@@ -200,9 +202,10 @@ impl Parser<'_> {
                 break;
             }
         }
-        let otherwise = match self.word("ELSE") {
-            true => Some(self.expr()?),
-            false => None,
+        let otherwise = if self.word("ELSE") {
+            Some(self.expr()?)
+        } else {
+            None
         };
         self.expect("END")?;
         Ok(Expr::Case(Box::new(Case {

@@ -52,9 +52,10 @@ impl Parser<'_> {
         }
         // `WITH x AS (…) SELECT …` is a query, but `WITH EXECUTION DETAILS` is not.
         let has_options = self.peek_is(0, "WITH") && self.is_jobs_option(1);
-        let jobs = match !has_options && self.starts_query() {
-            true => Some(JobSet::Query(self.query()?)),
-            false => None,
+        let jobs = if !has_options && self.starts_query() {
+            Some(JobSet::Query(self.query()?))
+        } else {
+            None
         };
         let options = self.with_options(&options::SHOW_JOBS)?;
         Ok(show_jobs(ShowJobs {
@@ -75,9 +76,10 @@ impl Parser<'_> {
     fn show_job(&mut self) -> ParseResult<Statement> {
         let when_complete = self.phrase("WHEN", "COMPLETE")?;
         let job = self.operand()?;
-        let options = match when_complete {
-            true => Options::none(&options::SHOW_JOBS),
-            false => self.with_options(&options::SHOW_JOBS)?,
+        let options = if when_complete {
+            Options::none(&options::SHOW_JOBS)
+        } else {
+            self.with_options(&options::SHOW_JOBS)?
         };
         Ok(show_jobs(ShowJobs {
             is_automatic: false,
@@ -92,12 +94,11 @@ impl Parser<'_> {
         if !self.word("FOR") {
             return Ok(None);
         }
-        let schedules = match self.word("SCHEDULE") {
-            true => one_row(self.operand()?),
-            false => {
-                self.expect("SCHEDULES")?;
-                self.query()?
-            }
+        let schedules = if self.word("SCHEDULE") {
+            one_row(self.operand()?)
+        } else {
+            self.expect("SCHEDULES")?;
+            self.query()?
         };
         Ok(Some(JobSet::ForSchedules(schedules)))
     }

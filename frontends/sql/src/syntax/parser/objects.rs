@@ -47,20 +47,25 @@ impl Parser<'_> {
         is_optional: bool,
     ) -> ParseResult<Option<super::super::expression::Str>> {
         let has_with = self.word("WITH");
-        match self.word("PASSWORD") {
-            true if self.word("NULL") => Ok(None),
-            true => self.text("a password").map(Some),
-            false if is_optional && !has_with => Ok(None),
-            false => Err(self.unexpected()),
+        let has_password = self.word("PASSWORD");
+        if has_password && self.word("NULL") {
+            Ok(None)
+        } else if has_password {
+            self.text("a password").map(Some)
+        } else if is_optional && !has_with {
+            Ok(None)
+        } else {
+            Err(self.unexpected())
         }
     }
 
     fn create_source(&mut self) -> ParseResult<Statement> {
         let if_not_exists = self.phrase("IF", "NOT EXISTS")?;
         let name = self.name("the name of a source")?;
-        let kind = match self.word("KIND") {
-            true => Some(self.name("mvcc or postgres")?),
-            false => None,
+        let kind = if self.word("KIND") {
+            Some(self.name("mvcc or postgres")?)
+        } else {
+            None
         };
         let members = self.members(&name)?;
         Ok(Statement::CreateSource(CreateSource {

@@ -31,9 +31,10 @@ impl Parser<'_> {
             if parser.word("VALUES") {
                 return parser.list(Self::values_row).map(Query::Values);
             }
-            let with = match parser.word("WITH") {
-                true => parser.list(Self::with_item)?,
-                false => Vec::new(),
+            let with = if parser.word("WITH") {
+                parser.list(Self::with_item)?
+            } else {
+                Vec::new()
             };
             parser.expect("SELECT")?;
             if with.is_empty()
@@ -78,24 +79,28 @@ impl Parser<'_> {
     fn select(&mut self, with: Vec<(String, RowSource)>) -> ParseResult<Select> {
         let is_distinct = self.word("DISTINCT");
         let items = self.list(Self::select_item)?;
-        let from = match self.word("FROM") {
-            true => Some(self.from()?),
-            false => None,
+        let from = if self.word("FROM") {
+            Some(self.from()?)
+        } else {
+            None
         };
-        let filter = match self.word("WHERE") {
-            true => Some(self.expr()?),
-            false => None,
+        let filter = if self.word("WHERE") {
+            Some(self.expr()?)
+        } else {
+            None
         };
-        let group_by = match self.phrase("GROUP", "BY")? {
-            true => self.list(Self::expr)?,
-            false => Vec::new(),
+        let group_by = if self.phrase("GROUP", "BY")? {
+            self.list(Self::expr)?
+        } else {
+            Vec::new()
         };
         if self.peek_is(0, "HAVING") {
             return Err(self.point(SqlError::unsupported("HAVING")));
         }
-        let order_by = match self.phrase("ORDER", "BY")? {
-            true => self.list(Self::order)?,
-            false => Vec::new(),
+        let order_by = if self.phrase("ORDER", "BY")? {
+            self.list(Self::order)?
+        } else {
+            Vec::new()
         };
         let (mut limit, mut offset) = (None, None);
         // Accept either order, as PostgreSQL does.
@@ -185,13 +190,13 @@ impl Parser<'_> {
         if !is_descending {
             self.word("ASC");
         }
-        let nulls_first = match self.word("NULLS") {
-            false => None,
-            true if self.word("FIRST") => Some(true),
-            true => {
-                self.expect("LAST")?;
-                Some(false)
-            }
+        let nulls_first = if !self.word("NULLS") {
+            None
+        } else if self.word("FIRST") {
+            Some(true)
+        } else {
+            self.expect("LAST")?;
+            Some(false)
         };
         Ok(Order {
             expr,

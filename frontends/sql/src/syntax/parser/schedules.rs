@@ -16,9 +16,10 @@ impl Parser<'_> {
     pub(super) fn create_schedule(&mut self) -> ParseResult<Statement> {
         let start = self.at;
         let if_not_exists = self.phrase("IF", "NOT EXISTS")?;
-        let label = match self.peek_is(0, "FOR") {
-            true => None,
-            false => Some(self.text("a label")?),
+        let label = if self.peek_is(0, "FOR") {
+            None
+        } else {
+            Some(self.text("a label")?)
         };
         if self.peek_is(0, "FOR") && self.peek_is(1, "RESTORE") {
             if label.is_some() {
@@ -53,9 +54,10 @@ impl Parser<'_> {
         let options = self.with_options(&options::BACKUP)?;
         self.expect("RECURRING")?;
         let recurring = self.text("a cron expression such as '@daily'")?;
-        let full = match self.phrase("FULL", "BACKUP")? {
-            true => Some(self.full_cadence()?),
-            false => None,
+        let full = if self.phrase("FULL", "BACKUP")? {
+            Some(self.full_cadence()?)
+        } else {
+            None
         };
         let mut schedule_options = Vec::new();
         if self.phrase("WITH", "SCHEDULE OPTIONS")? {
@@ -81,9 +83,10 @@ impl Parser<'_> {
     fn create_restore_test(&mut self, if_not_exists: bool) -> ParseResult<Statement> {
         self.expect("FOR RESTORE TEST OF SCHEDULE")?;
         let schedule = self.schedule_name()?;
-        let into = match self.phrase("INTO", "SOURCE")? {
-            true => Some(self.name("the name of a source")?),
-            false => None,
+        let into = if self.phrase("INTO", "SOURCE")? {
+            Some(self.name("the name of a source")?)
+        } else {
+            None
         };
         self.expect("RECURRING")?;
         Ok(Statement::CreateRestoreTest(CreateRestoreTest {
@@ -111,9 +114,10 @@ impl Parser<'_> {
             }
             _ => self.name("a schedule option")?,
         };
-        let value = match self.symbol("=") {
-            true => Some(self.text("a string")?),
-            false => None,
+        let value = if self.symbol("=") {
+            Some(self.text("a string")?)
+        } else {
+            None
         };
         Ok((name, value))
     }

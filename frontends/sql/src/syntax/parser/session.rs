@@ -14,10 +14,13 @@ impl Parser<'_> {
                 variable: "database".to_owned(),
                 value: self.variable_value()?,
             },
-            () if self.word("RESET") => match self.word("ALL") {
-                true => Statement::Reset("all".to_owned()),
-                false => Statement::Reset(self.variable()?),
-            },
+            () if self.word("RESET") => {
+                if self.word("ALL") {
+                    Statement::Reset("all".to_owned())
+                } else {
+                    Statement::Reset(self.variable()?)
+                }
+            }
             () if self.word("BEGIN") => {
                 self.skip_transaction();
                 Statement::Begin
@@ -41,11 +44,10 @@ impl Parser<'_> {
             }
             () if self.word("DEALLOCATE") => {
                 self.word("PREPARE");
-                match self.word("ALL") {
-                    true => Statement::Deallocate(None),
-                    false => {
-                        Statement::Deallocate(Some(self.name("the name of a prepared statement")?))
-                    }
+                if self.word("ALL") {
+                    Statement::Deallocate(None)
+                } else {
+                    Statement::Deallocate(Some(self.name("the name of a prepared statement")?))
                 }
             }
             () => return Ok(None),
@@ -104,15 +106,14 @@ impl Parser<'_> {
             self.skip_modes();
             return Ok(transaction_modes());
         }
-        let variable = match self.phrase("TIME", "ZONE")? {
-            true => "timezone".to_owned(),
-            false => {
-                let variable = self.variable()?;
-                if !self.symbol("=") {
-                    self.expect("TO")?;
-                }
-                variable
+        let variable = if self.phrase("TIME", "ZONE")? {
+            "timezone".to_owned()
+        } else {
+            let variable = self.variable()?;
+            if !self.symbol("=") {
+                self.expect("TO")?;
             }
+            variable
         };
         let values = self.list(Self::variable_value)?;
         Ok(Statement::Set {

@@ -120,9 +120,10 @@ impl Printer<'_, '_> {
             "session_user",
             "current_catalog",
         ];
-        match SPECIAL.contains(&name) {
-            true => write!(self.out, "\"{name}\""),
-            false => self.name(name),
+        if SPECIAL.contains(&name) {
+            write!(self.out, "\"{name}\"")
+        } else {
+            self.name(name)
         }
     }
 
@@ -151,9 +152,10 @@ impl Printer<'_, '_> {
     /// Prints an expression in a position that does not accept bare comparisons.
     pub(super) fn operand(&mut self, expr: &Expr) -> fmt::Result {
         let is_operand = matches!(expr, Expr::Unary(UnaryOperator::Minus, _) | Expr::Cast(..));
-        match is_operand {
-            true => self.expr(expr),
-            false => self.part(expr),
+        if is_operand {
+            self.expr(expr)
+        } else {
+            self.part(expr)
         }
     }
 

@@ -29,9 +29,10 @@ const SHOWN: [&str; 14] = [
 pub(super) fn redacted(uri: &str) -> String {
     let Ok(mut url) = Url::parse(uri) else {
         // A malformed URI may still contain a password.
-        return match uri.contains(['@', '?']) {
-            true => REDACTED.to_owned(),
-            false => uri.to_owned(),
+        return if uri.contains(['@', '?']) {
+            REDACTED.to_owned()
+        } else {
+            uri.to_owned()
         };
     };
     if url.password().is_some() && url.set_password(Some(REDACTED)).is_err() {

@@ -178,9 +178,10 @@ impl Printer<'_, '_> {
                 self.ids(&format!("{} SCHEDULES", verb.as_str()), schedules)
             }
             Statement::CreateConnection(create) => {
-                let words = match create.if_not_exists {
-                    true => "CREATE EXTERNAL CONNECTION IF NOT EXISTS",
-                    false => "CREATE EXTERNAL CONNECTION",
+                let words = if create.if_not_exists {
+                    "CREATE EXTERNAL CONNECTION IF NOT EXISTS"
+                } else {
+                    "CREATE EXTERNAL CONNECTION"
                 };
                 self.with_text(words, &create.name)?;
                 self.put(" AS ")?;
@@ -224,10 +225,13 @@ impl Printer<'_, '_> {
                 self.with_name("ALTER SOURCE", &alter.name)?;
                 self.members(&alter.members)
             }
-            Statement::DropSource { name, if_exists } => match if_exists {
-                true => self.with_name("DROP SOURCE IF EXISTS", name),
-                false => self.with_name("DROP SOURCE", name),
-            },
+            Statement::DropSource { name, if_exists } => {
+                if *if_exists {
+                    self.with_name("DROP SOURCE IF EXISTS", name)
+                } else {
+                    self.with_name("DROP SOURCE", name)
+                }
+            }
             Statement::ShowSources(None) => self.put("SHOW SOURCES"),
             Statement::ShowSources(Some(name)) => self.with_name("SHOW SOURCE", name),
             Statement::ShowCreateSource(name) => self.with_name("SHOW CREATE SOURCE", name),
@@ -244,10 +248,7 @@ impl Printer<'_, '_> {
             Statement::DropHold { hold, force } => {
                 self.put("DROP HOLD ")?;
                 self.operand(hold)?;
-                match force {
-                    true => self.put(" FORCE"),
-                    false => Ok(()),
-                }
+                if *force { self.put(" FORCE") } else { Ok(()) }
             }
             Statement::ShowWorkers => self.put("SHOW WORKERS"),
             Statement::ShowCluster => self.put("SHOW CLUSTER"),
@@ -264,9 +265,10 @@ impl Printer<'_, '_> {
                 self.dotted(name)
             }
             Statement::CreateUser(user) => {
-                let words = match user.if_not_exists {
-                    true => "CREATE USER IF NOT EXISTS",
-                    false => "CREATE USER",
+                let words = if user.if_not_exists {
+                    "CREATE USER IF NOT EXISTS"
+                } else {
+                    "CREATE USER"
                 };
                 self.with_name(words, &user.name)?;
                 self.password(user.password.as_ref())
@@ -275,10 +277,13 @@ impl Printer<'_, '_> {
                 self.with_name("ALTER USER", &user.name)?;
                 self.password(user.password.as_ref())
             }
-            Statement::DropUser { name, if_exists } => match if_exists {
-                true => self.with_name("DROP USER IF EXISTS", name),
-                false => self.with_name("DROP USER", name),
-            },
+            Statement::DropUser { name, if_exists } => {
+                if *if_exists {
+                    self.with_name("DROP USER IF EXISTS", name)
+                } else {
+                    self.with_name("DROP USER", name)
+                }
+            }
             Statement::ShowUsers => self.put("SHOW USERS"),
             Statement::Grant(grant) => self.grant("GRANT", grant, "TO"),
             Statement::Revoke(grant) => self.grant("REVOKE", grant, "FROM"),
@@ -295,15 +300,19 @@ impl Printer<'_, '_> {
                 self.scope(&token.scope)?;
                 (token.lifetime.iter()).try_for_each(|age| self.with_text(" EXPIRES IN", age))
             }
-            Statement::DropToken { name, if_exists } => match if_exists {
-                true => self.with_name("DROP TOKEN IF EXISTS", name),
-                false => self.with_name("DROP TOKEN", name),
-            },
+            Statement::DropToken { name, if_exists } => {
+                if *if_exists {
+                    self.with_name("DROP TOKEN IF EXISTS", name)
+                } else {
+                    self.with_name("DROP TOKEN", name)
+                }
+            }
             Statement::ShowTokens => self.put("SHOW TOKENS"),
             Statement::CreateChannel(create) => {
-                let words = match create.or_replace {
-                    true => "CREATE OR REPLACE NOTIFICATION CHANNEL",
-                    false => "CREATE NOTIFICATION CHANNEL",
+                let words = if create.or_replace {
+                    "CREATE OR REPLACE NOTIFICATION CHANNEL"
+                } else {
+                    "CREATE NOTIFICATION CHANNEL"
                 };
                 self.with_name(words, &create.name)?;
                 self.put(" AS ")?;
@@ -311,10 +320,13 @@ impl Printer<'_, '_> {
                 self.secret(&create.url)?;
                 self.options(&create.options)
             }
-            Statement::DropChannel { name, if_exists } => match if_exists {
-                true => self.with_name("DROP NOTIFICATION CHANNEL IF EXISTS", name),
-                false => self.with_name("DROP NOTIFICATION CHANNEL", name),
-            },
+            Statement::DropChannel { name, if_exists } => {
+                if *if_exists {
+                    self.with_name("DROP NOTIFICATION CHANNEL IF EXISTS", name)
+                } else {
+                    self.with_name("DROP NOTIFICATION CHANNEL", name)
+                }
+            }
             Statement::TestChannel(name) => self.with_name("TEST NOTIFICATION CHANNEL", name),
             Statement::ShowChannels => self.put("SHOW NOTIFICATION CHANNELS"),
             Statement::ShowNotifications => self.put("SHOW NOTIFICATIONS"),

@@ -203,7 +203,7 @@ impl Feed {
             Transport::Stream { stream, ahead } => {
                 if matches_all(control).await? {
                     let message = "synchronous_standby_names now matches every WAL sender";
-                    return Err(Fault::new(ErrorCode::Unavailable, message));
+                    return Err(Fault::unavailable(message));
                 }
                 stream.ping().await?;
                 *ahead = writer.take_stream(stream, ahead.take()).await?;
@@ -275,7 +275,7 @@ async fn enable_failover(
 
 fn several_servers() -> Fault {
     let message = "the member's address leads to more than one server";
-    Fault::new(ErrorCode::Unavailable, message).hint("use an address of the primary alone")
+    Fault::unavailable(message).hint("use an address of the primary alone")
 }
 
 async fn matches_all(control: &Session) -> Result<bool, Fault> {
@@ -309,7 +309,7 @@ impl WindowWriter<'_> {
                     Ok(event) => event?,
                     Err(_) if silence >= SILENCE_LIMIT => {
                         let message = format!("the server sent no changes for {SILENCE_LIMIT:?}");
-                        return Err(Fault::new(ErrorCode::Unavailable, message));
+                        return Err(Fault::unavailable(message));
                     }
                     Err(_) => {
                         // A second request would only queue behind the unanswered one.
@@ -361,7 +361,7 @@ impl WindowWriter<'_> {
         let Some(mut messages) = opening.await? else {
             // A new layer has moved the slot. The next attempt starts at that layer.
             let message = "the replication slot has moved past the follower";
-            return Err(Fault::new(ErrorCode::Unavailable, message));
+            return Err(Fault::unavailable(message));
         };
         // Read to the end, so that the session can be used again.
         let mut is_inside = true;
@@ -416,7 +416,7 @@ impl WindowWriter<'_> {
     async fn finish(mut self) -> Result<(), Fault> {
         if self.is_in_transaction {
             let message = "the change stream ends inside a transaction";
-            return Err(Fault::new(ErrorCode::Corrupted, message));
+            return Err(Fault::corrupted(message));
         }
         if !self.batch.is_empty() {
             self.flush().await?;

@@ -194,9 +194,10 @@ impl Observer {
         values: &mut BTreeMap<Oid, SequenceState>,
         end: &ReadEnd,
     ) -> bool {
-        let earlier = match end.is_behind {
-            true => BTreeSet::new(),
-            false => std::mem::take(&mut self.restarted),
+        let earlier = if end.is_behind {
+            BTreeSet::new()
+        } else {
+            std::mem::take(&mut self.restarted)
         };
         for (oid, now) in values.iter() {
             let is_descending = self.is_descending.get(oid) == Some(&true);
@@ -270,9 +271,10 @@ impl Observer {
 
 /// Returns whether a sequence would issue a number again that it had issued `before`.
 fn is_behind(now: SequenceState, before: SequenceState, is_descending: bool) -> bool {
-    match is_descending {
-        true => (before.0, now.1) < (now.0, before.1),
-        false => now < before,
+    if is_descending {
+        (before.0, now.1) < (now.0, before.1)
+    } else {
+        now < before
     }
 }
 

@@ -4,7 +4,7 @@
 //! weakest lock on the database, which makes the statement wait until the slot is free. The lock's
 //! transaction has neither an id nor a snapshot, and therefore does not hold back vacuum.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::time::Duration;
 
 use super::feed::Feed;
@@ -42,7 +42,7 @@ pub(super) async fn rest(
         if !control.query(DATABASE_IS_WANTED, &[]).await?.is_empty() {
             feed.release_slot(control).await?;
             let message = "a statement needs the database for itself, and the follower yields";
-            return Err(Fault::new(ErrorCode::Unavailable, message));
+            return Err(Fault::unavailable(message));
         }
         control.execute("COMMIT").await?;
         left -= pause;

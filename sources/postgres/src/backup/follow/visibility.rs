@@ -9,7 +9,7 @@
 //! * A restore as of an LSN needs every earlier commit. [`OpenWriters`] finds the position up to
 //!   which a description has seen them.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -69,8 +69,7 @@ pub(super) async fn wait_for_logged(
     let waited = tokio::time::timeout(VISIBLE_DEADLINE, waiting).await;
     waited.unwrap_or_else(|_| {
         let message = format!("a commit has not become visible within {VISIBLE_DEADLINE:?}");
-        Err(Fault::new(ErrorCode::Unavailable, message)
-            .hint("check the server's synchronous standbys"))
+        Err(Fault::unavailable(message).hint("check the server's synchronous standbys"))
     })
 }
 

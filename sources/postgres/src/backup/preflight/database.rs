@@ -193,9 +193,10 @@ async fn locks(
     if tables <= capacity.locks {
         return Ok(None);
     }
-    let (severity, about) = match tables / 2 > capacity.locks && !has_exclusions {
-        true => (Severity::Blocks, about_database(database)),
-        false => (Severity::Warning, "locks".to_owned()),
+    let (severity, about) = if tables / 2 > capacity.locks && !has_exclusions {
+        (Severity::Blocks, about_database(database))
+    } else {
+        (Severity::Warning, "locks".to_owned())
     };
     let finding = Finding::new(
         severity,
@@ -227,10 +228,14 @@ async fn sequences(
         }
         let (schema, name) = facts.name();
         let role = &session.info().user;
-        let of = ("SEQUENCE", schema, name);
-        report
-            .findings
-            .extend(relation::missing(of, facts.schema, facts.select, role));
+        report.findings.extend(relation::missing(
+            "SEQUENCE",
+            schema,
+            name,
+            facts.schema,
+            facts.select,
+            role,
+        ));
         if facts.is_elsewhere {
             let what = "it is unlogged, so only the primary has its value: it restarts when restored from a backup of a standby";
             let finding = Finding::new(Severity::Warning, facts.display_name(), what);

@@ -61,20 +61,25 @@ fn rights(facts: &RelationFacts, role: &str) -> Vec<Finding> {
     };
     let layout = &facts.layout;
     let access = &facts.access;
-    match is_locked {
-        true => missing(
-            ("TABLE", &layout.schema, &layout.name),
+    if is_locked {
+        missing(
+            "TABLE",
+            &layout.schema,
+            &layout.name,
             access.schema,
             access.select,
             role,
-        ),
-        false => Vec::new(),
+        )
+    } else {
+        Vec::new()
     }
 }
 
 /// Reports the privileges that the role lacks to read the named object.
 pub(crate) fn missing(
-    (kind, schema, name): (&str, &str, &str),
+    kind: &str,
+    schema: &str,
+    name: &str,
     may_use: bool,
     may_read: bool,
     role: &str,
@@ -175,9 +180,10 @@ fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
         WholeReason::ExtensionConfiguration => finding("it is an extension's configuration table"),
         WholeReason::ColumnForm => finding(&format!(
             "logical decoding and COPY use different formats for some columns ({})",
-            match facts.copy_only.is_empty() {
-                true => "in its key".to_owned(),
-                false => facts.copy_only.join(", "),
+            if facts.copy_only.is_empty() {
+                "in its key".to_owned()
+            } else {
+                facts.copy_only.join(", ")
             }
         )),
         WholeReason::NotOwner => finding("the role does not own it and cannot publish it")

@@ -137,7 +137,7 @@ impl DatabaseReport {
             let layout = &relation.layout;
             (layout.oid, layout.display_name(), relation.partition_of)
         });
-        let covered = covered((target, &self.name), &BTreeSet::new(), relations);
+        let covered = covered(target, &self.name, &BTreeSet::new(), relations);
         let relations = self.relations.iter();
         relations.filter(move |relation| covered.contains(&relation.layout.oid))
     }

@@ -321,12 +321,13 @@ async fn idle_slots(session: &Session) -> Result<Vec<Finding>, Fault> {
                 kept >> 20
             );
             let drop = format!("SELECT pg_drop_replication_slot({});", literal(&slot));
-            let mend = match slot.starts_with(PREFIX) {
-                true => format!(
+            let mend = if slot.starts_with(PREFIX) {
+format!(
                     "do not drop it while `holdfast hold list` shows its number on the cluster that created it; otherwise: {drop}"
-                ),
-                false => format!("{drop} -- if nobody needs it"),
-            };
+                )
+} else {
+format!("{drop} -- if nobody needs it")
+};
             Finding::new(
                 Severity::Warning,
                 format!("replication slot {slot}"),

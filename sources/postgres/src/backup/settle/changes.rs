@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_env::Env;
 use holdfast_source::{LayerWriter, Steps};
-use holdfast_types::{ErrorCode, Fault, Timestamp};
+use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -249,7 +249,7 @@ pub(super) async fn end(
 }
 
 fn lost() -> Fault {
-    Fault::new(ErrorCode::Internal, "a fold is unusable after an error")
+    Fault::internal("a fold is unusable after an error")
 }
 
 impl Times {

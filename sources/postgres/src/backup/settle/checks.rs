@@ -22,12 +22,11 @@ pub(super) async fn system_id(
     session: &Session,
     plan: &DatabasePlan,
 ) -> Result<u64, Fault> {
-    match plan.log.is_some() || plan.is_exact {
-        true => {
-            let mut asked = ReplicationSession::connect(&member.env, dsn).await?;
-            Ok(asked.identify().await?.system_id)
-        }
-        false => Ok(system(session).await?.0),
+    if plan.log.is_some() || plan.is_exact {
+        let mut asked = ReplicationSession::connect(&member.env, dsn).await?;
+        Ok(asked.identify().await?.system_id)
+    } else {
+        Ok(system(session).await?.0)
     }
 }
 
@@ -45,12 +44,12 @@ impl SettleContext<'_> {
         let sql =
             "SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
         let row = self.session.query_one(sql, &[]).await?;
-        match Oid(row.get(0)) == self.plan.database {
-            true => Ok(()),
-            false => Err(Fault::new(
-                ErrorCode::NotFound,
+        if Oid(row.get(0)) == self.plan.database {
+            Ok(())
+        } else {
+            Err(Fault::not_found(
                 "the database was dropped, and another one now has its name",
-            )),
+            ))
         }
     }
 
@@ -59,21 +58,21 @@ impl SettleContext<'_> {
         if system_id == self.plan.system_id {
             return Ok(());
         }
-        Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            "the member is not the same server as when the backup started",
+        Err(
+            Fault::precondition("the member is not the same server as when the backup started")
+                .hint("take the backup again"),
         )
-        .hint("take the backup again"))
     }
 
     /// Checks that every change since the start is still available.
     pub(super) async fn check(&self) -> Result<(), Fault> {
         self.check_database().await?;
         let Some(log) = &self.plan.log else {
-            return match self.plan.is_exact {
+            return if self.plan.is_exact {
                 // The snapshot will show its server.
-                true => Ok(()),
-                false => self.check_server(system(&self.session).await?.0),
+                Ok(())
+            } else {
+                self.check_server(system(&self.session).await?.0)
             };
         };
         let now = self.identity().await?;

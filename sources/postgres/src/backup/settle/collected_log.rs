@@ -77,7 +77,7 @@ impl SettleContext<'_> {
             let Some(slot) = slot.filter(|slot| slot.confirmed <= start) else {
                 let message =
                     format!("neither it nor the replication slot has the changes from {start}");
-                return Err(self.unusable_log(Fault::new(ErrorCode::NotFound, message)));
+                return Err(self.unusable_log(Fault::not_found(message)));
             };
             if slot.active_pid.is_none() {
                 window.end = start.plus(CHUNK.max(bytes / 8)).min(upto);
@@ -105,7 +105,7 @@ impl SettleContext<'_> {
             }
             if waited >= PATIENCE {
                 let message = format!("the follower has stored no changes for {PATIENCE:?}");
-                return Err(Fault::new(ErrorCode::Unavailable, message)
+                return Err(Fault::unavailable(message)
                     .hint("pause its job, so that this backup reads the replication slot itself"));
             }
             tokio::time::sleep(POLL).await;

@@ -287,9 +287,10 @@ async fn why(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
     let is_transient = TRANSIENT_MESSAGES
         .iter()
         .any(|sign| fault.message.contains(sign));
-    Ok(match is_transient {
-        true => ErrorCode::Unavailable,
-        false => fault.code,
+    Ok(if is_transient {
+        ErrorCode::Unavailable
+    } else {
+        fault.code
     })
 }
 

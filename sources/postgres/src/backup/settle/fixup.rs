@@ -127,12 +127,9 @@ pub async fn fix_up(
         let Some(relation) = batch.first().map(|entry| entry.version.relation) else {
             break;
         };
-        let layout = layouts.get(&relation).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::Internal,
-                format!("relation {relation} was not planned"),
-            )
-        })?;
+        let layout = layouts
+            .get(&relation)
+            .ok_or_else(|| Fault::internal(format!("relation {relation} was not planned")))?;
         let keys: Vec<_> = batch.into_iter().map(|entry| entry.version.key).collect();
         let is_new = read.insert(relation);
         if is_new {
@@ -174,7 +171,7 @@ pub async fn fix_up(
 }
 
 fn lost() -> Fault {
-    Fault::new(ErrorCode::Internal, "a sorter is unusable after an error")
+    Fault::internal("a sorter is unusable after an error")
 }
 
 /// Checks that a relation that this transaction has read or locked is still the one in its
@@ -311,10 +308,9 @@ async fn reread(
         return Ok(());
     }
     let missing = pending_keys.len();
-    Err(Fault::new(
-        ErrorCode::Internal,
-        format!("{missing} rows that were changed before the snapshot are missing from it"),
-    ))
+    Err(Fault::internal(format!(
+        "{missing} rows that were changed before the snapshot are missing from it"
+    )))
 }
 
 fn store(fixes: &mut Sorter, relation: Oid, rows: Vec<(Key, Tuple)>, f: Lsn) -> Result<(), Fault> {

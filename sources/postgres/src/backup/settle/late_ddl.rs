@@ -163,9 +163,10 @@ impl ColumnTypes {
             return Ok(());
         }
         let current = Self::read(now, self.oids.clone()).await?;
-        match self.marks.is_subset(&current.marks) {
-            true => Ok(()),
-            false => Err(altered("the type of a column")),
+        if self.marks.is_subset(&current.marks) {
+            Ok(())
+        } else {
+            Err(altered("the type of a column"))
         }
     }
 }

@@ -57,9 +57,10 @@ pub(super) async fn large_objects(
         let (Some(first), Some(last)) = (page.first(), page.last()) else {
             return Ok(bytes);
         };
-        let ranges = match by_pages {
-            true => vec![(first.oid, last.oid)],
-            false => each(&page),
+        let ranges = if by_pages {
+            vec![(first.oid, last.oid)]
+        } else {
+            each(&page)
         };
         after = last.oid;
         let writing = write(&session, by_pages, &ranges, part_size, &mut *layer_writer);
@@ -103,11 +104,12 @@ async fn chunks_of(
     by_pages: bool,
     (first, last): Numbers,
 ) -> Result<BoxStream<'_, Result<LargeObjectChunk, Fault>>, Fault> {
-    Ok(match by_pages {
-        true => large_objects::read_pages(session, first, last)
+    Ok(if by_pages {
+        large_objects::read_pages(session, first, last)
             .await?
-            .boxed(),
-        false => large_objects::read_object(session, first).boxed(),
+            .boxed()
+    } else {
+        large_objects::read_object(session, first).boxed()
     })
 }
 
@@ -228,9 +230,10 @@ impl ChunkWriter<'_> {
     }
 
     async fn flush(&mut self) -> Result<(), Fault> {
-        match self.block.is_empty() {
-            true => Ok(()),
-            false => self.layer_writer.tuples(self.block.split().freeze()).await,
+        if self.block.is_empty() {
+            Ok(())
+        } else {
+            self.layer_writer.tuples(self.block.split().freeze()).await
         }
     }
 }

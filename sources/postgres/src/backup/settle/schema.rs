@@ -79,9 +79,10 @@ impl<'a> SnapshotSchema<'a> {
         held: &HeldSnapshot,
         gaps: &Gaps,
     ) -> Result<Self, Fault> {
-        let digest = match settling.plan.log.is_some() && settling.backup.keeps_hold {
-            true => Box::pin(digest(settling, held, gaps)).await?,
-            false => None,
+        let digest = if settling.plan.log.is_some() && settling.backup.keeps_hold {
+            Box::pin(digest(settling, held, gaps)).await?
+        } else {
+            None
         };
         let parent = settling.window.parent_schema.as_ref();
         let same = parent.filter(|parent| Some(&parent.digest) == digest.as_ref());

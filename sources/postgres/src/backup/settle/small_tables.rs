@@ -153,9 +153,10 @@ impl SmallCopies {
                     {
                         continue;
                     }
-                    let object = match blocks.is_empty() {
-                        true => None,
-                        false => Some(writer.relation(layout.oid, blocks, layer_writer).await?),
+                    let object = if blocks.is_empty() {
+                        None
+                    } else {
+                        Some(writer.relation(layout.oid, blocks, layer_writer).await?)
                     };
                     self.bytes += sum.bytes.0;
                     let copy = SmallCopy {
@@ -187,17 +188,16 @@ impl SmallCopies {
             return Ok(());
         }
         let changes = stamps::changed_since(&settling.session, view.oldest_running).await?;
-        let stamps = match changes.is_empty() {
-            true => None,
-            false => {
-                let then = match settling.plan.log {
-                    Some(_) => Cow::Borrowed(&view.stamps),
-                    None => Cow::Owned(read_stamps(settling, held).await?),
-                };
-                let (publication, slot) = settling.hold_names();
-                let now = stamps::read(&settling.session, publication, slot).await?;
-                Some((then, now))
-            }
+        let stamps = if changes.is_empty() {
+            None
+        } else {
+            let then = match settling.plan.log {
+                Some(_) => Cow::Borrowed(&view.stamps),
+                None => Cow::Owned(read_stamps(settling, held).await?),
+            };
+            let (publication, slot) = settling.hold_names();
+            let now = stamps::read(&settling.session, publication, slot).await?;
+            Some((then, now))
         };
         let has_its_columns = |oid: &Oid| {
             let Some((then, now)) = &stamps else {

@@ -5,8 +5,8 @@ use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
 use holdfast_types::{
     ByteCount, ErrorCode, Fault, Hlc, MemberEnd, MissingObjects, Relation, TableName, Target,
 };
+use parking_lot::MutexGuard;
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 
 use super::checks::system_id;
 use super::{SettleContext, final_snapshot, late_ddl};
@@ -47,9 +47,10 @@ pub(super) async fn leave_out(
     }
     let present = databases(&session).await?;
     let is_there = present.iter().any(|it| it.oid == plan.database);
-    let why = match is_there {
-        true => fault.message,
-        false => "it was dropped while the backup was under way".to_owned(),
+    let why = if is_there {
+        fault.message
+    } else {
+        "it was dropped while the backup was under way".to_owned()
     };
     let name = plan.name.escape_debug();
     let what = format!("database {name} is not in the backup: {why}");
@@ -102,7 +103,7 @@ pub(super) async fn record(
 impl SettleContext<'_> {
     /// Returns the relations that cannot be read under the current snapshot.
     pub(super) fn unread(&self) -> MutexGuard<'_, BTreeMap<Oid, UnreadRelation>> {
-        self.unread.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unread.lock()
     }
 
     /// Omits a relation that failed, unless the error is transient or not specific to the relation.

@@ -5,8 +5,9 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_source::{LayerWriter, TupleWriter};
 use holdfast_types::{ErrorCode, Fault, RowSum};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
@@ -139,9 +140,10 @@ fn pieces(
         let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
         // Page ranges need the built-in heap, and cannot be combined with a table's own row filter.
         let has_pages = layout.handling != Handling::Whole(WholeReason::AccessMethod);
-        let ranges = match has_pages && layout.filter.is_none() {
-            true => pages::plan(heap, total, view.page_bytes),
-            false => vec![PageRange::ALL],
+        let ranges = if has_pages && layout.filter.is_none() {
+            pages::plan(heap, total, view.page_bytes)
+        } else {
+            vec![PageRange::ALL]
         };
         let is_cut = ranges.len() > 1;
         let bytes = total / ranges.len().max(1) as u64;
@@ -171,12 +173,8 @@ impl CopyPool<'_> {
             return Ok((relation_part.place, CopiedPart::default()));
         }
         let copy_stream = lock(&self.idle).pop();
-        let mut copy_stream = copy_stream.ok_or_else(|| {
-            Fault::new(
-                ErrorCode::Internal,
-                "more parts are being read than there are streams",
-            )
-        })?;
+        let mut copy_stream = copy_stream
+            .ok_or_else(|| Fault::internal("more parts are being read than there are streams"))?;
         let session = match copy_stream.session.take() {
             Some(session) => session,
             None => settling.member.data(&settling.plan.name).await?,
@@ -280,5 +278,5 @@ fn sum_of(forms: &RowForms, rows: &Bytes, columns: usize) -> Result<RowSum, Faul
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

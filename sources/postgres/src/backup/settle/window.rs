@@ -2,7 +2,7 @@
 //! layer.
 
 use holdfast_source::LoggedBackup;
-use holdfast_types::{ErrorCode, Fault, Relation, TargetIndex};
+use holdfast_types::{Fault, Relation, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -45,10 +45,10 @@ impl Window {
         if plan.log.as_ref().is_some_and(|log| log.continues) {
             let parent = DatabaseCatalog::find(&backup.parent, plan.database)?;
             let mut parent = parent.ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::InvalidArgument,
-                    format!("the parent's catalog of database {} is missing", plan.name),
-                )
+                Fault::invalid(format!(
+                    "the parent's catalog of database {} is missing",
+                    plan.name
+                ))
             })?;
             window.parent_schema = ParentSchema::take(&mut parent);
             for entry in parent.relations {

@@ -8,6 +8,7 @@
 
 use super::*;
 use crate::server::layout::{Column, FileNode, WholeReason};
+use holdfast_types::ErrorCode;
 use std::path::PathBuf;
 
 /// The properties of a PostgreSQL 15 database.

@@ -1,7 +1,7 @@
 //! The JSON of catalog files and the objects that they name. Errors never quote the content.
 
 use bytes::Bytes;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use serde::de::{DeserializeOwned, Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserializer, Serialize};
 use std::fmt;
@@ -10,10 +10,7 @@ use std::fmt;
 pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, Fault> {
     match serde_json::to_vec(value) {
         Ok(bytes) => Ok(bytes.into()),
-        Err(_) => Err(Fault::new(
-            ErrorCode::Internal,
-            "a catalog cannot be encoded as JSON",
-        )),
+        Err(_) => Err(Fault::internal("a catalog cannot be encoded as JSON")),
     }
 }
 
@@ -59,15 +56,15 @@ impl<'de, T: DeserializeOwned> Visitor<'de> for &mut FieldSearch<T> {
 
 fn unreadable(error: &serde_json::Error) -> Fault {
     let (line, column) = (error.line(), error.column());
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("a catalog cannot be read: line {line}, column {column}"),
-    )
+    Fault::corrupted(format!(
+        "a catalog cannot be read: line {line}, column {column}"
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     #[test]
     fn a_field_is_found_at_the_top_level_only() {

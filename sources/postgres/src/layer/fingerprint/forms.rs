@@ -8,7 +8,7 @@ use crate::server::layout::Layout;
 use crate::server::session::Session;
 use crate::server::text_row::ask;
 use crate::server::tuple::{Field, Tuple, fields_of};
-use holdfast_types::{ErrorCode, Fault, RowSum};
+use holdfast_types::{Fault, RowSum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -123,9 +123,10 @@ impl RowForms {
                 let shapes = layout.columns.iter().enumerate().map(|(number, column)| {
                     let oid = of_column.get(&(place, number));
                     let oid = oid.ok_or_else(|| missing(schema, table, &column.name))?;
-                    Ok(match column.as_text {
-                        true => ValueShape::Plain,
-                        false => shape(*oid, &types, 0),
+                    Ok(if column.as_text {
+                        ValueShape::Plain
+                    } else {
+                        shape(*oid, &types, 0)
                     })
                 });
                 Ok(Self {
@@ -153,9 +154,12 @@ impl RowForms {
             shapes: layout
                 .columns
                 .iter()
-                .map(|column| match column.as_text {
-                    true => ValueShape::Plain,
-                    false => shape(column.type_oid.0, &types, 0),
+                .map(|column| {
+                    if column.as_text {
+                        ValueShape::Plain
+                    } else {
+                        shape(column.type_oid.0, &types, 0)
+                    }
                 })
                 .collect(),
             key: layout.key.clone(),
@@ -191,12 +195,8 @@ impl RowForms {
         if self.shapes.iter().all(ValueShape::is_plain) {
             return self.add_plain(sum, row, key);
         }
-        let malformed = || {
-            Fault::new(
-                ErrorCode::Corrupted,
-                "a value does not match the format of its column's type",
-            )
-        };
+        let malformed =
+            || Fault::corrupted("a value does not match the format of its column's type");
         let mut values = Vec::with_capacity(self.shapes.len());
         for (field, shape) in fields_of(row).zip(&self.shapes) {
             values.push(match field {
@@ -223,15 +223,12 @@ impl RowForms {
 }
 
 fn missing(schema: &str, table: &str, column: &str) -> Fault {
-    Fault::new(
-        ErrorCode::NotFound,
-        format!(
-            "{}.{} has no column {}",
-            schema.escape_debug(),
-            table.escape_debug(),
-            column.escape_debug()
-        ),
-    )
+    Fault::not_found(format!(
+        "{}.{} has no column {}",
+        schema.escape_debug(),
+        table.escape_debug(),
+        column.escape_debug()
+    ))
 }
 
 /// Quotes a string literal. This also works in sessions whose encoding is not UTF-8.

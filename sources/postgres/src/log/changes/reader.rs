@@ -193,10 +193,7 @@ impl SlotMessages {
         };
         let Some(row) = row else { return Ok(None) };
         let Some(Field::Value(data)) = row.fields().nth(COLUMNS - 1) else {
-            return Err(Fault::new(
-                ErrorCode::Corrupted,
-                "the change stream has an empty message",
-            ));
+            return Err(Fault::corrupted("the change stream has an empty message"));
         };
         Ok(Some(row.bytes().slice_ref(data)))
     }
@@ -294,8 +291,7 @@ impl ChangeStream {
         if self.translator.is_between_transactions() {
             Ok(None)
         } else {
-            Err(Fault::new(
-                ErrorCode::Corrupted,
+            Err(Fault::corrupted(
                 "the change stream ends inside a transaction",
             ))
         }

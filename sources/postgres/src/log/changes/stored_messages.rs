@@ -7,7 +7,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
-use holdfast_types::{ErrorCode, Fault, Timestamp};
+use holdfast_types::{Fault, Timestamp};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -196,7 +196,7 @@ impl CollectedMessages {
 }
 
 fn cut_off() -> Fault {
-    Fault::new(ErrorCode::Corrupted, "a message of the log is cut off")
+    Fault::corrupted("a message of the log is cut off")
 }
 
 #[cfg(test)]
@@ -204,6 +204,7 @@ mod tests {
     use futures::{StreamExt, stream};
 
     use super::*;
+    use holdfast_types::ErrorCode;
 
     /// The time of a commit whose message says 0.
     const EPOCH: u64 = 946_684_800_000_000;

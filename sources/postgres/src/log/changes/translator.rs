@@ -1,6 +1,6 @@
 //! Translates change log messages into events for the planned layouts.
 
-use holdfast_types::{ErrorCode, Fault, Timestamp};
+use holdfast_types::{Fault, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl Translator {
     /// Translates a message, and returns its event if it has one.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if the message is out of order.
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the message is out of order.
     pub fn translate(&mut self, message: Message) -> Result<Option<Event>, Fault> {
         match message {
             Message::Begin { commit, time, xid } => self.begin(commit, time, xid),
@@ -304,10 +304,7 @@ fn tuple(layout: &Layout, cells: &[Cell], old: Option<&OldRow>) -> Result<Tuple,
 }
 
 fn out_of_order_error(why: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("the change stream is out of order: {why}"),
-    )
+    Fault::corrupted(format!("the change stream is out of order: {why}"))
 }
 
 #[cfg(test)]
@@ -316,6 +313,7 @@ mod tests {
     use crate::server::layout::{Column, FileNode, Handling};
     use crate::server::pgoutput;
     use bytes::Bytes;
+    use holdfast_types::ErrorCode;
 
     const TABLE: Oid = Oid(7);
     const INT: Oid = Oid(23);

@@ -6,7 +6,7 @@
 //! in passes over the sorted file. A row that one pass cannot resolve is looked up under its old
 //! key in the next.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ impl History {
     /// at most `memory` bytes. Blocking.
     ///
     /// # Errors
-    /// The disk is full or fails. [`ErrorCode::Corrupted`] if the versions contradict each other.
+    /// The disk is full or fails. [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the versions contradict each other.
     pub fn as_of(&self, end: Lsn, directory: &str, memory: usize) -> Result<StateAtCommit, Fault> {
         let sorter = |keep| Sorter::new(keep, self.run.disk(), directory, memory);
         let mut out = Resolution {
@@ -303,8 +303,7 @@ fn complete(row: Tuple, source: ValueOrigin) -> RowState {
 }
 
 fn contradiction(why: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("the changes in the change log are inconsistent: {why}"),
-    )
+    Fault::corrupted(format!(
+        "the changes in the change log are inconsistent: {why}"
+    ))
 }

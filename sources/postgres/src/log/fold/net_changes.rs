@@ -1,6 +1,6 @@
 //! The result of a fold of last versions.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -115,7 +115,7 @@ impl NetChanges {
     /// copied in full. Blocking.
     ///
     /// # Errors
-    /// The disk is full or fails. [`ErrorCode::Internal`] if a row is still incomplete.
+    /// The disk is full or fails. [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if a row is still incomplete.
     pub fn overlay(self, mut fixes: Sorter, replaced: &BTreeSet<Oid>) -> Result<Self, Fault> {
         fixes.adopt(self.run)?;
         let run = fixes.finish(|entry| {
@@ -123,13 +123,10 @@ impl NetChanges {
                 return Ok(false);
             }
             match &entry.op {
-                Op::Put { row, .. } if !row.is_whole() => Err(Fault::new(
-                    ErrorCode::Internal,
-                    format!(
-                        "a changed row of relation {} was not read again",
-                        entry.version.relation
-                    ),
-                )),
+                Op::Put { row, .. } if !row.is_whole() => Err(Fault::internal(format!(
+                    "a changed row of relation {} was not read again",
+                    entry.version.relation
+                ))),
                 Op::Put { .. } | Op::Delete => Ok(true),
             }
         })?;

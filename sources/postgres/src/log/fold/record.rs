@@ -1,7 +1,7 @@
 //! A fold's entries and their file encoding.
 
 use bytes::{BufMut, Bytes};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use crate::log::changes::ChangePosition;
 use crate::log::key::Key;
@@ -107,12 +107,8 @@ pub(super) fn encode<'a>(version: &Version, op: &'a Op, out: &mut Vec<u8>) -> &'
 
 /// Decodes an entry, without its length prefix.
 pub(super) fn decode(bytes: &[u8]) -> Result<Entry, Fault> {
-    decode_parts(bytes).ok_or_else(|| {
-        Fault::new(
-            ErrorCode::Corrupted,
-            "a scratch file of the change log was modified externally",
-        )
-    })
+    decode_parts(bytes)
+        .ok_or_else(|| Fault::corrupted("a scratch file of the change log was modified externally"))
 }
 
 fn decode_parts(mut rest: &[u8]) -> Option<Entry> {

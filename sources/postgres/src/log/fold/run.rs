@@ -183,10 +183,7 @@ impl RunReader {
 }
 
 fn changed(path: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("{path} was modified externally"),
-    )
+    Fault::corrupted(format!("{path} was modified externally"))
 }
 
 pub(super) fn disk_fault(path: &str, error: &io::Error) -> Fault {

@@ -1,6 +1,6 @@
 //! Tracks when relations were truncated.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::KeepVersions;
@@ -73,10 +73,9 @@ impl Truncations {
             self.count += usize::from(known.insert(truncation.position, truncated).is_none());
         }
         if self.count > MAX_TRUNCATIONS {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!("tables were truncated more than {MAX_TRUNCATIONS} times"),
-            )
+            return Err(Fault::unsupported(format!(
+                "tables were truncated more than {MAX_TRUNCATIONS} times"
+            ))
             .hint("take incremental backups more often"));
         }
         Ok(())

@@ -148,9 +148,10 @@ async fn blocking(session: &Session, waiter: i32) -> Result<Vec<Blocker>, Fault>
 
 fn overdue(what: &str, blockers: &[Blocker]) -> Fault {
     let names: Vec<String> = blockers.iter().take(5).map(Blocker::to_string).collect();
-    let names = match names.is_empty() {
-        true => "unknown".to_owned(),
-        false => names.join("; "),
+    let names = if names.is_empty() {
+        "unknown".to_owned()
+    } else {
+        names.join("; ")
     };
     Fault::new(ErrorCode::DeadlineExceeded, format!("{what}, and the deadline passed: {names}"))
         .hint("end these transactions (commit or roll back prepared ones), or try again when they have ended")

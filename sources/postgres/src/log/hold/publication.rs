@@ -145,10 +145,9 @@ pub async fn publish(
     match kind(session, publication).await? {
         Some(true) => {}
         Some(false) => {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("publication {publication} already exists, and Holdfast did not create it"),
-            )
+            return Err(Fault::precondition(format!(
+                "publication {publication} already exists, and Holdfast did not create it"
+            ))
             .hint("drop it, or rename it"));
         }
         // Partitions are backed up as separate relations, so changes must name them and not their
@@ -218,10 +217,11 @@ async fn drop_tables(
     }
     let kept = kept.iter().filter(|state| state.reachable);
     let kept: Vec<String> = kept.map(|state| PublishedTable::of(state).name).collect();
-    let what = match kept.is_empty() {
-        false => format!("TABLE {}", kept.join(", ")),
+    let what = if kept.is_empty() {
         // This rewrites the publication's row, so it counts as a different publication.
-        true => "(publish = 'insert, update, delete, truncate')".to_owned(),
+        "(publish = 'insert, update, delete, truncate')".to_owned()
+    } else {
+        format!("TABLE {}", kept.join(", "))
     };
     let sql = format!(
         "{}ALTER PUBLICATION {publication} SET {what}",
@@ -255,7 +255,7 @@ pub(crate) async fn unpublish(
         }
     }
     let what = format!("relation {relation} cannot be removed from the publication");
-    Err(Fault::new(ErrorCode::Unavailable, what))
+    Err(Fault::unavailable(what))
 }
 
 /// Whether a relation is still published through the same row of `pg_publication_rel`.

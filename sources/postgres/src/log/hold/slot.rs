@@ -174,9 +174,7 @@ pub(crate) async fn verify_present(
     let state = state(session, slot).await?;
     let is_same = (now.system_id, now.timeline) == (then.system_id, then.timeline);
     if is_same && session.info().in_recovery {
-        return Err(Fault::new(
-            ErrorCode::Unavailable,
-            "the address currently points to a standby, but the required WAL is kept on the primary",
+        return Err(Fault::unavailable("the address currently points to a standby, but the required WAL is kept on the primary",
         )
         .hint("to back up the standby instead, take a full backup of it"));
     }

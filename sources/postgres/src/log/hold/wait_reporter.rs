@@ -2,8 +2,9 @@
 
 use holdfast_env::Clock;
 use holdfast_source::{Notes, Steps};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Blocker, HoldWait};
@@ -58,7 +59,7 @@ impl WaitReporter {
     /// Returns the blockers whose wait has become long, each only once.
     fn long<'a>(&self, blockers: &'a [Blocker]) -> impl Iterator<Item = &'a Blocker> {
         let now = self.clock.monotonic();
-        let mut waited = self.waited.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waited = self.waited.lock();
         let mut still = BTreeMap::new();
         let mut long = Vec::new();
         for blocker in blockers {
@@ -88,7 +89,7 @@ mod tests {
         }
 
         fn monotonic(&self) -> Duration {
-            *self.1.lock().expect("not poisoned")
+            *self.1.lock()
         }
     }
 
@@ -103,7 +104,7 @@ mod tests {
             who: format!("role r{xid}"),
         };
         let tell = |second, xids: &[u32]| {
-            *clock.1.lock().expect("not poisoned") = Duration::from_secs(second);
+            *clock.1.lock() = Duration::from_secs(second);
             reporter.tell(&HoldWait::ForWriters(
                 xids.iter().copied().map(blocker).collect(),
             ));

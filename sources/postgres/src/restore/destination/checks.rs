@@ -88,7 +88,7 @@ impl WorkDatabase {
         }
         let keys = format!("UNION ALL {CONFIGURATION_KEYS}");
         commit_asynchronously(session).await?;
-        self.take_away(session, (MAY_REFUSE, &keys), running_paths)
+        self.take_away(session, MAY_REFUSE, &keys, running_paths)
             .await?;
         self.marks.flush(session, "checks taken away").await
     }
@@ -106,7 +106,7 @@ impl WorkDatabase {
         )
         .await?;
         // The checks that call functions are already gone.
-        if self.take_away(&session, ("", ""), &BTreeMap::new()).await? {
+        if self.take_away(&session, "", "", &BTreeMap::new()).await? {
             return Ok(true);
         }
         // Another load may have just removed the check, so each load gets one more try.
@@ -125,7 +125,8 @@ impl WorkDatabase {
     async fn take_away(
         &self,
         session: &Session,
-        (condition, keys): (&str, &str),
+        condition: &str,
+        keys: &str,
         running_paths: &BTreeMap<(String, String), String>,
     ) -> Result<bool, Fault> {
         let context = "cannot postpone check constraints until the rows are loaded";
@@ -214,9 +215,10 @@ impl WorkDatabase {
             let lookup = match lookups.get(&format!("{LOOKUP}{number}")) {
                 Some(note) => {
                     let (path, uses): (Option<String>, _) = from_json(note.as_bytes())?;
-                    match mark.ends_with("/add") {
-                        true => Lookup::of_check(path.as_ref(), uses),
-                        false => Lookup::under(path.as_ref()),
+                    if mark.ends_with("/add") {
+                        Lookup::of_check(path.as_ref(), uses)
+                    } else {
+                        Lookup::under(path.as_ref())
                     }
                 }
                 None => Lookup::default(),
@@ -230,9 +232,10 @@ impl WorkDatabase {
             };
             if !done.contains(&step.mark) {
                 progress.started(&step.name);
-                let (session, refusal) = match mark.ends_with("/validate") {
-                    true => (&validator, StepFallback::NotValid),
-                    false => (&session, StepFallback::Missing),
+                let (session, refusal) = if mark.ends_with("/validate") {
+                    (&validator, StepFallback::NotValid)
+                } else {
+                    (&session, StepFallback::Missing)
                 };
                 self.make(session, &step, refusal, progress).await?;
             }

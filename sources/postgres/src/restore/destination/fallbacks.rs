@@ -10,7 +10,7 @@ use crate::schema::{Lookup, Step, UniqueIndex, unique_index};
 use crate::server::identifier::{literal, quote};
 use crate::server::session::{Session, sql_state};
 use crate::server::text_row::{ask, run};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use tokio_postgres::error::SqlState;
 
 /// The prefix of the marks that record rejections until the restore ends.
@@ -127,9 +127,10 @@ impl WorkDatabase {
         }
         let may_be_missing = refusal == StepFallback::MissingWithRows && is_rejection(&fault);
         if step.holds_rows && !may_be_missing {
-            return Err(match fault.is_retryable() {
-                true => Fault::new(ErrorCode::FailedPrecondition, fault.message),
-                false => fault,
+            return Err(if fault.is_retryable() {
+                Fault::precondition(fault.message)
+            } else {
+                fault
             });
         }
         if refusal == StepFallback::Partial && statements(&step.sql).len() > 1 {
@@ -318,14 +319,15 @@ impl WorkDatabase {
         let is_unique = session.info().superuser;
         if let Err(fault) = build(session, &context, index, is_unique).await {
             run(session, &context, "ROLLBACK").await?;
-            return match fault.is_retryable() {
-                true => Err(fault),
-                false => Ok(false),
+            return if fault.is_retryable() {
+                Err(fault)
+            } else {
+                Ok(false)
             };
         }
         let keys = count_shared_keys(session, &context, index).await?;
-        let (what, mend) = match is_unique {
-            true => (
+        let (what, mend) = if is_unique {
+            (
                 format!(
                     "{}: {keys} keys are in more than one row, as at the source; it is restored as it was, and refuses new duplicates only",
                     step.name
@@ -334,8 +336,9 @@ impl WorkDatabase {
                     "delete the surplus rows of {}, then REINDEX INDEX {}",
                     index.table, index.index
                 ),
-            ),
-            false => (
+            )
+        } else {
+            (
                 format!(
                     "{} is missing: {keys} keys are in more than one row, as at the source; an index without UNIQUE is in its place",
                     step.name
@@ -346,7 +349,7 @@ impl WorkDatabase {
                     index.index,
                     step.mend()
                 ),
-            ),
+            )
         };
         let kind = if is_unique { AS_IT_WAS } else { LEFT_OUT };
         let problem = self.problem(kind, &step.mark, &what, &mend, progress)?;
@@ -436,9 +439,10 @@ fn tell(
         });
         return Ok(());
     }
-    match mark.starts_with(LESS) {
-        true => progress.difference(what, mend),
-        false => progress.problem(what, mend),
+    if mark.starts_with(LESS) {
+        progress.difference(what, mend)
+    } else {
+        progress.problem(what, mend)
     }
 }
 
@@ -462,9 +466,10 @@ fn closed_policy(sql: &str) -> Option<String> {
     let clauses = [" USING (", " WITH CHECK ("];
     let end = clauses.iter().filter_map(|clause| sql.find(clause)).min()?;
     let head = sql.get(..end)?;
-    let clause = match head.contains(" FOR INSERT") {
-        true => "WITH CHECK (false)",
-        false => "USING (false)",
+    let clause = if head.contains(" FOR INSERT") {
+        "WITH CHECK (false)"
+    } else {
+        "USING (false)"
     };
     Some(format!("{head} {clause};\n"))
 }
@@ -497,9 +502,10 @@ async fn drop_with_readers(session: &Session, view: &str) -> Result<String, Faul
     );
     let rows = ask(session, "cannot list views", &sql).await?;
     let list = rows.first().map(|row| row.text(0)).unwrap_or_default();
-    Ok(match list.is_empty() {
-        true => String::new(),
-        false => format!("DROP VIEW {list};\n"),
+    Ok(if list.is_empty() {
+        String::new()
+    } else {
+        format!("DROP VIEW {list};\n")
     })
 }
 

@@ -10,7 +10,7 @@ use crate::schema::globals::DatabaseFacts;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::Session;
 use crate::server::text_row::{ask, run};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 const CONTEXT: &str = "cannot restore into the existing database";
 
@@ -47,7 +47,7 @@ impl DatabaseRestore {
                 "database {shown} does not exist, and the restoring role may not create databases"
             );
             let hint = "create an empty database of that name, or ALTER ROLE … CREATEDB";
-            return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(hint));
+            return Err(Fault::precondition(message).hint(hint));
         }
         let session = self.work_db.open().await?;
         if !is_occupied(&session, &self.sign()).await? && !target.is_vacant(name).await? {
@@ -55,10 +55,9 @@ impl DatabaseRestore {
         }
         let there = DatabaseFacts::capture(&session).await?;
         if let Some(why) = other_encoding(&self.facts, &there) {
-            return Err(Fault::new(
-                ErrorCode::FailedPrecondition,
-                format!("cannot restore into database {shown}: {why}"),
-            )
+            return Err(Fault::precondition(format!(
+                "cannot restore into database {shown}: {why}"
+            ))
             .hint("recreate it with the backup's encoding"));
         }
         let order = other_order(&self.facts, &there).map(|order| format!("; {order}"));
@@ -150,13 +149,10 @@ impl Target {
                 break;
             }
             if now == before {
-                return Err(Fault::new(
-                    ErrorCode::FailedPrecondition,
-                    format!(
-                        "cannot empty the database again: {} cannot be dropped",
-                        now.concat()
-                    ),
-                ));
+                return Err(Fault::precondition(format!(
+                    "cannot empty the database again: {} cannot be dropped",
+                    now.concat()
+                )));
             }
             for row in objects {
                 let Some(sql) = drop_statement(&row.text(0), &row.text(1)) else {

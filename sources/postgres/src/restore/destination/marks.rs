@@ -225,9 +225,10 @@ pub(crate) async fn commit_asynchronously(session: &Session) -> Result<(), Fault
 /// Rolls back a transaction that a cancelled call left open. Sends nothing if there is none, to
 /// avoid a warning in the server's log.
 pub(crate) async fn leave_transaction(session: &Session) -> Result<(), Fault> {
-    match session.may_be_in_transaction() {
-        true => run(session, "cannot end a transaction", "ROLLBACK").await,
-        false => Ok(()),
+    if session.may_be_in_transaction() {
+        run(session, "cannot end a transaction", "ROLLBACK").await
+    } else {
+        Ok(())
     }
 }
 

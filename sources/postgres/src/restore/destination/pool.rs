@@ -3,7 +3,8 @@
 use futures::future::{BoxFuture, try_join_all};
 use futures::{FutureExt, TryFutureExt};
 use holdfast_types::Fault;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::vec::IntoIter;
 
 /// The items of one session: a first one of its own, then those that no other session has taken.
@@ -17,7 +18,7 @@ impl<T> Iterator for SessionItems<T> {
 
     fn next(&mut self) -> Option<T> {
         self.first.take().or_else(|| {
-            let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut shared = self.shared.lock();
             shared.next()
         })
     }
@@ -49,7 +50,6 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_types::ErrorCode;
 
     /// The items that each session got. Sessions yield after every item.
     async fn distribute(sessions: usize, count: u32) -> Vec<Vec<u32>> {
@@ -60,12 +60,12 @@ mod tests {
                 own.push(item);
                 tokio::task::yield_now().await;
             }
-            all.lock().expect("not poisoned").push(own);
+            all.lock().push(own);
             Ok(())
         };
         let outcome = run_on_sessions(sessions, 0..count, run_session).await;
         assert_eq!(outcome, Ok(()));
-        let mut all = all.lock().expect("not poisoned").clone();
+        let mut all = all.lock().clone();
         all.sort();
         all
     }
@@ -80,7 +80,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_failure_does_not_wait_for_the_other_sessions() {
-        let fault = &Fault::new(ErrorCode::Unavailable, "the session was lost");
+        let fault = &Fault::unavailable("the session was lost");
         let run_session = |mut items: SessionItems<u32>| async move {
             match items.next() {
                 Some(0) => std::future::pending().await,

@@ -197,7 +197,7 @@ impl TableRestore {
         self.stages
             .get(schema)
             .map(String::as_str)
-            .ok_or_else(|| Fault::new(ErrorCode::Internal, "a schema has no staging schema"))
+            .ok_or_else(|| Fault::internal("a schema has no staging schema"))
     }
 
     /// Gives a table's indexes, sequences and statistics objects names that are unused in the

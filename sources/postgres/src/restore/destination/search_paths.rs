@@ -6,7 +6,7 @@ use crate::schema::{Step, Uses};
 use crate::server::identifier::literal;
 use crate::server::session::{Session, sql_state};
 use crate::server::text_row::{ask, run};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 /// The first major version that builds indexes and refreshes materialised views under its own
 /// search path.
@@ -46,7 +46,7 @@ pub(crate) async fn make(
     {
         return Ok(());
     }
-    Err(refusal.unwrap_or_else(|| Fault::new(ErrorCode::Internal, "a step has no search path")))
+    Err(refusal.unwrap_or_else(|| Fault::internal("a step has no search path")))
 }
 
 async fn begin(
@@ -119,11 +119,8 @@ async fn make_under(
     if uses.is_met_by(&uses_in_current_transaction(session).await?) {
         return run(session, context, "COMMIT").await;
     }
-    Err(Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!("{context}: {CHANGED}"),
-    )
-    .hint("create it manually, with the statement from SHOW BACKUP SCHEMAS"))
+    Err(Fault::precondition(format!("{context}: {CHANGED}"))
+        .hint("create it manually, with the statement from SHOW BACKUP SCHEMAS"))
 }
 
 /// The message for an object whose text does not name its operators, and that would resolve to

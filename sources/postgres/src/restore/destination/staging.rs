@@ -23,7 +23,7 @@ use crate::server::layout::{Layout, Oid};
 use crate::server::lock_capacity::explain;
 use crate::server::session::{Purpose, Session};
 use crate::server::text_row::{ask, run};
-use holdfast_types::{ErrorCode, Fault, RestoreOptions};
+use holdfast_types::{Fault, RestoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -198,13 +198,11 @@ impl TableRestore {
 
     /// Returns the plan for the definitions that were stored when the tables were prepared.
     async fn steps(&self, session: &Session) -> Result<Plan, Fault> {
-        let damaged = || Fault::new(ErrorCode::Corrupted, "the table definitions are damaged");
-        let hex = self.stored(session).await?.ok_or_else(|| {
-            Fault::new(
-                ErrorCode::FailedPrecondition,
-                "the table definitions were not prepared",
-            )
-        })?;
+        let damaged = || Fault::corrupted("the table definitions are damaged");
+        let hex = self
+            .stored(session)
+            .await?
+            .ok_or_else(|| Fault::precondition("the table definitions were not prepared"))?;
         let mut bytes = Vec::with_capacity(hex.len() / 2);
         for pair in hex.as_bytes().chunks(2) {
             let digits = std::str::from_utf8(pair).map_err(|_| damaged())?;
@@ -423,14 +421,11 @@ impl TableRestore {
                 table.to_schema == *schema && !names.contains(&table.to_name)
             };
             if let Some(table) = tables.find(is_gone) {
-                return Err(Fault::new(
-                    ErrorCode::NotFound,
-                    format!(
-                        "the partly restored table {}.{} is gone",
-                        table.to_schema.escape_debug(),
-                        table.to_name.escape_debug()
-                    ),
-                ));
+                return Err(Fault::not_found(format!(
+                    "the partly restored table {}.{} is gone",
+                    table.to_schema.escape_debug(),
+                    table.to_name.escape_debug()
+                )));
             }
         }
         Ok(())

@@ -82,12 +82,13 @@ impl WorkDatabase {
         let marks = marks.map(|step| self.marks.statement(&step.mark, None));
         // A sequence has no tablespace of its own, and must not inherit that of the preceding
         // table.
-        let statements = steps
-            .iter()
-            .map(|step| match step.sql.starts_with(TABLESPACE) {
-                true => step.sql.clone(),
-                false => format!("{TABLESPACE} = '';\n{}", step.sql),
-            });
+        let statements = steps.iter().map(|step| {
+            if step.sql.starts_with(TABLESPACE) {
+                step.sql.clone()
+            } else {
+                format!("{TABLESPACE} = '';\n{}", step.sql)
+            }
+        });
         let sql: Vec<String> = marks.chain(statements).collect();
         let sql = format!("BEGIN;\n{path}{}\nCOMMIT", sql.join("\n"));
         match run(session, context, &sql).await {

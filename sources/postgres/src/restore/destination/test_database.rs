@@ -10,7 +10,7 @@ use crate::restore::finish::publish::end_sessions;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::Session;
 use crate::server::text_row::{ask, run};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 /// Returns the mark in a hidden database's name, if it is the name of a scratch database.
 pub(crate) fn mark_in(name: &str) -> Option<i32> {
@@ -36,8 +36,7 @@ impl Target {
             "database {} lacks the mark of this restore test, and is left alone",
             name.escape_debug()
         );
-        Err(Fault::new(ErrorCode::FailedPrecondition, message)
-            .hint("if nobody needs it, drop it yourself"))
+        Err(Fault::precondition(message).hint("if nobody needs it, drop it yourself"))
     }
 
     /// Drops a scratch database, if it exists.

@@ -13,8 +13,9 @@ use crate::server::identifier::literal;
 use crate::server::session::{Purpose, Session};
 use crate::server::text_row::{ask, run};
 use holdfast_types::{Fault, ScratchMark};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The number of tables per query.
 const TABLES_PER_QUERY: usize = 500;
@@ -98,7 +99,7 @@ impl WorkDatabase {
     }
 
     pub(crate) fn spare_sessions(&self) -> MutexGuard<'_, Vec<Session>> {
-        (self.spare_sessions.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.spare_sessions.lock()
     }
 
     /// Opens a session for computing derived data, such as materialised views. It must not parse a

@@ -2,9 +2,10 @@
 //! contents with the loaded rows.
 
 use futures::TryFutureExt;
-use holdfast_types::{ErrorCode, Fault, RowSum};
+use holdfast_types::{Fault, RowSum};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio_postgres::types::Type;
 
 use crate::layer::fingerprint::{RowForms, fingerprint};
@@ -155,14 +156,11 @@ async fn compare_one(
     if is_same {
         return Ok(());
     }
-    Err(Fault::new(
-        ErrorCode::Corrupted,
-        format!(
-            "table {}: {} rows were loaded, but the target's rows differ from them",
-            layout.display_name().escape_debug(),
-            loaded.rows.0
-        ),
-    )
+    Err(Fault::corrupted(format!(
+        "table {}: {} rows were loaded, but the target's rows differ from them",
+        layout.display_name().escape_debug(),
+        loaded.rows.0
+    ))
     .hint("something else wrote to the target: cancel this restore and start it again"))
 }
 
@@ -218,13 +216,10 @@ pub(crate) fn compare(
     if same_rows && entry.sum.is_none_or(|sum| sum == *loaded) {
         return Ok(());
     }
-    Err(Fault::new(
-        ErrorCode::Corrupted,
-        format!(
-            "table {}: {} rows were loaded, but they differ from the rows that were backed up",
-            relation.layout.display_name().escape_debug(),
-            loaded.rows.0
-        ),
-    )
+    Err(Fault::corrupted(format!(
+        "table {}: {} rows were loaded, but they differ from the rows that were backed up",
+        relation.layout.display_name().escape_debug(),
+        loaded.rows.0
+    ))
     .hint("cancel this restore, verify the backup, and restore an earlier layer if it is damaged"))
 }

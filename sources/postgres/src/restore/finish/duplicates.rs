@@ -53,9 +53,10 @@ pub(crate) async fn count_shared_keys(
         conditions.push(format!("pg_catalog.num_nulls({keys}) = 0"));
     }
     conditions.extend(row.maybe(1).map(|predicate| format!("({predicate})")));
-    let conditions = match conditions.is_empty() {
-        true => "true".to_owned(),
-        false => conditions.join(" AND "),
+    let conditions = if conditions.is_empty() {
+        "true".to_owned()
+    } else {
+        conditions.join(" AND ")
     };
     let sql = format!(
         "SELECT pg_catalog.count(*) FROM (SELECT FROM ONLY {} WHERE {conditions} GROUP BY {keys} HAVING pg_catalog.count(*) > 1) AS shared",

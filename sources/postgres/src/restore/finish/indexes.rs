@@ -11,8 +11,8 @@ use crate::server::session::{Session, sql_state};
 use crate::server::text_row::{ask, run};
 use futures::future::join;
 use holdfast_types::Fault;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -225,7 +225,7 @@ struct RunningSteps(Mutex<BTreeMap<i32, (String, u64)>>);
 
 impl RunningSteps {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, (String, u64)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Reports the progress of index builds until `over` fires. A failure to read the progress is

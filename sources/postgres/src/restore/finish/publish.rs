@@ -72,9 +72,10 @@ impl DatabaseRestore {
             return Ok(None);
         }
         let name = self.free_name(session).await?;
-        Ok(Some(match name == self.name {
-            true => "replaces the empty database of that name".to_owned(),
-            false => self.explain_name(name),
+        Ok(Some(if name == self.name {
+            "replaces the empty database of that name".to_owned()
+        } else {
+            self.explain_name(name)
         }))
     }
 
@@ -99,13 +100,10 @@ impl DatabaseRestore {
 
     /// Builds the error for a restored database that was dropped externally.
     pub(crate) fn gone(&self) -> Fault {
-        Fault::new(
-            ErrorCode::NotFound,
-            format!(
-                "the partly restored database {} is gone",
-                self.name.escape_debug()
-            ),
-        )
+        Fault::not_found(format!(
+            "the partly restored database {} is gone",
+            self.name.escape_debug()
+        ))
     }
 
     /// Returns the name under which the database was published, if it was.

@@ -133,12 +133,13 @@ impl RelatedObjects {
         let notes = &restore.notes;
         for schema in self.schemas.keys() {
             let schema = schema.escape_debug();
-            notes.add(match are_as_they_were {
-                true => format!("schema {schema} was missing: it is recreated with its privileges"),
-                false => format!(
+            notes.add(if are_as_they_were {
+format!("schema {schema} was missing: it is recreated with its privileges")
+} else {
+format!(
                     "schema {schema} was missing: it is recreated without its original owner and privileges"
-                ),
-            });
+                )
+});
         }
         let (mut keys, mut others) = (Vec::new(), Vec::new());
         for key in &self.keys {
@@ -242,9 +243,12 @@ impl ForeignKey {
         );
         let rows = ask(session, CONTEXT, &sql).await?;
         let table = rows.first();
-        Ok(table.map(|partitioned| match partitioned.flag(0) {
-            true => self.whole.as_str(),
-            false => self.apart.as_str(),
+        Ok(table.map(|partitioned| {
+            if partitioned.flag(0) {
+                self.whole.as_str()
+            } else {
+                self.apart.as_str()
+            }
         }))
     }
 }

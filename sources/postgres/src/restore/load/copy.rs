@@ -104,18 +104,10 @@ pub async fn load_noted(
         return Ok(LoadOutcome::AlreadyLoaded);
     }
     let context = format!("cannot load {}.{}", target.schema, target.table);
-    let loaded = match target.is_lenient {
-        true => {
-            Box::pin(copy_leniently(
-                session,
-                (marks, part),
-                target,
-                rows,
-                &context,
-            ))
-            .await
-        }
-        false => copy(session, target, rows, &context).await,
+    let loaded = if target.is_lenient {
+        Box::pin(copy_leniently(session, marks, part, target, rows, &context)).await
+    } else {
+        copy(session, target, rows, &context).await
     };
     match loaded {
         Ok(rows) => {
@@ -356,8 +348,5 @@ pub(super) fn without_values(fault: Fault) -> Fault {
         _ => return fault,
     };
     let place = fault.message.split(':').next().unwrap_or_default();
-    Fault::new(
-        ErrorCode::FailedPrecondition,
-        format!("{place}: {why} ({state})"),
-    )
+    Fault::precondition(format!("{place}: {why} ({state})"))
 }

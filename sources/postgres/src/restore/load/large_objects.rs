@@ -4,7 +4,7 @@
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{ErrorCode, Fault, RestoreOptions};
+use holdfast_types::{Fault, RestoreOptions};
 use std::collections::BTreeSet;
 
 use super::large_object_writer::load_large_objects;
@@ -140,12 +140,7 @@ fn for_roles(
 }
 
 fn chunk(row: &Tuple) -> Result<LargeObjectChunk, Fault> {
-    let malformed = || {
-        Fault::new(
-            ErrorCode::Corrupted,
-            "a chunk of a large object is malformed",
-        )
-    };
+    let malformed = || Fault::corrupted("a chunk of a large object is malformed");
     let mut fields = row.fields();
     let (Some(Field::Value(mut oid)), Some(Field::Value(mut offset)), Some(Field::Value(bytes))) =
         (fields.next(), fields.next(), fields.next())

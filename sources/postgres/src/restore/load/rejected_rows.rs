@@ -58,9 +58,10 @@ impl Marks {
         session: &Session,
         fault: &Fault,
     ) -> Result<bool, Fault> {
-        match is_check_violation(fault) {
-            true => self.are_checks_deferred(session).await,
-            false => Ok(is_rejection(fault)),
+        if is_check_violation(fault) {
+            self.are_checks_deferred(session).await
+        } else {
+            Ok(is_rejection(fault))
         }
     }
 }
@@ -74,7 +75,8 @@ pub(crate) fn is_check_violation(fault: &Fault) -> bool {
 /// is halved until the rejected rows are found. Returns the number of rows loaded.
 pub(super) async fn copy_leniently(
     session: &Session,
-    (marks, part): (&Marks, &str),
+    marks: &Marks,
+    part: &str,
     target: &LoadTarget,
     blocks: impl Stream<Item = Result<RowBlock, Fault>> + Send,
     context: &str,

@@ -222,7 +222,7 @@ impl Restorer {
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
         let loaded = self.load_all_of(restore, database, range, layer_reader, progress);
-        self.put_checks_off(restore, database, (None, range), loaded.await)
+        self.put_checks_off(restore, database, None, range, loaded.await)
             .await
     }
 
@@ -265,9 +265,10 @@ impl Restorer {
                 continue;
             }
             let GroupTotals { read, sum } = loader.load(group).await?;
-            let written = match restore.options.schema_only {
-                true => ByteCount(0),
-                false => sum.bytes,
+            let written = if restore.options.schema_only {
+                ByteCount(0)
+            } else {
+                sum.bytes
             };
             let next = groups.peek().map(|next| next.bound());
             let next = next.filter(|next| range.contains(next));

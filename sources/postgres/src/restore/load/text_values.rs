@@ -2,7 +2,7 @@
 //! accepts.
 
 use bytes::{Buf, Bytes, BytesMut};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use super::copy::{LoadTarget, RowBlock};
 use crate::server::identifier::{literal, qualified};
@@ -41,7 +41,7 @@ impl BinaryFormat {
             Self::Int2Vector => vector(value, |rest| rest.try_get_i16().ok().map(i64::from)),
             Self::OidVector => vector(value, |rest| rest.try_get_u32().ok().map(i64::from)),
         };
-        text.ok_or_else(|| Fault::new(ErrorCode::Corrupted, "a vector value is cut short"))
+        text.ok_or_else(|| Fault::corrupted("a vector value is cut short"))
     }
 }
 

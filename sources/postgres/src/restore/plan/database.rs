@@ -98,9 +98,10 @@ impl RestoredDatabase<'_> {
             ));
         }
         differences.extend(self.target.without_tablespace(&self.facts.tablespace));
-        vec![match differences.is_empty() {
-            true => Finding::restored(object),
-            false => Finding::changed(object, differences.join("; ")),
+        vec![if differences.is_empty() {
+            Finding::restored(object)
+        } else {
+            Finding::changed(object, differences.join("; "))
         }]
     }
 
@@ -135,9 +136,10 @@ impl RestoredDatabase<'_> {
         let refused = answers.iter().filter(|(_, reason)| reason.is_some());
         let refused = refused.map(|(id, _)| *id).filter(|id| !vital.contains(id));
         let refused: BTreeSet<EntryId> = refused.collect();
-        let missing = match refused.is_empty() {
-            true => BTreeSet::new(),
-            false => self.archive.with_dependents(refused.clone()),
+        let missing = if refused.is_empty() {
+            BTreeSet::new()
+        } else {
+            self.archive.with_dependents(refused.clone())
         };
         let findings = entries.iter().filter_map(|entry| {
             let found = finding(self, entry, vital.contains(&entry.id), &answers)?;

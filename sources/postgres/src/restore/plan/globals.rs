@@ -53,9 +53,10 @@ pub(crate) async fn plan_globals(
         let all: Vec<&str> = tried.iter().map(|it| it.sql.as_str()).collect();
         let is_refused = attempt(session, CONTEXT, &all.join(";\n")).await?.is_some();
         for (statement, tried) in roles.into_iter().zip(&tried) {
-            let fault = match is_refused {
-                true => attempt(session, CONTEXT, &tried.sql).await?,
-                false => None,
+            let fault = if is_refused {
+                attempt(session, CONTEXT, &tried.sql).await?
+            } else {
+                None
             };
             let name = &statement.name;
             match fault {
@@ -66,9 +67,10 @@ pub(crate) async fn plan_globals(
                 // The statement refers to a role that was rejected.
                 Some(fault) if !refused.is_empty() && fault.code == ErrorCode::NotFound => {}
                 Some(fault) => {
-                    let object = match name.starts_with("role ") {
-                        true => format!("a part of {name}"),
-                        false => name.clone(),
+                    let object = if name.starts_with("role ") {
+                        format!("a part of {name}")
+                    } else {
+                        name.clone()
                     };
                     let found = Finding::missing(object, reason(CONTEXT, &fault));
                     missing.push(found.help(without_secrets(&statement.sql)));
@@ -98,17 +100,18 @@ pub(crate) async fn plan_globals(
     findings.extend(missing);
     for tablespace in &globals.tablespaces {
         let object = format!("tablespace {}", tablespace.name.escape_debug());
-        findings.push(match there.contains(&tablespace.name) {
-            true => Finding::remark(object, THERE),
-            // Whether the tablespace can be created is only known, and noted, when it is tried.
-            false => Finding::remark(
+        findings.push(if there.contains(&tablespace.name) {
+Finding::remark(object, THERE)
+} else {
+// Whether the tablespace can be created is only known, and noted, when it is tried.
+Finding::remark(
                 object,
                 format!(
                     "created if its directory {} is usable; otherwise the default tablespace is used",
                     tablespace.location.escape_debug()
                 ),
-            ),
-        });
+            )
+});
         let name = tablespace.name.clone();
         target.tablespaces.entry(name).or_insert(true);
     }

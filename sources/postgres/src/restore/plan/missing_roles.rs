@@ -78,9 +78,10 @@ fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> 
             Some(Token::Name(name)) if name == "public" => return None,
             Some(Token::Name(name)) => {
                 end = at(&tokens);
-                match exists(&name) {
-                    true => kept.push(text.get(from..end)?.trim()),
-                    false => missing.push(name),
+                if exists(&name) {
+                    kept.push(text.get(from..end)?.trim())
+                } else {
+                    missing.push(name)
                 }
             }
             // An unquoted word in the list means all roles.
@@ -92,12 +93,11 @@ fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> 
     if missing.is_empty() {
         return None;
     }
-    let definition = match kept.is_empty() {
-        true => None,
-        false => {
-            let (head, tail) = (text.get(..start)?, text.get(end..)?);
-            Some(format!("{head} {}{tail}", kept.join(", ")))
-        }
+    let definition = if kept.is_empty() {
+        None
+    } else {
+        let (head, tail) = (text.get(..start)?, text.get(end..)?);
+        Some(format!("{head} {}{tail}", kept.join(", ")))
     };
     Some(Cut {
         missing,

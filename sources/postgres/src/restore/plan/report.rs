@@ -1,7 +1,7 @@
 //! Presents a restore plan's findings as a dry run's report, as one error, or as job notes.
 
 use holdfast_source::{CheckFinding, CheckLevel, LayerReader, LoggedRestore, MemberCheck};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::RestorePlan;
@@ -45,13 +45,14 @@ impl RestorePlan<'_> {
         if unnamed > 0 {
             list.push(format!("and {unnamed} more, which a dry run lists"));
         }
-        let fault = Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!("the backup cannot be restored here: {}", list.join("; ")),
-        );
-        Err(match hints.is_empty() {
-            true => fault,
-            false => fault.hint(hints.join("; ")),
+        let fault = Fault::precondition(format!(
+            "the backup cannot be restored here: {}",
+            list.join("; ")
+        ));
+        Err(if hints.is_empty() {
+            fault
+        } else {
+            fault.hint(hints.join("; "))
         })
     }
 

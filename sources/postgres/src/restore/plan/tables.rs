@@ -250,13 +250,16 @@ impl TableRestore {
         let database = self.work_db.database.escape_debug();
         let needed = archive.entries.iter();
         let needed = needed.filter(|entry| entry.kind() == Kind::Extension);
-        let findings = needed.map(|entry| match there.contains(&entry.name) {
-            true => Finding::remark(entry.display_name(), THERE),
-            false => Finding::blocks(
-                entry.display_name(),
-                format!("the tables need it, but database {database} does not have it"),
-                format!("run CREATE EXTENSION {} there first", quote(&entry.name)),
-            ),
+        let findings = needed.map(|entry| {
+            if there.contains(&entry.name) {
+                Finding::remark(entry.display_name(), THERE)
+            } else {
+                Finding::blocks(
+                    entry.display_name(),
+                    format!("the tables need it, but database {database} does not have it"),
+                    format!("run CREATE EXTENSION {} there first", quote(&entry.name)),
+                )
+            }
         });
         Ok(findings.collect())
     }

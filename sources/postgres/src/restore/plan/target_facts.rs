@@ -91,13 +91,12 @@ impl TargetFacts {
         let mut extensions = BTreeMap::new();
         // Reading the files of all versions is slow, and a superuser may create any extension
         // anyway.
-        let sql = match info.superuser {
-            true => "SELECT name, default_version, false FROM pg_catalog.pg_available_extensions",
-            false => {
-                "SELECT e.name, e.default_version, bool_and(v.superuser AND NOT v.trusted) \
+        let sql = if info.superuser {
+            "SELECT name, default_version, false FROM pg_catalog.pg_available_extensions"
+        } else {
+            "SELECT e.name, e.default_version, bool_and(v.superuser AND NOT v.trusted) \
                  FROM pg_catalog.pg_available_extensions AS e JOIN pg_catalog.pg_available_extension_versions AS v USING (name) \
                  GROUP BY 1, 2"
-            }
         };
         for row in ask(session, CONTEXT, sql).await? {
             let extension = AvailableExtension {

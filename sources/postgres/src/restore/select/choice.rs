@@ -28,13 +28,10 @@ pub(crate) fn choose(
         let is_match =
             |(_, layer): &&(Oid, &LayerCatalog)| layer.catalog.facts.name == name.as_str();
         all.iter().find(is_match).copied().ok_or_else(|| {
-            Fault::new(
-                ErrorCode::NotFound,
-                format!(
-                    "the backup has no database {}",
-                    name.as_str().escape_debug()
-                ),
-            )
+            Fault::not_found(format!(
+                "the backup has no database {}",
+                name.as_str().escape_debug()
+            ))
             .hint("list its contents with `holdfast backups show`")
         })
     };
@@ -55,13 +52,12 @@ pub(crate) fn choose(
         }
         let old = DatabaseName::from(layer.catalog.facts.name.clone());
         let name = restore.databases.get(&old).unwrap_or(&old);
-        let into = match restore.into_existing {
-            false => TargetDatabase::New(None),
-            true => {
-                let tables = layer.catalog.relations.iter();
-                let tables = tables.filter(|entry| is_table(entry));
-                TargetDatabase::Existing(tables.map(|entry| staged(&entry.layout, None)).collect())
-            }
+        let into = if restore.into_existing {
+            let tables = layer.catalog.relations.iter();
+            let tables = tables.filter(|entry| is_table(entry));
+            TargetDatabase::Existing(tables.map(|entry| staged(&entry.layout, None)).collect())
+        } else {
+            TargetDatabase::New(None)
         };
         chosen.push((oid, name.as_str().to_owned(), into));
     }
@@ -104,18 +100,16 @@ fn choose_tables<'a>(
         let is_covered = |entry: &&RelationEntry| {
             is_table(entry) && requested.covers(&name_of(&requested.database, entry))
         };
-        let mut found: Vec<&RelationEntry> = match requested.is_pattern() {
-            true => (layer.catalog.relations.iter().filter(is_covered)).collect(),
-            false => (known.relations.get(&requested.table).cloned()).unwrap_or_default(),
+        let mut found: Vec<&RelationEntry> = if requested.is_pattern() {
+            (layer.catalog.relations.iter().filter(is_covered)).collect()
+        } else {
+            (known.relations.get(&requested.table).cloned()).unwrap_or_default()
         };
         if found.is_empty() {
-            return Err(Fault::new(
-                ErrorCode::NotFound,
-                format!(
-                    "the backup has no table {}",
-                    requested.to_string().escape_debug()
-                ),
-            )
+            return Err(Fault::not_found(format!(
+                "the backup has no table {}",
+                requested.to_string().escape_debug()
+            ))
             .hint(
                 "name tables as database.schema.table, or database.schema.* for a whole schema",
             ));
@@ -132,7 +126,7 @@ fn choose_tables<'a>(
                 "table {} belongs to an extension, and cannot be restored by itself",
                 name.escape_debug()
             );
-            return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(
+            return Err(Fault::precondition(message).hint(
                 "restore the whole database under another name, and copy the rows from there",
             ));
         }
@@ -170,9 +164,10 @@ fn choose_tables<'a>(
                     table.to_name = with_ending(&table.to_name, ending);
                 }
             }
-            let into = match restore.into_existing {
-                true => TargetDatabase::Existing(tables),
-                false => TargetDatabase::New(Some(tables.iter().map(|table| table.oid).collect())),
+            let into = if restore.into_existing {
+                TargetDatabase::Existing(tables)
+            } else {
+                TargetDatabase::New(Some(tables.iter().map(|table| table.oid).collect()))
             };
             (oid, database, into)
         })
@@ -243,13 +238,10 @@ fn place_table(
     let staged = staged(&entry.layout, new.as_ref().map(|new| new.table.as_str()));
     let is_renamed = (&staged.schema, &staged.name) != (&staged.to_schema, &staged.to_name);
     if is_renamed && !restore.into_existing {
-        return Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
-                "table {} cannot be renamed when it is restored into a new database",
-                name.to_string().escape_debug()
-            ),
-        )
+        return Err(Fault::unsupported(format!(
+            "table {} cannot be renamed when it is restored into a new database",
+            name.to_string().escape_debug()
+        ))
         .hint("restore it into an existing database, or under its own name"));
     }
     Ok((database.clone(), staged))
@@ -264,9 +256,10 @@ fn beside_parent(layout: &Layout, parent: &StagedTable) -> StagedTable {
         None => layout.name.clone(),
     };
     StagedTable {
-        to_schema: match moved {
-            true => parent.to_schema.clone(),
-            false => layout.schema.clone(),
+        to_schema: if moved {
+            parent.to_schema.clone()
+        } else {
+            layout.schema.clone()
         },
         to_name,
         ..staged(layout, None)
@@ -296,7 +289,7 @@ fn renamed(
     };
     let table = table.ok_or_else(|| {
         let message = format!("{old} cannot be renamed to {new}");
-        Fault::new(ErrorCode::InvalidArgument, message).hint(
+        Fault::invalid(message).hint(
             "move all tables of a schema to another schema, or all tables of a database to \
              another database",
         )

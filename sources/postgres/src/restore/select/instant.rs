@@ -40,12 +40,13 @@ impl InstantPosition {
         }
         if !catalog.history {
             let is_new = !catalog.continues && newest.layer > 0;
-            return Ok(Self::Outside(match is_new {
-                true => "new in the layer".to_owned(),
-                false => format!(
+            return Ok(Self::Outside(if is_new {
+                "new in the layer".to_owned()
+            } else {
+                format!(
                     "the layer from {} to {} has no history, so only its end can be restored",
                     catalog.start, catalog.end
-                ),
+                )
             }));
         }
         let upto = match as_of {
@@ -110,9 +111,10 @@ pub(super) fn seen_after(as_of: Position, before: &DatabaseCatalog) -> Option<Ti
 }
 
 fn describe_undated(first: Lsn, before: Timestamp) -> String {
-    let time = match before == Timestamp::default() {
-        true => String::new(),
-        false => format!(", at {before},"),
+    let time = if before == Timestamp::default() {
+        String::new()
+    } else {
+        format!(", at {before},")
     };
     format!(
         "it applied replicated transactions around that time, and their local times are not recorded; \

@@ -4,7 +4,7 @@
 //! newest layer's schema. That is exact for the objects without a gap, and the others are refused.
 
 use holdfast_source::{LayerReader, LogReader, LoggedRestore};
-use holdfast_types::{AsOf, ErrorCode, Fault, HeldRows, Hlc, Position, SegmentId, Timestamp};
+use holdfast_types::{AsOf, Fault, HeldRows, Hlc, Position, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -101,9 +101,10 @@ impl LogRestore<'_> {
         let mut plans = Vec::new();
         // Check everything first, because reading the log can take long.
         for selected in databases.iter() {
-            plans.push(match self.is_upper_bound() {
-                true => Box::pin(self.choose_point(selected)).await?,
-                false => Box::pin(self.check(selected, &mut unknown)).await?,
+            plans.push(if self.is_upper_bound() {
+                Box::pin(self.choose_point(selected)).await?
+            } else {
+                Box::pin(self.check(selected, &mut unknown)).await?
             });
         }
         unknown.refuse_from_log(self.as_of)?;
@@ -218,9 +219,10 @@ impl LogRestore<'_> {
         while low < high {
             let middle = low.midpoint(high);
             let state = SegmentState::read(self.log, database, segments[middle]).await?;
-            match finder.has_lasting_gap(&state)? {
-                true => high = middle,
-                false => low = middle + 1,
+            if finder.has_lasting_gap(&state)? {
+                high = middle
+            } else {
+                low = middle + 1
             }
         }
         // That segment may cover a table up to its drop, and those before may lack a sequence.
@@ -286,17 +288,16 @@ impl LogRestore<'_> {
         );
         // The end of another database's log is no time that the user chose.
         let point = self.restore.job_options.log_point.iter();
-        match point
+        if point
             .flat_map(|it| &it.segments)
             .any(|(.., id)| id.until == time)
         {
-            true => self.restore.notes.add(what),
-            false => {
-                let later = segments
-                    .last()
-                    .map(|id| format!("restore AS OF {} to get them", id.until));
-                self.restore.notes.problem(what, later.as_deref())?;
-            }
+            self.restore.notes.add(what)
+        } else {
+            let later = segments
+                .last()
+                .map(|id| format!("restore AS OF {} to get them", id.until));
+            self.restore.notes.problem(what, later.as_deref())?;
         }
         Ok(Some(end))
     }
@@ -317,7 +318,7 @@ impl LogRestore<'_> {
         };
         if upto.0 > state.end {
             let message = "the restore point lies after the segment that was chosen for it";
-            return Err(Fault::new(ErrorCode::Internal, message));
+            return Err(Fault::internal(message));
         }
         if !self.restore.options.reads_rows() {
             segments.clear();
@@ -340,8 +341,15 @@ impl LogRestore<'_> {
         let (rows, ranges) = state_at(&scratch, history, upto).await?;
         self.restore.steps.clear();
         let changed = stream.unplanned().cloned().collect();
-        let log = (self.log, segments.as_slice());
-        short_lived_partitions::check_log(selected, log, (&state, changed), unknown).await?;
+        short_lived_partitions::check_log(
+            selected,
+            self.log,
+            segments.as_slice(),
+            &state,
+            changed,
+            unknown,
+        )
+        .await?;
         for entry in rows
             .reshaped()
             .keys()

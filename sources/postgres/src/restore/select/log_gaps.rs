@@ -215,7 +215,7 @@ impl<'a> GapFinder<'a> {
             }
         }
         if let Some(source) = &self.source {
-            let new = new_databases(base, (&source.databases, &source.missing), now)?;
+            let new = new_databases(base, &source.databases, &source.missing, now)?;
             let exclude = &self.selected.without.patterns;
             for name in new.into_iter().filter(|name| !exclude.has_database(name)) {
                 found.insert(format!("database {name}"), NEW.to_owned());

@@ -10,9 +10,10 @@
 use futures::TryStreamExt;
 use holdfast_env::Env;
 use holdfast_source::LayerReader;
-use holdfast_types::{ErrorCode, Fault, RowSum};
+use holdfast_types::{Fault, RowSum};
+use parking_lot::Mutex;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use super::{Base, SelectedDatabase, SelectedRelation};
 use crate::layer::fingerprint::RowForms;
@@ -151,7 +152,7 @@ impl RelationChanges {
         }
         let columns = self.layout.columns.len();
         let (mut kept, mut key_bytes) = (BlockRemainder::of(bytes), Vec::new());
-        let mut touched = self.touched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut touched = self.touched.lock();
         for range in rows {
             let row = parse(bytes, range, columns)?;
             let key = Key::of(&row, &self.layout.key)?;
@@ -270,7 +271,7 @@ impl<'a> BlockRemainder<'a> {
 }
 
 fn outside() -> Fault {
-    Fault::new(ErrorCode::Corrupted, "a row lies outside its block")
+    Fault::corrupted("a row lies outside its block")
 }
 
 /// Parses one row of a block.
@@ -416,9 +417,10 @@ fn origins(scratch: &ScratchDir, rows: &NetChanges) -> Result<Option<ChangedKeys
             op: Op::Put { row, origin: None },
         })?;
     }
-    Ok(match any {
-        true => Some(fold.finish()?.touched()?),
-        false => None,
+    Ok(if any {
+        Some(fold.finish()?.touched()?)
+    } else {
+        None
     })
 }
 
@@ -473,8 +475,5 @@ impl ChangedParts {
 }
 
 fn contradiction(why: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("the layers of a relation are inconsistent: {why}"),
-    )
+    Fault::corrupted(format!("the layers of a relation are inconsistent: {why}"))
 }

@@ -37,16 +37,23 @@ pub(super) fn check_layer(
     let newest = &selected.newest()?.catalog;
     let changed = newest.unplanned.iter();
     let changed = changed.filter(|it| selected.upto.is_none_or(|upto| it.first < upto));
-    let states = (before, newest.partitions.as_slice());
-    add_unrecorded(selected, named(changed), states, unknown)
+    add_unrecorded(
+        selected,
+        named(changed),
+        before,
+        newest.partitions.as_slice(),
+        unknown,
+    )
 }
 
 /// Adds the partitions that may have existed at a restore point in the last of `segments`. `state`
 /// describes that segment, and `changed` comes from the log up to the point.
 pub(super) async fn check_log(
     selected: &SelectedDatabase,
-    (log, segments): (&dyn LogReader, &[SegmentId]),
-    (state, changed): (&SegmentState, Vec<UnplannedRelation>),
+    log: &dyn LogReader,
+    segments: &[SegmentId],
+    state: &SegmentState,
+    changed: Vec<UnplannedRelation>,
     unknown: &mut UnknownObjects,
 ) -> Result<(), Fault> {
     if partitioned_tables(selected)?.is_empty() {
@@ -68,8 +75,13 @@ pub(super) async fn check_log(
             seen.extend(table.map(|table| (oid, (table.schema, table.name))));
         }
     }
-    let states = (base, state.description.schema.partitions.as_slice());
-    add_unrecorded(selected, seen, states, unknown)
+    add_unrecorded(
+        selected,
+        seen,
+        base,
+        state.description.schema.partitions.as_slice(),
+        unknown,
+    )
 }
 
 fn named<'a>(changed: impl Iterator<Item = &'a UnplannedRelation>) -> SeenPartitions {
@@ -82,7 +94,8 @@ fn named<'a>(changed: impl Iterator<Item = &'a UnplannedRelation>) -> SeenPartit
 fn add_unrecorded(
     selected: &SelectedDatabase,
     mut seen: SeenPartitions,
-    (earlier, partitions): (&DatabaseCatalog, &[(Oid, Oid)]),
+    earlier: &DatabaseCatalog,
+    partitions: &[(Oid, Oid)],
     unknown: &mut UnknownObjects,
 ) -> Result<(), Fault> {
     let Some(then) = &earlier.definitions else {

@@ -103,7 +103,7 @@ impl SkippedObjects {
                 without.relations.insert(layout.oid);
             }
         }
-        without.use_patterns(exclude, &patterns, (database, &archive), names);
+        without.use_patterns(exclude, &patterns, database, &archive, names);
         if without.skips_cron {
             without.skip_cron(&archive, newest);
         }
@@ -132,7 +132,8 @@ impl SkippedObjects {
         &mut self,
         exclude: &holdfast_types::Exclusions,
         patterns: &ExclusionPatterns,
-        (database, archive): (&'a str, &'a Archive),
+        database: &'a str,
+        archive: &'a Archive,
         mut names: Vec<[&'a str; 3]>,
     ) {
         let relations = archive.entries.iter().filter(|entry| is_relation(entry));

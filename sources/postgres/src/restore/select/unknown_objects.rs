@@ -187,8 +187,14 @@ impl UnknownObjects {
             self.add(name, "definitions", &why);
             return Ok(());
         }
-        let which = (chosen.as_ref(), &without.entries);
-        let changes = DefinitionChanges::between(before, newest, which, layer_reader).await?;
+        let changes = DefinitionChanges::between(
+            before,
+            newest,
+            chosen.as_ref(),
+            &without.entries,
+            layer_reader,
+        )
+        .await?;
         for (object, why) in changes.named_without(&named) {
             self.add(name, &object, why);
         }
@@ -274,7 +280,8 @@ impl DefinitionChanges {
     async fn between(
         before: &LayerCatalog,
         newest: &LayerCatalog,
-        (chosen, without): (Option<&BTreeSet<Oid>>, &BTreeSet<EntryId>),
+        chosen: Option<&BTreeSet<Oid>>,
+        without: &BTreeSet<EntryId>,
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
         let archive = async |layer: &LayerCatalog| {

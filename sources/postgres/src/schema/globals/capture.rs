@@ -5,7 +5,7 @@ use super::{Globals, Membership, ResultSettings, Role, Tablespace};
 use crate::schema::pg_dump::text;
 use crate::server::session::Session;
 use crate::server::text_row::{TextRow, ask};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 /// Settings as a JSON list of `name=value`.
 const SETTINGS: &str = "array_to_json(s.setconfig)";
@@ -32,7 +32,7 @@ fn parse_rights(answer: &TextRow, column: usize) -> Result<Option<Vec<Grant>>, F
         let (Some(grantable), Some(right), Some(grantee)) =
             (parts.next(), parts.next(), parts.next())
         else {
-            return Err(Fault::new(ErrorCode::Internal, "malformed privileges"));
+            return Err(Fault::internal("malformed privileges"));
         };
         grants.push(Grant {
             grantee: grantee.strip_prefix('+').map(str::to_owned),
@@ -65,7 +65,7 @@ pub(crate) async fn server_major(session: &Session) -> Result<u32, Fault> {
     )
     .await?;
     rows.first()
-        .ok_or_else(|| Fault::new(ErrorCode::Internal, "no server version"))?
+        .ok_or_else(|| Fault::internal("no server version"))?
         .number(0)
 }
 
@@ -199,12 +199,9 @@ impl DatabaseFacts {
             rights("d.datacl")
         );
         let rows = ask(session, "cannot read the database's settings", &sql).await?;
-        let row = rows.first().ok_or_else(|| {
-            Fault::new(
-                ErrorCode::Internal,
-                "the database has no row in pg_database",
-            )
-        })?;
+        let row = rows
+            .first()
+            .ok_or_else(|| Fault::internal("the database has no row in pg_database"))?;
         Ok(Self {
             name: row.text(0),
             owner: row.text(1),
@@ -221,9 +218,12 @@ impl DatabaseFacts {
             allow_connections: row.flag(10),
             connection_limit: row.number(11)?,
             is_template: row.flag(12),
-            comment: row.maybe(13).map(|text| match row.text(2) == "SQL_ASCII" {
-                true => from_digits(text),
-                false => text.to_owned(),
+            comment: row.maybe(13).map(|text| {
+                if row.text(2) == "SQL_ASCII" {
+                    from_digits(text)
+                } else {
+                    text.to_owned()
+                }
             }),
             grants: parse_rights(row, 14)?,
             settings: database_settings(session).await?,

@@ -8,7 +8,7 @@ use super::entry::{Entry, EntryId, Section};
 use super::text;
 use crate::server::backslashes;
 use crate::server::layout::Oid;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 /// The first bytes of every archive.
@@ -81,21 +81,15 @@ impl Archive {
 }
 
 fn damaged(what: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("the schema archive is damaged: {what}"),
-    )
+    Fault::corrupted(format!("the schema archive is damaged: {what}"))
 }
 
 fn unknown_format(version: u32) -> Fault {
-    Fault::new(
-        ErrorCode::Unsupported,
-        format!(
-            "the schema archive has format {}.{}, which this build cannot read",
-            version >> 8,
-            version & 0xFF
-        ),
-    )
+    Fault::unsupported(format!(
+        "the schema archive has format {}.{}, which this build cannot read",
+        version >> 8,
+        version & 0xFF
+    ))
     .hint(
         "formats 1.14 to 1.16 are supported: use pg_dump from PostgreSQL 14 to 19, or a newer \
          Holdfast",
@@ -132,8 +126,7 @@ impl<'a> ArchiveReader<'a> {
             return Err(damaged("invalid integer sizes"));
         }
         if reader.byte()? != FORMAT_CUSTOM {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
+            return Err(Fault::unsupported(
                 "the schema archive is not in pg_dump's custom format",
             ));
         }
@@ -278,6 +271,7 @@ impl<'a> ArchiveReader<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
     use proptest::prelude::*;
 
     fn int(value: i32) -> Vec<u8> {

@@ -38,9 +38,10 @@ impl DumpExclusions {
             let argument = argument(kind, &pattern);
             argument.len() + ARGUMENT_OVERHEAD
         });
-        match bytes.sum::<usize>() > MAX_ARGUMENT_BYTES {
-            true => FIRST_VERSION_WITH_FILTERS,
-            false => 0,
+        if bytes.sum::<usize>() > MAX_ARGUMENT_BYTES {
+            FIRST_VERSION_WITH_FILTERS
+        } else {
+            0
         }
     }
 
@@ -57,9 +58,10 @@ impl DumpExclusions {
                 program = program.arg(argument(kind, &pattern));
             }
         }
-        match filter.is_empty() {
-            true => program,
-            false => program.arg("--filter=-").input(filter),
+        if filter.is_empty() {
+            program
+        } else {
+            program.arg("--filter=-").input(filter)
         }
     }
 }

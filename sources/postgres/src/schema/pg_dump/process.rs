@@ -73,19 +73,17 @@ impl Program {
         command
             .env("LC_ALL", "C")
             .envs(self.environment)
-            .stdin(match self.input.is_empty() {
-                true => Stdio::null(),
-                false => Stdio::piped(),
+            .stdin(if self.input.is_empty() {
+                Stdio::null()
+            } else {
+                Stdio::piped()
             })
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .kill_on_drop(true);
         let mut child = command.spawn().map_err(failed)?;
         let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
-            return Err(Fault::new(
-                ErrorCode::Internal,
-                "the child process has no pipes",
-            ));
+            return Err(Fault::internal("the child process has no pipes"));
         };
         let (stdin, input) = (child.stdin.take(), self.input.as_bytes());
         let write_input = async {
@@ -101,10 +99,10 @@ impl Program {
         );
         let (written, error_output) = (written.map_err(failed)?, error_output.map_err(failed)?);
         if written.len() > limit {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!("{} wrote more than {limit} bytes", self.path),
-            ));
+            return Err(Fault::unsupported(format!(
+                "{} wrote more than {limit} bytes",
+                self.path
+            )));
         }
         let status = child.wait().await.map_err(failed)?;
         if status.success() {

@@ -6,7 +6,7 @@ use super::process::Program;
 use super::tools::DumpTool;
 use crate::schema::HIDDEN;
 use crate::server::dsn::{Binding, Dsn, Host, TlsMode};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 /// The maximum archive size in bytes. A schema of a million objects fits.
 const MAX_ARCHIVE_BYTES: usize = 1 << 30;
@@ -55,9 +55,10 @@ async fn dump_once(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<
         .arg("--format=custom")
         .arg("--compress=0")
         // Request names in UTF-8, regardless of the database's encoding.
-        .arg(match options.as_bytes {
-            true => "--encoding=SQL_ASCII",
-            false => "--encoding=UTF8",
+        .arg(if options.as_bytes {
+            "--encoding=SQL_ASCII"
+        } else {
+            "--encoding=UTF8"
         })
         .arg("--quote-all-identifiers")
         .arg("--no-password")
@@ -157,8 +158,7 @@ fn environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault> {
         // Without a name, libpq would take the file from `~/.postgresql`. Our sessions do not.
         let file = file.unwrap_or_else(|| NO_FILE.to_owned());
         if file.contains("-----BEGIN") {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
+            return Err(Fault::unsupported(
                 "pg_dump needs certificates and keys as files, not as inline text",
             )
             .hint(
@@ -185,8 +185,7 @@ fn authorities(dsn: &Dsn) -> Result<Option<String>, Fault> {
             .and_then(|file| file.to_str().map(str::to_owned))
             .map(Some)
             .ok_or_else(|| {
-                Fault::new(
-                    ErrorCode::Unsupported,
+                Fault::unsupported(
                     "pg_dump needs a file of trusted root certificates, and the system has none",
                 )
                 .hint("give a file in sslrootcert, or in the worker's SSL_CERT_FILE variable")

@@ -2,7 +2,7 @@
 
 use super::process::Program;
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -99,9 +99,7 @@ fn choose(found: &BTreeMap<u32, String>, server_major: u32) -> Result<DumpTool, 
     } else {
         format!("found: {}", listed.join(", "))
     };
-    Err(Fault::new(
-        ErrorCode::Unsupported,
-        format!("no pg_dump of version {server_major} or newer for this server; {seen}"),
+    Err(Fault::unsupported(format!("no pg_dump of version {server_major} or newer for this server; {seen}"),
     )
     .hint(format!(
         "install postgresql-client-{server_major} where the worker runs, or name its directory with --pg-tools DIR (HOLDFAST_PG_TOOLS)"
@@ -179,6 +177,7 @@ fn parse_version(text: &str) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::ErrorCode;
 
     fn tools(majors: &[u32]) -> BTreeMap<u32, String> {
         majors

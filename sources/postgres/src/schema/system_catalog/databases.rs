@@ -1,6 +1,6 @@
 //! The databases of a server.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use crate::server::layout::Oid;
 use crate::server::session::Session;
@@ -46,7 +46,7 @@ impl Database {
             .map(|database| database.name.as_str())
             .take(MAX_DATABASES_IN_HINT)
             .collect();
-        Fault::new(ErrorCode::NotFound, format!("there is no database {name}"))
+        Fault::not_found(format!("there is no database {name}"))
             .hint(format!("the server has {}", names.join(", ")))
     }
 }

@@ -1,6 +1,6 @@
 //! The relations of a database.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use tokio_postgres::Row;
 
 use super::columns::{Columns, columns};
@@ -168,13 +168,10 @@ fn facts(row: &Row, columns: Columns, in_recovery: bool) -> Result<RelationFacts
         columns: columns.stored,
     };
     if layout.handling == Handling::Keyed && layout.key.is_empty() {
-        return Err(Fault::new(
-            ErrorCode::Internal,
-            format!(
-                "the primary key of {} has no columns",
-                layout.display_name()
-            ),
-        ));
+        return Err(Fault::internal(format!(
+            "the primary key of {} has no columns",
+            layout.display_name()
+        )));
     }
     Ok(RelationFacts {
         owner: row.get(7),

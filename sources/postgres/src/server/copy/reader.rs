@@ -1,7 +1,7 @@
 //! Splits the bytes of a binary copy into rows.
 
 use bytes::{Buf, Bytes, BytesMut};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use super::{SIGNATURE, TRAILER};
 use crate::server::tuple::Tuple;
@@ -63,8 +63,8 @@ impl CopyReader {
     /// Returns the next row, or `None` if more bytes are needed or the copy has ended.
     ///
     /// # Errors
-    /// [`ErrorCode::Corrupted`] if the bytes are not a binary copy with the expected columns.
-    /// [`ErrorCode::Unsupported`] if a row is longer than [`MAX_ROW`].
+    /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the bytes are not a binary copy with the expected columns.
+    /// [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) if a row is longer than [`MAX_ROW`].
     pub fn next_row(&mut self) -> Result<Option<Tuple>, Fault> {
         loop {
             let length = match self.state {
@@ -105,7 +105,7 @@ impl CopyReader {
     /// Checks that the copy is complete at the end of the input.
     ///
     /// # Errors
-    /// [`ErrorCode::Unavailable`] if the trailer is missing because the connection was lost.
+    /// [`ErrorCode::Unavailable`](holdfast_types::ErrorCode::Unavailable) if the trailer is missing because the connection was lost.
     pub fn finish(&self) -> Result<(), Fault> {
         if self.state == CopyPhase::Ended && self.front().is_empty() {
             Ok(())
@@ -233,23 +233,17 @@ pub(crate) fn rows_of(
 }
 
 fn too_long() -> Fault {
-    Fault::new(
-        ErrorCode::Unsupported,
-        format!("a row is longer than {MAX_ROW} bytes"),
-    )
+    Fault::unsupported(format!("a row is longer than {MAX_ROW} bytes"))
 }
 
 /// Builds the error for a copy that was cut off.
 pub(super) fn stopped() -> Fault {
-    Fault::new(ErrorCode::Unavailable, "the COPY ended early")
+    Fault::unavailable("the COPY ended early")
 }
 
 #[cold]
 pub(super) fn malformed(why: &str) -> Fault {
-    Fault::new(
-        ErrorCode::Corrupted,
-        format!("the server's binary COPY data is malformed: {why}"),
-    )
+    Fault::corrupted(format!("the server's binary COPY data is malformed: {why}"))
 }
 
 #[cfg(test)]
@@ -257,6 +251,7 @@ pub(super) mod tests {
     use super::*;
     use crate::server::copy::CopyWriter;
     use crate::server::tuple::tests::tuple;
+    use holdfast_types::ErrorCode;
     use proptest::prelude::*;
 
     fn read(reader: &mut CopyReader, pieces: &[&[u8]]) -> Result<Vec<Tuple>, Fault> {

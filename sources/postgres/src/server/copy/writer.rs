@@ -1,7 +1,7 @@
 //! Builds a binary copy.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use super::{SIGNATURE, TRAILER};
 use crate::server::tuple::Tuple;
@@ -32,11 +32,10 @@ impl CopyWriter {
     /// Adds a row.
     ///
     /// # Errors
-    /// [`ErrorCode::Internal`] if the row has missing values.
+    /// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if the row has missing values.
     pub fn row(&mut self, row: &Tuple) -> Result<(), Fault> {
         if !row.is_whole() {
-            return Err(Fault::new(
-                ErrorCode::Internal,
+            return Err(Fault::internal(
                 "a row with unknown values cannot be loaded",
             ));
         }

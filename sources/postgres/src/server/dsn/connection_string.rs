@@ -4,7 +4,7 @@ use holdfast_types::Fault;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
 
-use super::{invalid, keywords};
+use super::keywords;
 
 /// Settings by keyword. An empty value counts as set, so the environment does not override it.
 pub type Settings = BTreeMap<String, String>;
@@ -123,7 +123,7 @@ fn url_settings(rest: &str) -> Result<Settings, Fault> {
     let before_slash = rest.split('/').next().unwrap_or_default();
     match before_slash.rfind('@') {
         Some(at) => read_url(rest, at),
-        None => Err(invalid("the connection string has an @ after the host")
+        None => Err(Fault::invalid("the connection string has an @ after the host")
             .hint("write a slash in a password as %2F, a question mark as %3F, and an @ in a name as %40")),
     }
 }
@@ -152,7 +152,7 @@ fn read_url(rest: &str, start: usize) -> Result<Settings, Fault> {
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair
             .split_once('=')
-            .ok_or_else(|| invalid("a parameter after the question mark has no value"))?;
+            .ok_or_else(|| Fault::invalid("a parameter after the question mark has no value"))?;
         let (name, value) = (decode(name)?, decode(value)?);
         if name == "ssl" && value == "true" {
             settings.insert("sslmode".to_owned(), "require".to_owned());
@@ -169,14 +169,14 @@ fn hosts_and_ports(servers: &str) -> Result<(String, String), Fault> {
     for server in servers.split(',') {
         let (host, port) = match server.strip_prefix('[') {
             Some(bracketed) => {
-                let (host, after) = bracketed
-                    .split_once(']')
-                    .ok_or_else(|| invalid("an address in brackets has no closing bracket"))?;
+                let (host, after) = bracketed.split_once(']').ok_or_else(|| {
+                    Fault::invalid("an address in brackets has no closing bracket")
+                })?;
                 match after.strip_prefix(':') {
                     Some(port) => (host, port),
                     None if after.is_empty() => (host, ""),
                     None => {
-                        return Err(invalid(
+                        return Err(Fault::invalid(
                             "only a colon and a port may follow an address in brackets",
                         ));
                     }
@@ -184,7 +184,9 @@ fn hosts_and_ports(servers: &str) -> Result<(String, String), Fault> {
             }
             None => match server.rsplit_once(':') {
                 Some((host, _)) if host.contains(':') => {
-                    return Err(invalid("an address with colons must be in brackets: [::1]"));
+                    return Err(Fault::invalid(
+                        "an address with colons must be in brackets: [::1]",
+                    ));
                 }
                 Some(host_and_port) => host_and_port,
                 None => (server, ""),
@@ -200,21 +202,21 @@ fn hosts_and_ports(servers: &str) -> Result<(String, String), Fault> {
 fn decode(text: &str) -> Result<String, Fault> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
-        return Err(invalid(
+        return Err(Fault::invalid(
             "the connection string has a % that is not followed by two hex digits",
         ));
     }
     let bytes: Vec<u8> = percent_encoding::percent_decode_str(text).collect();
     if bytes.contains(&0) {
-        return Err(invalid("the connection string contains a zero byte"));
+        return Err(Fault::invalid("the connection string contains a zero byte"));
     }
-    String::from_utf8(bytes).map_err(|_| invalid("the connection string is not UTF-8"))
+    String::from_utf8(bytes).map_err(|_| Fault::invalid("the connection string is not UTF-8"))
 }
 
 /// Reads `name = value` pairs; values may be in single quotes, with `\'` and `\\` inside.
 fn pair_settings(text: &str) -> Result<Settings, Fault> {
     let wrong = || {
-        invalid("the connection string is neither postgres://ROLE@HOST/DATABASE nor \"host=HOST user=ROLE\"")
+        Fault::invalid("the connection string is neither postgres://ROLE@HOST/DATABASE nor \"host=HOST user=ROLE\"")
             .hint("put a value that contains spaces in single quotes: password='a b'")
     };
     let mut settings = Settings::new();
@@ -246,10 +248,8 @@ fn pair_settings(text: &str) -> Result<Settings, Fault> {
         }
         // The text after an unquoted password may be part of it, so the error must not quote it.
         let is_after_password = settings.contains_key("password");
-        add(&mut settings, name, value).map_err(|fault| match is_after_password {
-            true => wrong(),
-            false => fault,
-        })?;
+        add(&mut settings, name, value)
+            .map_err(|fault| if is_after_password { wrong() } else { fault })?;
     }
 }
 
@@ -261,9 +261,10 @@ fn is_blank(c: &char) -> bool {
 /// Adds a setting. The last value of a keyword wins.
 fn add(settings: &mut Settings, name: String, value: String) -> Result<(), Fault> {
     if name == "requiressl" {
-        let mode = match value.starts_with('1') {
-            true => "require",
-            false => "prefer",
+        let mode = if value.starts_with('1') {
+            "require"
+        } else {
+            "prefer"
         };
         settings.insert("sslmode".to_owned(), mode.to_owned());
         return Ok(());

@@ -1,7 +1,7 @@
 //! Gets a password for each new connection, because the tokens of cloud providers expire.
 
 use holdfast_env::{Env, PathUse, decode_text};
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
@@ -68,8 +68,7 @@ impl Dsn {
         };
         // Such a command usually asks a service, which may be down.
         let message = format!("the command in {COMMAND_VARIABLE} gave no password: {why}");
-        Err(Fault::new(ErrorCode::Unavailable, message)
-            .hint("its own errors are in the worker's log"))
+        Err(Fault::unavailable(message).hint("its own errors are in the worker's log"))
     }
 }
 
@@ -82,8 +81,7 @@ async fn read_file(env: &Env, file: String) -> Result<Vec<u8>, Fault> {
                 "cannot read the password file {}: {error}",
                 file.escape_debug()
             );
-            Fault::new(ErrorCode::FailedPrecondition, message)
-                .hint("the file must be on the worker that connects")
+            Fault::precondition(message).hint("the file must be on the worker that connects")
         })
     };
     env.blocking(reading).await

@@ -2,8 +2,6 @@
 
 use holdfast_types::Fault;
 
-use super::invalid;
-
 /// The minimum similarity, from 0 to 1, at which a keyword is suggested.
 const NEAR: f64 = 0.85;
 
@@ -119,7 +117,7 @@ pub fn find(name: &str) -> Option<&'static Keyword> {
 /// Builds the error for an unknown keyword.
 #[must_use]
 pub fn unknown(name: &str) -> Fault {
-    let fault = invalid(format!(
+    let fault = Fault::invalid(format!(
         "\"{}\" is not a connection string keyword",
         name.escape_debug()
     ));
@@ -179,7 +177,7 @@ pub fn loss(name: &str, value: &str) -> Option<&'static str> {
 pub fn check_unused(name: &str, value: &str) -> Result<(), Fault> {
     match loss(name, value) {
         None => Ok(()),
-        Some(loss) => Err(invalid(format!("{name} is not supported: {loss}"))
+        Some(loss) => Err(Fault::invalid(format!("{name} is not supported: {loss}"))
             .hint("remove it from the connection string or the service definition")),
     }
 }

@@ -1,7 +1,7 @@
 //! Decodes `pgoutput` messages.
 
 use bytes::{Buf, Bytes};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use super::{Cell, Column, Message, OldRow, Relation};
 use crate::server::layout::{Lsn, Oid};
@@ -14,7 +14,7 @@ const SHORT: DecodeError = "it ends too early";
 /// Decodes one message. Its values are slices of `bytes`, so nothing is copied.
 ///
 /// # Errors
-/// [`ErrorCode::Corrupted`] if the bytes are not exactly one message of protocol version 1.
+/// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the bytes are not exactly one message of protocol version 1.
 pub fn decode(bytes: Bytes) -> Result<Message, Fault> {
     let kind = bytes.first().copied().unwrap_or_default();
     let mut input = Input(bytes);
@@ -27,13 +27,10 @@ pub fn decode(bytes: Bytes) -> Result<Message, Fault> {
             }
         })
         .map_err(|why| {
-            Fault::new(
-                ErrorCode::Corrupted,
-                format!(
-                    "a message '{}' of the change stream is malformed: {why}",
-                    char::from(kind).escape_default()
-                ),
-            )
+            Fault::corrupted(format!(
+                "a message '{}' of the change stream is malformed: {why}",
+                char::from(kind).escape_default()
+            ))
         })
 }
 
@@ -240,6 +237,7 @@ impl Input {
 mod tests {
     use super::*;
     use bytes::BufMut;
+    use holdfast_types::ErrorCode;
     use proptest::collection::vec;
     use proptest::prelude::*;
 

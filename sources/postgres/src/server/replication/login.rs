@@ -1,7 +1,7 @@
 //! Start-up and authentication: cleartext, MD5 and SCRAM with or without channel binding.
 
 use fallible_iterator::FallibleIterator;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use postgres_protocol::authentication::{md5_hash, sasl};
 use postgres_protocol::message::backend::{AuthenticationSaslBody, Message};
 use postgres_protocol::message::frontend;
@@ -109,5 +109,5 @@ fn password(dsn: &Dsn) -> Result<&[u8], Fault> {
 }
 
 fn refused(message: &str) -> Fault {
-    Fault::new(ErrorCode::FailedPrecondition, message)
+    Fault::precondition(message)
 }

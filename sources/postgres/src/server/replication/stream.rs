@@ -84,7 +84,7 @@ impl LogStream {
     pub async fn next(&mut self) -> Result<StreamEvent, Fault> {
         let Message::CopyData(body) = self.session.wire.receive().await? else {
             let message = "the server ended the stream of changes";
-            return Err(Fault::new(ErrorCode::Unavailable, message));
+            return Err(Fault::unavailable(message));
         };
         let mut data = body.into_bytes();
         match data.try_get_u8() {
@@ -94,8 +94,7 @@ impl LogStream {
             // A position, a time, and whether to reply.
             Ok(b'k') if data.get(16) == Some(&1) => Ok(StreamEvent::Ping(Lsn(data.get_u64()))),
             Ok(b'k') if data.len() >= 8 => Ok(StreamEvent::Progress(Lsn(data.get_u64()))),
-            _ => Err(Fault::new(
-                ErrorCode::Internal,
+            _ => Err(Fault::internal(
                 "the stream of changes has a message of an unknown kind",
             )),
         }

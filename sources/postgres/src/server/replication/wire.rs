@@ -94,24 +94,21 @@ impl Wire {
     }
 
     async fn fill(&mut self) -> Result<(), Fault> {
-        let longest = match self.is_streaming {
-            true => LONGEST_CHANGE,
-            false => LONGEST_MESSAGE,
+        let longest = if self.is_streaming {
+            LONGEST_CHANGE
+        } else {
+            LONGEST_MESSAGE
         };
         if self.is_streaming {
             self.input.reserve(STREAM_BUFFER);
         }
         if self.input.len() > longest {
-            return Err(Fault::new(
-                ErrorCode::Internal,
+            return Err(Fault::internal(
                 "the server sent a message that is too long",
             ));
         }
         match self.stream.read_buf(&mut self.input).await {
-            Ok(0) => Err(Fault::new(
-                ErrorCode::Unavailable,
-                "the server closed the connection",
-            )),
+            Ok(0) => Err(Fault::unavailable("the server closed the connection")),
             Ok(_) => Ok(()),
             Err(error) => Err(broken(&error)),
         }
@@ -183,15 +180,9 @@ fn server_error(mut fields: ErrorFields<'_>) -> Fault {
 }
 
 pub(super) fn malformed(error: &std::io::Error) -> Fault {
-    Fault::new(
-        ErrorCode::Internal,
-        format!("replication protocol violation: {error}"),
-    )
+    Fault::internal(format!("replication protocol violation: {error}"))
 }
 
 fn broken(error: &std::io::Error) -> Fault {
-    Fault::new(
-        ErrorCode::Unavailable,
-        format!("the connection to the server was lost: {error}"),
-    )
+    Fault::unavailable(format!("the connection to the server was lost: {error}"))
 }

@@ -10,12 +10,13 @@
 //! [`QUEUE`] bytes, plus the block being filled, plus one message (one row).
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use postgres_protocol::message::backend::{
     COPY_DATA_TAG, COPY_DONE_TAG, ERROR_RESPONSE_TAG, Header, READY_FOR_QUERY_TAG,
 };
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tokio::io::ReadBuf;
 
@@ -71,7 +72,7 @@ pub(super) struct BlockQueue(Arc<Mutex<QueueState>>);
 
 impl BlockQueue {
     fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Diverts the rows of the next `COPY` until it ends. Call this before sending the statement.

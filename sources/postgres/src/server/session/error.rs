@@ -24,15 +24,9 @@ pub fn fault(error: &tokio_postgres::Error) -> Fault {
             };
             server_fault(db.code(), &message)
         }
-        None if error.is_closed() => {
-            Fault::new(ErrorCode::Unavailable, "the connection to the server ended")
-        }
+        None if error.is_closed() => Fault::unavailable("the connection to the server ended"),
         None => match describe(error) {
-            text if text.ends_with(NO_PASSWORD) => Fault::new(
-                ErrorCode::FailedPrecondition,
-                ASKS_FOR_PASSWORD,
-            )
-            .hint(
+            text if text.ends_with(NO_PASSWORD) => Fault::precondition(ASKS_FOR_PASSWORD).hint(
                 "give it in PGPASSWORD or a password file, or write it into the connection string",
             ),
             text => Fault::new(code_without_state(error), text),
@@ -48,9 +42,10 @@ pub fn is_password_missing(fault: &Fault) -> bool {
 
 /// Builds a `Fault` from a SQLSTATE and its message.
 pub(crate) fn server_fault(state: &SqlState, message: &str) -> Fault {
-    let message = match quotes_values(state) {
-        true => without_quoted(message),
-        false => Cow::Borrowed(message),
+    let message = if quotes_values(state) {
+        without_quoted(message)
+    } else {
+        Cow::Borrowed(message)
     };
     let (code, hint) = find_lasting(state, &message).unwrap_or((code(state), hint(state)));
     let fault = Fault::new(code, format!("{message} ({})", state.code()));
@@ -206,10 +201,7 @@ fn hint(state: &SqlState) -> Option<&'static str> {
 
 /// Returns the error for an unreachable server.
 pub(super) fn unreachable(dsn: &Dsn, reason: String) -> Fault {
-    Fault::new(
-        ErrorCode::Unavailable,
-        format!("{} cannot be reached: {reason}", dsn.address()),
-    )
+    Fault::unavailable(format!("{} cannot be reached: {reason}", dsn.address()))
 }
 
 #[cfg(test)]
@@ -257,7 +249,7 @@ mod tests {
             let fault = server_fault(&state, "could not do it (at all)").context("a step");
             assert_eq!(sql_state(&fault), Some(state.code()), "{fault}");
         }
-        let ended = Fault::new(ErrorCode::Unavailable, "the connection to the server ended");
+        let ended = Fault::unavailable("the connection to the server ended");
         assert_eq!(sql_state(&ended), None);
     }
 

@@ -94,8 +94,9 @@ pub(crate) async fn name_holders(session: &Session, relations: &[u32], fault: Fa
             })
         })
         .collect();
-    match holders.is_empty() {
-        true => fault,
-        false => fault.context(holders.join("; ")),
+    if holders.is_empty() {
+        fault
+    } else {
+        fault.context(holders.join("; "))
     }
 }

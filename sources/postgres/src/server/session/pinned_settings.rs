@@ -1,7 +1,7 @@
 //! Pins session settings. Role and database settings can change the server's output or abort a long
 //! statement, so our sessions override them.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use super::{LOCK_TIMEOUT, ServerInfo, Session};
 use crate::server::identifier::literal;
@@ -125,10 +125,9 @@ async fn verify(session: &Session, wanted: &[(&str, &str)]) -> Result<(), Fault>
             &shown
         };
         if !shown.eq_ignore_ascii_case(value) {
-            return Err(Fault::new(
-                ErrorCode::Unsupported,
-                format!("the session does not keep its settings: {name} changed after it was set"),
-            )
+            return Err(Fault::unsupported(format!(
+                "the session does not keep its settings: {name} changed after it was set"
+            ))
             .hint(
                 "connect to the server directly: a pooler that shares connections cannot be used",
             ));

@@ -1,6 +1,6 @@
 //! Queries a server's properties.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 
 use std::time::Duration;
 
@@ -73,13 +73,10 @@ pub(super) async fn ask(session: &Session) -> Result<ServerInfo, Fault> {
         deadlock_timeout: Duration::try_from_secs_f64(row.get(9)).unwrap_or_default(),
     };
     if info.major() < OLDEST {
-        return Err(Fault::new(
-            ErrorCode::Unsupported,
-            format!(
-                "the server is PostgreSQL {}, but the oldest supported version is {OLDEST}",
-                info.major()
-            ),
-        )
+        return Err(Fault::unsupported(format!(
+            "the server is PostgreSQL {}, but the oldest supported version is {OLDEST}",
+            info.major()
+        ))
         .hint("upgrade the server"));
     }
     Ok(info)

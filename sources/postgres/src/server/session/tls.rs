@@ -6,7 +6,7 @@ mod end_point;
 mod verifier;
 
 use holdfast_env::{Env, PathUse, Socket, without_mark};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -109,7 +109,7 @@ fn handshake_failed(dsn: &Dsn, error: &std::io::Error) -> Fault {
 }
 
 fn refused(message: String) -> Fault {
-    Fault::new(ErrorCode::FailedPrecondition, message)
+    Fault::precondition(message)
 }
 
 fn configuration(

@@ -4,7 +4,7 @@
 //! need only the channel binding.
 
 use holdfast_env::{Env, LogLimit, Socket};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
@@ -64,36 +64,33 @@ pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<Transport, Fault> {
     let offered = ask_for_tls(&mut socket)
         .await
         .map_err(|error| unreachable(dsn, error.to_string()))?;
-    match offered {
-        true => {
-            let config = tls::load(env, dsn).await?;
-            let (socket, end_point) = match tls::wrap(config, dsn, host, socket).await {
-                // Like libpq, `prefer` tries again without TLS.
-                Err(fault) if dsn.tls == TlsMode::Prefer && !fault.is_retryable() => {
-                    if FALLBACKS.count(env.clock.monotonic()).is_some() {
-                        tracing::warn!(%fault, "sslmode=prefer continues without TLS");
-                    }
-                    return connect(env, dsn).await.map(plain);
+    if offered {
+        let config = tls::load(env, dsn).await?;
+        let (socket, end_point) = match tls::wrap(config, dsn, host, socket).await {
+            // Like libpq, `prefer` tries again without TLS.
+            Err(fault) if dsn.tls == TlsMode::Prefer && !fault.is_retryable() => {
+                if FALLBACKS.count(env.clock.monotonic()).is_some() {
+                    tracing::warn!(%fault, "sslmode=prefer continues without TLS");
                 }
-                other => other?,
-            };
-            Ok(Transport {
-                stream: Stream::new(socket),
-                channel: Channel {
-                    encrypted: true,
-                    end_point,
-                },
-            })
-        }
-        false if dsn.tls == TlsMode::Prefer => Ok(plain(socket)),
-        false => Err(Fault::new(
-            ErrorCode::FailedPrecondition,
-            format!(
-                "{dsn} does not offer TLS, but sslmode={} requires it",
-                dsn.tls.as_str()
-            ),
-        )
-        .hint("enable ssl on the server, or connect with sslmode=prefer")),
+                return connect(env, dsn).await.map(plain);
+            }
+            other => other?,
+        };
+        Ok(Transport {
+            stream: Stream::new(socket),
+            channel: Channel {
+                encrypted: true,
+                end_point,
+            },
+        })
+    } else if dsn.tls == TlsMode::Prefer {
+        Ok(plain(socket))
+    } else {
+        Err(Fault::precondition(format!(
+            "{dsn} does not offer TLS, but sslmode={} requires it",
+            dsn.tls.as_str()
+        ))
+        .hint("enable ssl on the server, or connect with sslmode=prefer"))
     }
 }
 
@@ -136,11 +133,12 @@ async fn ask_for_tls(socket: &mut Box<dyn Socket>) -> io::Result<bool> {
 
 /// Configures tokio-postgres for the stream's existing TLS state, so that it negotiates nothing.
 pub(super) fn announce(config: &mut Config, channel: &Channel) {
-    match channel.encrypted {
-        true => config
+    if channel.encrypted {
+        config
             .ssl_mode(SslMode::Require)
-            .ssl_negotiation(SslNegotiation::Direct),
-        false => config.ssl_mode(SslMode::Disable),
+            .ssl_negotiation(SslNegotiation::Direct)
+    } else {
+        config.ssl_mode(SslMode::Disable)
     };
 }
 

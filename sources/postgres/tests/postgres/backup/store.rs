@@ -6,9 +6,10 @@ use futures::stream::{self, BoxStream, StreamExt};
 use holdfast_source::{
     LayerReader, LayerWriter, NumberedRows, Row, RowBatch, TupleBlock, TupleWriter,
 };
-use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, RelationId};
+use holdfast_types::{ByteCount, Fault, KeyRange, RelationId};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use crate::numbered;
 
@@ -37,7 +38,7 @@ pub(crate) struct SharedLayer(Arc<Mutex<Layer>>);
 impl SharedLayer {
     /// Locks and returns the layer.
     pub(crate) fn get(&self) -> MutexGuard<'_, Layer> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the writer for a span. To simulate a dying worker, it fails at call number `dies_at`
@@ -70,7 +71,7 @@ struct SpanTupleWriter {
 
 impl SpanTupleWriter {
     fn pending(&self) -> MutexGuard<'_, Vec<String>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 
     fn name(&self, suffix: &str) -> String {
@@ -202,7 +203,7 @@ impl LayerWriter for Span {
     async fn advance(&mut self, upto: Option<Bytes>, _: ByteCount) -> Result<(), Fault> {
         self.advances += 1;
         if self.dies_at == Some(self.advances) {
-            return Err(Fault::new(ErrorCode::Unavailable, "the worker dies here"));
+            return Err(Fault::unavailable("the worker dies here"));
         }
         assert!(
             self.tuple_writer.tuples.is_none() && self.rows.is_empty(),
@@ -253,7 +254,7 @@ impl LayerReader for Chain {
 
     async fn blob(&self, layer: usize, name: &str) -> Result<Bytes, Fault> {
         let blob = self.0[layer].get().blobs.get(name).cloned();
-        blob.ok_or_else(|| Fault::new(ErrorCode::NotFound, "there is no such object"))
+        blob.ok_or_else(|| Fault::not_found("there is no such object"))
     }
 
     async fn objects(&self, layer: usize, relation: RelationId) -> Result<Vec<String>, Fault> {

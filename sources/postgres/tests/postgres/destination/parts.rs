@@ -64,8 +64,7 @@ async fn a_part_that_breaks_off_leaves_nothing_and_its_session_can_go_on() {
     let session = restore.session().await.expect("a session");
     let broken = stream_of(&table.rows)
         .take(3000)
-        .chain(stream::iter([Err(Fault::new(
-            ErrorCode::Corrupted,
+        .chain(stream::iter([Err(Fault::corrupted(
             "an object is damaged",
         ))]));
     let fault = load(&session, restore.marks(), &table.target, "1", broken).await;

@@ -27,7 +27,7 @@ use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::Server;
 use holdfast_types::{Fault, JobId, RowSum};
-use std::sync::Mutex;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub(crate) const EVERYTHING: &str = concat!(
@@ -174,9 +174,12 @@ pub(crate) async fn read(session: &Session, target: &LoadTarget) -> Vec<Tuple> {
     let columns: Vec<String> = target
         .columns
         .iter()
-        .map(|column| match column.as_text {
-            true => format!("{}::text", spelling.identifier(&column.name)),
-            false => spelling.identifier(&column.name),
+        .map(|column| {
+            if column.as_text {
+                format!("{}::text", spelling.identifier(&column.name))
+            } else {
+                spelling.identifier(&column.name)
+            }
         })
         .collect();
     let sql = format!(
@@ -241,7 +244,7 @@ impl Watch {
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.warnings.lock().expect("not poisoned").clone()
+        self.warnings.lock().clone()
     }
 }
 
@@ -259,10 +262,7 @@ impl RestoreProgress for Watch {
     fn given_up(&self, _name: &str) {}
 
     fn warning(&self, text: &str) {
-        self.warnings
-            .lock()
-            .expect("not poisoned")
-            .push(text.to_owned());
+        self.warnings.lock().push(text.to_owned());
     }
 
     fn problem(&self, what: &str, mend: Option<&str>) -> Result<(), Fault> {

@@ -8,7 +8,7 @@ use holdfast_env::Env;
 use holdfast_postgres::restore::{Level, RestoreName, StagedTable, TableRestore, TargetFacts};
 use holdfast_postgres::schema::DumpTool;
 use holdfast_postgres_testing::Server;
-use holdfast_types::{ErrorCode, Fault, JobId, RestoreOptions};
+use holdfast_types::{Fault, JobId, RestoreOptions};
 
 fn staged(
     backup: &Backup,
@@ -67,7 +67,7 @@ async fn fill(
     if let Some(found) = plan.findings.iter().find(|it| it.level == Level::Blocks) {
         let message = format!("{}: {}", found.object, found.what);
         let help = found.help.clone().unwrap_or_default();
-        return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(help));
+        return Err(Fault::precondition(message).hint(help));
     }
     let tool = DumpTool::find(&Env::system(), 15, None).await?;
     restore.prepare(&plan, &tool, watch).await?;

@@ -188,9 +188,10 @@ impl World {
         let databases = databases
             .map(|name| (name.clone(), contents(&name)))
             .collect();
-        let at = match self.random.random_bool(0.5) {
-            true => now(&self.server),
-            false => log_end(&self.server),
+        let at = if self.random.random_bool(0.5) {
+            now(&self.server)
+        } else {
+            log_end(&self.server)
         };
         Moment { at, databases }
     }
@@ -298,9 +299,10 @@ impl World {
         for (number, (moments, untold)) in windows.iter().enumerate() {
             let layers = Store(store.0[..number + 2].to_vec());
             for moment in moments {
-                match Box::pin(self.restore_all(&layers, moment, untold)).await {
-                    true => restored += 1,
-                    false => refused += 1,
+                if Box::pin(self.restore_all(&layers, moment, untold)).await {
+                    restored += 1
+                } else {
+                    refused += 1
                 }
                 Box::pin(self.restore_tables(&layers, moment, untold)).await;
             }

@@ -16,9 +16,10 @@ use holdfast_types::{
     ByteCount, ErrorCode, Fault, HoldId, JobId, KeyRange, Position, Relation, RelationId, RowCount,
     RowSum, TableName, Target,
 };
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use crate::numbered;
 
@@ -56,7 +57,7 @@ struct MemoryTupleWriter {
 
 impl MemoryTupleWriter {
     fn pending(&self) -> MutexGuard<'_, Vec<(String, Object)>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 
     fn put(&self, kind: &str, object: Object) -> String {
@@ -196,7 +197,7 @@ fn cut(bytes: &Bytes) -> Vec<Range<usize>> {
 }
 
 fn missing(name: &str) -> Fault {
-    Fault::new(ErrorCode::NotFound, format!("no object {name}"))
+    Fault::not_found(format!("no object {name}"))
 }
 
 #[async_trait]

@@ -248,9 +248,10 @@ async fn all_tables_of_a_schema_go_into_another_schema_and_another_database() {
         job: JobId(job),
         target: target(),
         as_of: None,
-        databases: match into_existing {
-            true => BTreeMap::new(),
-            false => BTreeMap::from([(database.clone(), format!("{database}_new"))]),
+        databases: if into_existing {
+            BTreeMap::new()
+        } else {
+            BTreeMap::from([(database.clone(), format!("{database}_new"))])
         },
         tables: tables
             .iter()

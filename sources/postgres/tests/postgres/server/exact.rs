@@ -90,11 +90,12 @@ async fn a_snapshot_outlives_one_holder() {
     );
     let dsn = dsn(server, &database);
     for exact in [true, false] {
-        let mut held = match exact {
-            true => HeldSnapshot::exact(&env(), &dsn, PATIENCE)
+        let mut held = if exact {
+            HeldSnapshot::exact(&env(), &dsn, PATIENCE)
                 .await
-                .expect("F"),
-            false => HeldSnapshot::plain(&env(), &dsn).await.expect("a snapshot"),
+                .expect("F")
+        } else {
+            HeldSnapshot::plain(&env(), &dsn).await.expect("a snapshot")
         };
         assert!(held.lsn() > Lsn::ZERO);
         server.psql(&database, "INSERT INTO t VALUES (2)");

@@ -1,12 +1,13 @@
 use holdfast_postgres::log::hold::{
-    HoldNames, HoldWait, SlotState, WalStatus, advance, place, publish, published, release,
-    state, unpublish_unidentified, verify,
+    HoldNames, HoldWait, SlotState, WalStatus, advance, place, publish, published, release, state,
+    unpublish_unidentified, verify,
 };
 use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
 use holdfast_postgres::server::replication::ReplicationSession;
 use holdfast_postgres_testing::{Options, Server, Version, connect};
 use holdfast_types::ErrorCode;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::server::{PATIENCE, all, control, dsn, env};
@@ -252,7 +253,7 @@ async fn who_holds_a_hold_up_is_named() {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let show = {
         let seen = seen.clone();
-        move |waiting: &HoldWait| seen.lock().expect("no panic").push(waiting.clone())
+        move |waiting: &HoldWait| seen.lock().push(waiting.clone())
     };
     let (dsn, names) = (dsn(&server, "postgres"), names("waits"));
     let layouts = layouts(&server, "postgres").await;
@@ -267,7 +268,7 @@ async fn who_holds_a_hold_up_is_named() {
         "{fault}"
     );
     let named = |waiting: &HoldWait| matches!(waiting, HoldWait::ForWriters(list) if list.iter().any(|b| b.pid == Some(pid)));
-    assert!(seen.lock().expect("no panic").iter().any(named));
+    assert!(seen.lock().iter().any(named));
     eventually(
         &server,
         "postgres",

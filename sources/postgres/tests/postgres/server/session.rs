@@ -233,12 +233,13 @@ async fn a_crash_in_the_middle_of_a_copy_is_an_error_that_passes() {
         let session = data(&server, "postgres").await;
         let mut copy = session.copy_out(endless).await.expect("it starts");
         copy.next().await.expect("a chunk").expect("a row");
-        match crash {
-            true => server.kill(),
-            false => drop(server.psql(
+        if crash {
+            server.kill()
+        } else {
+            drop(server.psql(
                 "postgres",
                 &format!("SELECT pg_terminate_backend({})", session.info().pid),
-            )),
+            ))
         }
         let fault = loop {
             match copy.next().await {

@@ -113,8 +113,8 @@ impl Model {
         };
         let member = &base.members[0];
         let (start, logs) = base.logs_of(member).expect("a log");
-        let run = |log| {
-            let mut run = DatabaseRun::new(member.name.clone(), log, start, self.segments());
+        let run = |(id, name)| {
+            let mut run = DatabaseRun::new(member.name.clone(), id, name, start, self.segments());
             let ended = base
                 .history_until()
                 .wall
@@ -172,10 +172,11 @@ proptest! {
         let chosen = chain.choose_point(&request, &runs).expect("a point");
         let (time, position) = *model.ends().last().expect("a layer");
         let ended = at(time + model.databases - 1).wall;
-        let reached = match chosen.segments.is_empty() {
-            true => ended.max(at(position).wall),
-            false => chosen.at.time().expect("a time"),
-        };
+        let reached = if chosen.segments.is_empty() {
+ended.max(at(position).wall)
+} else {
+chosen.at.time().expect("a time")
+};
         prop_assert!(reached >= ended, "older than the newest layer");
         let newest = model.segments().last().map_or(ended, |last| last.until);
         let is_reported = !describe_unreachable_log(&runs, reached).is_empty();

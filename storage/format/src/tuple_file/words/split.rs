@@ -181,9 +181,10 @@ impl<'a> Splitter<'a> {
         for length in self.word_lengths.into_iter().take(count) {
             end = end.wrapping_add(length.into());
             let is_marked = tile.get(end.wrapping_sub(1)).is_some_and(|it| *it >= MARK);
-            match is_marked && usize::from(length) == LENGTH {
-                true => lengths.extend([length.wrapping_sub(1), 1]),
-                false => lengths.push(length),
+            if is_marked && usize::from(length) == LENGTH {
+                lengths.extend([length.wrapping_sub(1), 1])
+            } else {
+                lengths.push(length)
             }
         }
         (self.word_lengths.iter_mut().zip(&lengths)).for_each(|it| *it.0 = *it.1);

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use holdfast_collection::LogUpload;
-use holdfast_types::{ByteCount, ErrorCode, Fault, Party};
+use holdfast_types::{ByteCount, Fault, Party};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -91,7 +91,7 @@ impl LogUploader<'_> {
                 return Ok(bytes);
             }
             let message = format!("the worker's copy of {} is damaged", object.upload);
-            let fault = Fault::new(ErrorCode::Unavailable, message).blame(Party::Worker);
+            let fault = Fault::unavailable(message).blame(Party::Worker);
             Err(fault.hint("check the disk of the worker's --work-dir"))
         };
         self.member.context.shared.env.blocking(reading).await
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn the_cause_of_an_error_has_no_keys() {
-        let of = |text: &str| cause(&Fault::new(ErrorCode::Unavailable, text), "1-2.hfl");
+        let of = |text: &str| cause(&Fault::unavailable(text), "1-2.hfl");
         let text = "uploading 1-2.hfl: writing log/a/1-2.hfl: PUT http://s/log/a/1-2.hfl timed out";
         assert_eq!(of(text), "PUT … timed out");
         assert_eq!(of("uploading 1-2.hfl took long"), "uploading … took long");
