@@ -45,9 +45,9 @@ impl CollectionApi {
     }
 
     /// Adds a hint to the error of a change that explains how to make the change without a cluster.
-    pub(crate) fn with_way_out(&self, context: &Context, fault: Fault) -> Fault {
+    pub(crate) fn add_cluster_hint(&self, context: &Context, fault: Fault) -> Fault {
         match self {
-            Self::Cluster(_) => context.with_way_out(
+            Self::Cluster(_) => context.add_cluster_hint(
                 fault,
                 "if no cluster uses the collection, change it from this process with --local",
             ),

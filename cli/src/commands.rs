@@ -111,7 +111,7 @@ fn typed_collection(uri: &str) -> String {
 }
 
 /// Converts an optional argument to its protocol form, which is empty if the argument was omitted.
-fn shown(value: Option<impl ToString>) -> String {
+fn wire_text(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
 

@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_have_a_place_and_a_way_out() {
+    fn errors_have_a_position_and_a_hint() {
         for (text, expected) in [
             (
                 "\nslot = 3",

@@ -123,7 +123,7 @@ impl Context {
     }
 
     /// Adds a hint to an error that results from there being no cluster.
-    pub(crate) fn with_way_out(&self, fault: Fault, remedy: &str) -> Fault {
+    pub(crate) fn add_cluster_hint(&self, fault: Fault, remedy: &str) -> Fault {
         let is_absent = match self.cluster {
             Cluster::Named => false,
             Cluster::Possible => fault.code == ErrorCode::Unavailable,
@@ -232,7 +232,7 @@ mod tests {
     fn where_there_is_no_cluster_errors_say_how_to_do_without() {
         let fault = |code| Fault::new(code, "x").hint("start it");
         let hint = |named: &[&str], code| {
-            let fault = context(named, false).with_way_out(fault(code), "y");
+            let fault = context(named, false).add_cluster_hint(fault(code), "y");
             fault.hint.unwrap_or_default()
         };
         let unreachable = ErrorCode::Unavailable;

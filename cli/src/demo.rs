@@ -27,11 +27,11 @@ pub(crate) async fn run(context: &Context, arguments: DemoArgs) -> Result<Exit, 
     let directory = tempfile::Builder::new()
         .prefix("holdfast-demo-")
         .tempdir()
-        .map_err(|error| broken("make a temporary directory", &error))?;
-    let outcome = told(context, &arguments, directory.path()).await;
+        .map_err(|error| local_error("make a temporary directory", &error))?;
+    let outcome = run_story(context, &arguments, directory.path()).await;
     let removed = directory
         .close()
-        .map_err(|error| broken("remove the temporary directory", &error));
+        .map_err(|error| local_error("remove the temporary directory", &error));
     match outcome {
         Ok(exit) => removed.map(|()| exit),
         Err(fault) => {
@@ -43,9 +43,18 @@ pub(crate) async fn run(context: &Context, arguments: DemoArgs) -> Result<Exit, 
 }
 
 /// Runs the demo. All of its nodes are gone when this returns, even after an interrupt.
-async fn told(context: &Context, arguments: &DemoArgs, directory: &Path) -> Result<Exit, Fault> {
+async fn run_story(
+    context: &Context,
+    arguments: &DemoArgs,
+    directory: &Path,
+) -> Result<Exit, Fault> {
     let mut report = DemoReport::new(context);
-    let running = Box::pin(script::tell(context, arguments, directory, &mut report));
+    let running = Box::pin(script::run_script(
+        context,
+        arguments,
+        directory,
+        &mut report,
+    ));
     tokio::select! {
         biased;
         () = crate::roles::interrupted() => {
@@ -61,7 +70,7 @@ async fn told(context: &Context, arguments: &DemoArgs, directory: &Path) -> Resu
 }
 
 /// Builds the error for a failed operation on this machine.
-fn broken(what: &str, error: &dyn std::fmt::Display) -> Fault {
+fn local_error(what: &str, error: &dyn std::fmt::Display) -> Fault {
     Fault::unavailable(format!("cannot {what}: {error}"))
 }
 

@@ -9,7 +9,7 @@ use crate::text_file::{self, read_passphrase};
 
 /// Returns the keys that a command was given, or `None` if there are none. `is_new` means that the
 /// passphrase has not encrypted anything yet, so a prompt asks for it twice.
-pub(crate) async fn given(
+pub(crate) async fn read_keys(
     context: &Context,
     arguments: &KeyArgs,
     kdf: Option<&str>,
@@ -17,7 +17,7 @@ pub(crate) async fn given(
 ) -> Result<Option<v1::EncryptionKeys>, Fault> {
     let passphrase = match (&arguments.passphrase_file, arguments.passphrase) {
         (Some(file), _) => Some(read_passphrase(&context.env, file, is_new).await?),
-        (None, true) => Some(ask(is_new)?),
+        (None, true) => Some(ask_for_passphrase(is_new)?),
         (None, false) => arguments
             .environment
             .as_ref()
@@ -71,7 +71,7 @@ async fn read_uris(
 }
 
 /// Prompts for the passphrase on the terminal, without echo.
-fn ask(is_new: bool) -> Result<String, Fault> {
+fn ask_for_passphrase(is_new: bool) -> Result<String, Fault> {
     let prompt = |text: &str| {
         rpassword::prompt_password(text).map_err(|error| {
             Fault::invalid(format!("cannot prompt for the passphrase: {error}")).hint(

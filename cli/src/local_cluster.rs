@@ -326,7 +326,7 @@ impl LocalCluster {
 
     /// Waits until the servers have released the jobs' holds, or the user interrupts. Returns
     /// whether the state is still needed, for the incrementals of a chain or for an unfinished job.
-    pub(crate) async fn settle(&self, context: &Context) -> Result<bool, Fault> {
+    pub(crate) async fn wait_for_release(&self, context: &Context) -> Result<bool, Fault> {
         let begun = context.env.clock.monotonic();
         let mut interrupted = std::pin::pin!(roles::interrupted());
         let (mut is_notified, mut is_given_up) = (false, false);

@@ -137,7 +137,7 @@ impl OneShot {
     /// Stops the cluster. Keeps the state only for a chain that will continue or for an unfinished
     /// job, and returns whether it was kept.
     pub(crate) async fn end(self, context: &Context) -> bool {
-        let is_needed = self.cluster.settle(context).await.unwrap_or(true);
+        let is_needed = self.cluster.wait_for_release(context).await.unwrap_or(true);
         let directory = self.cluster.stop().await;
         if !is_needed {
             directory.remove(&context.env).await;

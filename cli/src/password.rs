@@ -8,7 +8,9 @@ use crate::text_file::read_line;
 /// Reads a new password from the first line of a file, from standard input, or from the terminal.
 /// The terminal prompts twice, without echo.
 pub(crate) async fn read(context: &Context, file: Option<&str>) -> Result<String, Fault> {
-    let Some(file) = file else { return ask() };
+    let Some(file) = file else {
+        return ask_for_password();
+    };
     let password = read_line(&context.env, file, "password").await?;
     if password.trim_end() != password {
         context
@@ -26,7 +28,7 @@ pub(crate) fn ask_for(role: &str) -> Result<Secret, Fault> {
         .map_err(|error| Fault::invalid(format!("cannot prompt for the password: {error}")))
 }
 
-fn ask() -> Result<String, Fault> {
+fn ask_for_password() -> Result<String, Fault> {
     let prompt = |text: &str| {
         rpassword::prompt_password(text).map_err(|error| {
             Fault::invalid(format!("cannot prompt for the password: {error}"))

@@ -150,7 +150,7 @@ pub(crate) async fn for_schedule(
 }
 
 /// Decrypts a schedule's keys to the form in which they were given.
-pub(crate) fn of_schedule(
+pub(crate) fn open_schedule_keys(
     cluster_key: &ClusterKey,
     keys: &ScheduleKeys,
 ) -> Result<v1::EncryptionKeys, Fault> {

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_looks_in_a_row_that_find_nothing_count() {
+    fn only_consecutive_checks_without_a_hold_count() {
         let (statuses, member) = (HoldStatuses::default(), "m1".parse().expect("a name"));
         let look = |is_there: bool| {
             let found = is_there.then(v1::HoldStanding::default);

@@ -95,7 +95,7 @@ impl JobLog {
 
     /// Logs the jobs that have ended or paused since the last call. A job stays pending until the
     /// leader has seen it, so none is missed.
-    pub(crate) fn look(&mut self, core: &Core) {
+    pub(crate) fn log_changes(&mut self, core: &Core) {
         let (mut ended, mut paused) = (Vec::new(), Vec::new());
         core.replica.read(|ledger| {
             self.0.retain(|id, followed| {
@@ -113,7 +113,7 @@ impl JobLog {
                 followed.is_paused = is_paused;
                 true
             });
-            for job in ledger.unsettled_jobs() {
+            for job in ledger.open_jobs() {
                 if !job.state().is_terminal() {
                     self.0.entry(job.id()).or_insert_with(|| TrackedJob {
                         is_paused: job.state() == JobState::Paused,
@@ -143,7 +143,7 @@ impl JobLog {
             cramped: None,
         };
         let reasons: BTreeMap<JobId, String> = core.replica.read(|ledger| {
-            let waiting = ledger.unsettled_jobs().filter(|job| job.may_wait());
+            let waiting = ledger.open_jobs().filter(|job| job.may_wait());
             waiting
                 .filter_map(|job| Some((job.id(), standstill(ledger, job, seen)?)))
                 .collect()

@@ -174,7 +174,7 @@ pub(crate) struct CurrentTerm(Opaque<RwLock<Option<TermHandle>>>);
 
 impl CurrentTerm {
     /// Returns the current term, if this node leads and has started it.
-    pub(crate) fn present(&self) -> Option<TermHandle> {
+    pub(crate) fn handle(&self) -> Option<TermHandle> {
         self.0
             .read()
             .clone()

@@ -191,7 +191,7 @@ fn as_known(ledger: &Ledger, key: &ClusterKey, text: &str) -> String {
 
 /// Returns a collection's stores for display, the default one first. A connection appears as it was
 /// given, and any other store as its address.
-pub(crate) fn shown(
+pub(crate) fn show_stores(
     key: &ClusterKey,
     address: &str,
     access: &CollectionAccess,

@@ -111,7 +111,7 @@ pub(crate) fn manifest_of(
                         history: spec.history,
                     },
                     complete_until: job.complete_until(index),
-                    relations: held(spec.kind, start, before, relations),
+                    relations: list_relations(spec.kind, start, before, relations),
                 }
             })
             .collect(),
@@ -178,7 +178,7 @@ fn member_of<'a>(manifest: &'a Manifest, name: &MemberName) -> Option<&'a Manife
 /// Returns a member's relations, sorted by id. A relation created since the layer's start is
 /// included from its beginning. If a member's databases end at different positions, positions
 /// cannot decide this, and a relation is new if the layer `before` lacks it.
-fn held(
+fn list_relations(
     kind: SourceKind,
     start: Option<Position>,
     before: Option<&ManifestMember>,
@@ -317,7 +317,7 @@ mod tests {
         for (missing, introduced) in [(NOTHING, false), (ITSELF, true)] {
             let before = layer(Target::Source, [missing, NOTHING], false);
             let member = Some(&before.members[0]);
-            let held = held(SourceKind::Postgres, None, member, &relations);
+            let held = list_relations(SourceKind::Postgres, None, member, &relations);
             assert_eq!(held[0].introduced, introduced, "{missing:?}");
         }
     }

@@ -104,7 +104,7 @@ impl Notes {
     }
 
     /// Records that an effect of a job has recovered.
-    pub(crate) fn settled(&self, job: JobId, effect: &'static str) {
+    pub(crate) fn note_recovery(&self, job: JobId, effect: &'static str) {
         if let Some(notes) = self.lock().get_mut(&job) {
             notes.errors.remove(effect);
         }
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn troubles_are_shown_until_they_are_settled() {
+    fn a_failing_effect_is_shown_until_it_recovers() {
         let notes = Notes::default();
         let job = JobId(1);
         let fault = |text| Fault::unavailable(text);
@@ -174,7 +174,7 @@ mod tests {
         fails(2, "the store is down");
         let shown = fault("writing the manifest: the store is down");
         assert_eq!(notes.errors(job), [(Timestamp::from_millis(1000), shown)]);
-        notes.settled(job, "writing the manifest");
+        notes.note_recovery(job, "writing the manifest");
         assert!(notes.errors(job).is_empty());
     }
 }

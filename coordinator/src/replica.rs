@@ -3,7 +3,7 @@
 use hdrhistogram::Histogram;
 use holdfast_env::Env;
 use holdfast_ledger::{Action, Command, Ledger, Outcome};
-use holdfast_raft::{Leadership, Member, RaftNode, RaftStatus};
+use holdfast_raft::{ClusterNode, Leadership, RaftNode, RaftStatus};
 use holdfast_types::{ErrorCode, Fault, NodeId, Timestamp};
 use parking_lot::Mutex;
 use std::fmt;
@@ -155,7 +155,7 @@ impl Replica {
         match self.propose(action).await? {
             Outcome::Done | Outcome::NoOp | Outcome::State(_) => Ok(()),
             Outcome::Refused(fault) => Err(fault),
-            other => Err(unexpected(&other)),
+            other => Err(wrong_outcome(&other)),
         }
     }
 
@@ -227,7 +227,7 @@ impl Replica {
 
     /// Returns whether every coordinator is known to decode the commands of a level.
     pub(crate) fn decodes(&self, level: u32) -> bool {
-        self.read(|ledger| ledger.command_level() >= level) || self.members().len() == 1
+        self.read(|ledger| ledger.command_level() >= level) || self.nodes().len() == 1
     }
 
     /// Returns the leader, if one is known.
@@ -241,13 +241,13 @@ impl Replica {
     }
 
     /// Returns all coordinators.
-    pub(crate) fn members(&self) -> Vec<Member> {
-        self.node.members()
+    pub(crate) fn nodes(&self) -> Vec<ClusterNode> {
+        self.node.nodes()
     }
 
     /// Returns the addresses of all coordinators.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        self.members()
+        self.nodes()
             .into_iter()
             .map(|member| member.address)
             .collect()
@@ -281,6 +281,6 @@ fn runs_earlier_release(node: NodeId) -> Fault {
 }
 
 /// Builds the error for a command with the wrong kind of outcome, which is a defect.
-pub(crate) fn unexpected(outcome: &Outcome) -> Fault {
+pub(crate) fn wrong_outcome(outcome: &Outcome) -> Fault {
     Fault::internal(format!("a command has an unexpected outcome: {outcome:?}"))
 }

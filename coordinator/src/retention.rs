@@ -93,7 +93,7 @@ async fn carry_out(
     let what = format!("inspecting the chains of {collection}");
     let mut refusal = None;
     for _ in 0..ATTEMPTS {
-        let looking = look(core, &store, order, now);
+        let looking = inspect_chains(core, &store, order, now);
         let mut found = bounded_by(MANY_CALLS_TIMEOUT, &what, looking).await?;
         if order.lineage.is_some() {
             found.retain(|it| it.facts.is_marked || it.facts.lineage == order.lineage);
@@ -153,7 +153,7 @@ struct LedgerChains {
     held: BTreeMap<String, (SourceName, Target, u16)>,
 }
 
-fn known(ledger: &Ledger, address: &str) -> Result<LedgerChains, Fault> {
+fn read_ledger_chains(ledger: &Ledger, address: &str) -> Result<LedgerChains, Fault> {
     let cluster = ledger.cluster().ok_or_else(|| {
         Fault::precondition("the cluster is not initialised").hint("run `holdfast init` once")
     })?;
@@ -178,7 +178,7 @@ fn known(ledger: &Ledger, address: &str) -> Result<LedgerChains, Fault> {
 
 /// Inspects all chains. Returns the previously marked ones first, and then the others from oldest
 /// to newest.
-async fn look(
+async fn inspect_chains(
     core: &Core,
     store: &CollectionStore,
     order: &ExpiryRequest<'_>,
@@ -186,7 +186,9 @@ async fn look(
 ) -> Result<Vec<StoredChain>, Fault> {
     let collection = order.collection;
     let address = collection.to_string();
-    let known = core.replica.read(|ledger| known(ledger, &address))?;
+    let known = core
+        .replica
+        .read(|ledger| read_ledger_chains(ledger, &address))?;
     let marked = store.expired().await?;
     let summaries = store.summaries().await?;
     let used = |full: &str| known.used.get(full).map(ToString::to_string);

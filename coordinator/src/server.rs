@@ -247,7 +247,7 @@ impl CoordinatorHandle {
     /// Returns whether this node is the active leader, which runs its actors and accepts workers.
     #[must_use]
     pub fn is_leading(&self) -> bool {
-        self.core.current_term.present().is_some()
+        self.core.current_term.handle().is_some()
     }
 
     /// Waits until the node can no longer serve: its storage failed, it was removed from the
@@ -277,7 +277,7 @@ impl CoordinatorHandle {
     pub async fn shutdown(mut self) {
         access::audit::close(&self.core).await;
         self.core.replica.node().shutdown().await;
-        if let Some(present) = self.core.current_term.present() {
+        if let Some(present) = self.core.current_term.handle() {
             present.term.over.cancel();
             present.term.sessions.close_all(|| not_leader(&self.core));
             self.core.current_term.clear();

@@ -148,7 +148,7 @@ pub(crate) async fn propose(
                 }
                 refusal = Some(fault);
             }
-            other => return Err(crate::replica::unexpected(&other)),
+            other => return Err(crate::replica::wrong_outcome(&other)),
         }
     }
     Err(refusal.unwrap_or_else(|| Fault::internal("cannot generate a job id")))

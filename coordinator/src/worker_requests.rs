@@ -30,7 +30,7 @@ pub(crate) async fn ask_member(
     let Some((worker, incarnation)) = nearest else {
         return (String::new(), Err(nobody(member)));
     };
-    let question = term.checks.ask(&worker);
+    let question = term.checks.register(&worker);
     let order = CheckOrder {
         question: question.id,
         kind,

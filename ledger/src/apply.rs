@@ -228,7 +228,7 @@ impl<'a> Apply<'a> {
     }
 
     /// Looks up a job that is expected to exist.
-    fn known(&mut self, id: JobId) -> Option<&mut Job> {
+    fn existing_job(&mut self, id: JobId) -> Option<&mut Job> {
         self.ledger.jobs.get_mut(&id)
     }
 }

@@ -43,7 +43,7 @@ impl Ledger {
             }
         }
         // Prefer to report a job: it is more informative, and ends sooner.
-        for job in self.unsettled_jobs() {
+        for job in self.open_jobs() {
             // A follower that was told to stop may still be writing.
             let is_stopping = job.follow().is_some() && !job.lingering.is_empty();
             let is_active = job.needs_sweep() || !job.is_over() || is_stopping;

@@ -78,7 +78,7 @@ impl Ledger {
     /// Returns the job that follows a hold, unless it has ended or is being cancelled.
     #[must_use]
     pub fn follower(&self, hold: HoldId) -> Option<&Job> {
-        self.unsettled_jobs().find(|job| {
+        self.open_jobs().find(|job| {
             let is_live = !job.state.is_terminal() && !job.cannot_succeed();
             is_live && job.follows().is_some_and(|(_, own)| own == hold)
         })

@@ -73,7 +73,7 @@ impl Ledger {
     }
 
     /// Returns the live jobs, and the terminal jobs with clean-up pending.
-    pub fn unsettled_jobs(&self) -> impl Iterator<Item = &Job> {
+    pub fn open_jobs(&self) -> impl Iterator<Item = &Job> {
         self.attention.iter().filter_map(|id| self.jobs.get(id))
     }
 
@@ -102,7 +102,7 @@ impl Ledger {
 
     /// Returns a schedule's unfinished runs, oldest first.
     pub fn runs_under_way(&self, id: ScheduleId) -> impl Iterator<Item = &Job> {
-        self.unsettled_jobs().filter(move |job| {
+        self.open_jobs().filter(move |job| {
             let is_of = job.scheduled().is_some_and(|run| run.schedule == id);
             is_of && !job.state().is_terminal()
         })

@@ -117,7 +117,7 @@ impl Ledger {
     /// Returns the unfinished job of a full schedule's restore test.
     #[must_use]
     pub fn running_restore_test(&self, full: ScheduleId) -> Option<&Job> {
-        self.unsettled_jobs()
+        self.open_jobs()
             .find(|job| job.restore_test_of() == Some(full) && !job.state().is_terminal())
     }
 

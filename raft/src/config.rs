@@ -112,7 +112,7 @@ impl RaftConfig {
     }
 
     /// Builds openraft's configuration.
-    pub(crate) fn engine(&self) -> Result<openraft::Config, Fault> {
+    pub(crate) fn openraft_config(&self) -> Result<openraft::Config, Fault> {
         let config = openraft::Config {
             cluster_name: "holdfast".to_owned(),
             heartbeat_interval: millis(self.heartbeat),

@@ -79,7 +79,7 @@ impl Core {
 
     /// Enables elections, if this node may stand.
     pub(crate) fn enable_elections(&self) {
-        self.raft.runtime_config().elect(self.identity.is_settled());
+        self.raft.runtime_config().elect(self.identity.may_vote());
     }
 
     /// Proposes commands in order, locally or through the leader. Returns one result per command.

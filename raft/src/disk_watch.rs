@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use holdfast_types::{NodeId, Timestamp};
 
 use crate::core::Core;
-use crate::members::Member;
+use crate::members::ClusterNode;
 
 /// The state of this node's free space.
 #[derive(Debug, Default)]
@@ -105,13 +105,13 @@ async fn hand_over(core: &Core) -> bool {
 
 impl Core {
     /// Returns the other voters, most up to date first. Empty unless this node leads.
-    pub(crate) fn successors(&self) -> Vec<Member> {
+    pub(crate) fn successors(&self) -> Vec<ClusterNode> {
         let metrics = self.metrics();
         let Some(matched) = metrics.replication.as_ref() else {
             return Vec::new();
         };
         let index = |node: NodeId| matched.get(&node.0).copied().flatten().map(|id| id.index);
-        let mut voters = self.members();
+        let mut voters = self.nodes();
         voters.retain(|member| member.is_voter && member.node != self.config.node);
         voters.sort_by_key(|member| (std::cmp::Reverse(index(member.node)), member.node));
         voters

@@ -140,7 +140,7 @@ impl Identity {
     }
 
     /// Returns whether its identity allows the node to vote and lead.
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(crate) fn may_vote(&self) -> bool {
         let binding = self.binding();
         binding.cluster.is_some() && !binding.joining
     }
@@ -174,7 +174,7 @@ impl Identity {
     }
 
     /// Records that the node has caught up, and may vote from now on.
-    pub(crate) async fn settle(&self) -> Result<(), Fault> {
+    pub(crate) async fn record_caught_up(&self) -> Result<(), Fault> {
         let _turn = self.turn.lock().await;
         let binding = self.binding();
         if binding.joining {

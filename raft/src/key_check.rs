@@ -30,7 +30,7 @@ impl KeyCheck {
         (!self.value.is_empty()).then(|| self.value.iter().map(|b| format!("{b:02x}")).collect())
     }
 
-    fn named(&self) -> String {
+    fn describe(&self) -> String {
         match self.origin.as_str() {
             "" => "its cluster key".to_owned(),
             path => format!("the key file {path}"),
@@ -42,7 +42,7 @@ impl KeyCheck {
     pub(crate) fn changed(&self, data_dir: &str, cluster: ClusterId) -> Fault {
         let text = format!(
             "data directory {data_dir} belongs to cluster {cluster}, and {} does not match that cluster's key",
-            self.named()
+            self.describe()
         );
         wrong_key(text)
     }
@@ -51,7 +51,7 @@ impl KeyCheck {
     pub(crate) fn refused(&self, node: NodeId, cluster: ClusterId, from: u64) -> Fault {
         let text = format!(
             "node {node} cannot join cluster {cluster}: {} does not match the key of node {from}",
-            self.named()
+            self.describe()
         );
         wrong_key(text)
     }
@@ -60,7 +60,7 @@ impl KeyCheck {
     pub(crate) fn stranger(&self, node: NodeId, from: u64) -> Fault {
         let text = format!(
             "the cluster key of node {from} differs from that of node {node}, which was read from {}",
-            self.named()
+            self.describe()
         );
         wrong_key(text)
     }

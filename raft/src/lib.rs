@@ -54,10 +54,10 @@ pub use holdfast_ledger::LogPosition;
 pub use key_check::KeyCheck;
 pub use leadership::{Leadership, Participation};
 pub use machine::{Observer, StateMachine};
-pub use members::Member;
+pub use members::ClusterNode;
 pub use node::Node;
 pub use service::{RaftServer, RaftService};
-pub use status::{MemberStatus, RaftStatus};
+pub use status::{NodeStatus, RaftStatus};
 pub use wire::NodeReport;
 
 /// A coordinator's node, whose state machine is the ledger.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::core::Core;
 use crate::identity::JoinMode;
 use crate::type_config::TypeConfig;
-use crate::wire::{ForwardReply, ForwardRequest, MemberChange};
+use crate::wire::{ForwardReply, ForwardRequest, NodeChange};
 
 /// The interval for polling whether a new node has caught up, which it learns from the leader's
 /// heartbeats.
@@ -21,7 +21,7 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One coordinator of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Member {
+pub struct ClusterNode {
     /// Its id.
     pub node: NodeId,
     /// Its advertised address.
@@ -32,13 +32,13 @@ pub struct Member {
 
 impl Core {
     /// Returns the members as of the last membership entry, committed or not.
-    pub(crate) fn members(&self) -> Vec<Member> {
+    pub(crate) fn nodes(&self) -> Vec<ClusterNode> {
         let metrics = self.metrics();
         let membership = metrics.membership_config.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let mut members: Vec<Member> = membership
+        let mut members: Vec<ClusterNode> = membership
             .nodes()
-            .map(|(id, node)| Member {
+            .map(|(id, node)| ClusterNode {
                 node: NodeId(*id),
                 address: node.addr.clone(),
                 is_voter: voters.contains(id),
@@ -49,7 +49,7 @@ impl Core {
     }
 
     /// Initialises a cluster with these members, which must include this node.
-    pub(crate) fn found(
+    pub(crate) fn initialise(
         &self,
         cluster: ClusterId,
         members: BTreeMap<NodeId, String>,
@@ -90,10 +90,7 @@ impl Core {
     }
 
     /// Changes the membership, locally or through the leader. Idempotent.
-    pub(crate) fn change(
-        self: &Arc<Self>,
-        change: MemberChange,
-    ) -> BoxFuture<'_, Result<(), Fault>> {
+    pub(crate) fn change(self: &Arc<Self>, change: NodeChange) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
             // Wait slightly longer than the leader's own timeout, so that the caller gets the
             // leader's error.
@@ -140,7 +137,7 @@ impl Core {
     /// majority.
     pub(crate) async fn change_as_leader(
         self: &Arc<Self>,
-        change: MemberChange,
+        change: NodeChange,
     ) -> Result<(), Fault> {
         let core = Arc::clone(self);
         let task = tokio::spawn(async move {
@@ -160,7 +157,7 @@ impl Core {
         }
     }
 
-    async fn make_change(&self, change: MemberChange) -> Result<(), Fault> {
+    async fn make_change(&self, change: NodeChange) -> Result<(), Fault> {
         if self
             .metrics()
             .membership_config
@@ -174,25 +171,25 @@ impl Core {
                 .await?;
         }
         match change {
-            MemberChange::Add { node, address } => {
+            NodeChange::Add { node, address } => {
                 self.add_learner(node, &address).await?;
                 self.apply_change(ChangeMembers::AddVoterIds(BTreeSet::from([node])))
                     .await
             }
-            MemberChange::Remove { node } => {
+            NodeChange::Remove { node } => {
                 self.check_majority_without(node).await?;
                 self.remove(node).await
             }
-            MemberChange::ForceRemove { node } => self.remove(node).await,
-            MemberChange::Replace { old, new, address } => {
+            NodeChange::ForceRemove { node } => self.remove(node).await,
+            NodeChange::Replace { old, new, address } => {
                 let voters: BTreeSet<u64> = self
-                    .members()
+                    .nodes()
                     .iter()
                     .filter(|member| member.is_voter)
                     .map(|member| member.node.0)
                     .collect();
                 if !voters.contains(&old) && !self.machine.is_retired(old) {
-                    return Err(self.unknown_member(old));
+                    return Err(self.unknown_node(old));
                 }
                 self.add_learner(new, &address).await?;
                 let voters = voters
@@ -207,10 +204,10 @@ impl Core {
     }
 
     async fn remove(&self, node: u64) -> Result<(), Fault> {
-        let member = self.members().into_iter().find(|m| m.node.0 == node);
+        let member = self.nodes().into_iter().find(|m| m.node.0 == node);
         match member {
             None if self.machine.is_retired(node) => Ok(()),
-            None => Err(self.unknown_member(node)),
+            None => Err(self.unknown_node(node)),
             Some(member) if member.is_voter => {
                 self.apply_change(ChangeMembers::RemoveVoters(BTreeSet::from([node])))
                     .await
@@ -225,8 +222,8 @@ impl Core {
     /// Refuses to remove a voter if the remaining active voters would not be a majority. Neither
     /// the change nor anything after it could be committed.
     async fn check_majority_without(&self, node: u64) -> Result<(), Fault> {
-        let members = self.members();
-        let (gone, left): (Vec<Member>, Vec<Member>) = members
+        let members = self.nodes();
+        let (gone, left): (Vec<ClusterNode>, Vec<ClusterNode>) = members
             .into_iter()
             .filter(|member| member.is_voter)
             .partition(|member| member.node.0 == node);
@@ -234,7 +231,8 @@ impl Core {
             return Ok(());
         }
         let needed = left.len() / 2 + 1;
-        let mut answers: FuturesUnordered<BoxFuture<'_, (Member, bool)>> = FuturesUnordered::new();
+        let mut answers: FuturesUnordered<BoxFuture<'_, (ClusterNode, bool)>> =
+            FuturesUnordered::new();
         for member in left {
             answers.push(Box::pin(self.votes(member)));
         }
@@ -251,7 +249,7 @@ impl Core {
 
     /// Returns whether a voter responds and would vote. Allows some time for one that has just
     /// started.
-    async fn votes(&self, member: Member) -> (Member, bool) {
+    async fn votes(&self, member: ClusterNode) -> (ClusterNode, bool) {
         if member.node == self.config.node {
             return (member, true);
         }
@@ -263,8 +261,8 @@ impl Core {
 
     /// Adds a node as a learner, and waits until it has caught up.
     async fn add_learner(&self, node: u64, address: &str) -> Result<(), Fault> {
-        let members: BTreeMap<u64, Member> = self
-            .members()
+        let members: BTreeMap<u64, ClusterNode> = self
+            .nodes()
             .into_iter()
             .map(|member| (member.node.0, member))
             .collect();
@@ -341,9 +339,9 @@ impl Core {
             .map_err(|error| self.change_fault(error))
     }
 
-    fn unknown_member(&self, node: u64) -> Fault {
+    fn unknown_node(&self, node: u64) -> Fault {
         let known: Vec<String> = self
-            .members()
+            .nodes()
             .iter()
             .map(|member| member.node.to_string())
             .collect();
@@ -378,11 +376,11 @@ impl Core {
     /// Transfers leadership from this node, which must be the leader, and waits for the transfer.
     pub(crate) async fn transfer_as_leader(&self, to: u64) -> Result<(), Fault> {
         if !self
-            .members()
+            .nodes()
             .iter()
             .any(|member| member.node.0 == to && member.is_voter)
         {
-            return Err(self.unknown_member(to));
+            return Err(self.unknown_node(to));
         }
         let mut leadership = self.leadership.clone();
         let trigger = self.raft.trigger();
@@ -403,7 +401,7 @@ impl Core {
     }
 }
 
-fn no_majority_without(node: u64, mut silent: Vec<Member>) -> Fault {
+fn no_majority_without(node: u64, mut silent: Vec<ClusterNode>) -> Fault {
     silent.sort_by_key(|member| member.node);
     let names: Vec<String> = silent
         .iter()

@@ -21,12 +21,12 @@ pub(crate) fn start(core: Arc<Core>) {
             if *core.participation.borrow() != Participation::Running {
                 return;
             }
-            ask(&core).await;
+            check_membership(&core).await;
         }
     }));
 }
 
-async fn ask(core: &Core) {
+async fn check_membership(core: &Core) {
     let own = core.config.node.0;
     let metrics = core.metrics();
     let members = metrics.membership_config.membership().clone();

@@ -53,7 +53,7 @@ impl Core {
         from: NodeId,
         address: &str,
     ) -> Result<(), Fault> {
-        if self.identity.is_settled() {
+        if self.identity.may_vote() {
             return Ok(());
         }
         let target = match self.leader.target(vote) {
@@ -69,7 +69,7 @@ impl Core {
             None => return Err(self.ask_for_confirmation(*vote, from, address)),
         };
         if *self.applied.borrow() >= target {
-            self.identity.settle().await?;
+            self.identity.record_caught_up().await?;
             self.enable_elections();
         }
         Ok(())

@@ -16,11 +16,11 @@ use crate::config::{MAX_COMMAND_SIZE, RaftConfig};
 use crate::core::Core;
 use crate::leadership::{Leadership, Participation};
 use crate::machine::{Machine, Observer, SharedMachine, StateMachine};
-use crate::members::Member;
+use crate::members::ClusterNode;
 use crate::service::{RaftServer, RaftService};
 use crate::start;
 use crate::status::RaftStatus;
-use crate::wire::{MemberChange, NodeReport};
+use crate::wire::{NodeChange, NodeReport};
 
 /// One node of the replicated state machine. Clones are cheap and refer to the same node.
 ///
@@ -95,7 +95,7 @@ impl<S: StateMachine> Node<S> {
         cluster: ClusterId,
         members: BTreeMap<NodeId, String>,
     ) -> Result<(), Fault> {
-        self.core.found(cluster, members).await
+        self.core.initialise(cluster, members).await
     }
 
     /// Stops the node and releases the data directory. A leader first transfers leadership, if that
@@ -243,10 +243,10 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     /// `AlreadyExists` if the id or the address is taken. `DeadlineExceeded` if it does not catch
     /// up; it then stays a learner until this is repeated or it is removed.
-    pub async fn add_member(&self, node: NodeId, address: &str) -> Result<(), Fault> {
+    pub async fn add_node(&self, node: NodeId, address: &str) -> Result<(), Fault> {
         let address = address.to_owned();
         self.core
-            .change(MemberChange::Add {
+            .change(NodeChange::Add {
                 node: node.0,
                 address,
             })
@@ -258,10 +258,8 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     /// `NotFound` if it was never a member. `FailedPrecondition` if it is the last one, or the
     /// remaining reachable ones would not be a majority.
-    pub async fn remove_member(&self, node: NodeId) -> Result<(), Fault> {
-        self.core
-            .change(MemberChange::Remove { node: node.0 })
-            .await
+    pub async fn remove_node(&self, node: NodeId) -> Result<(), Fault> {
+        self.core.change(NodeChange::Remove { node: node.0 }).await
     }
 
     /// Removes a coordinator even if no majority would remain. Nothing is then committed until
@@ -269,14 +267,12 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// `NotFound` if it was never a member. `FailedPrecondition` if it is the last one.
-    pub async fn force_remove_member(&self, node: NodeId) -> Result<(), Fault> {
-        let change = MemberChange::ForceRemove { node: node.0 };
+    pub async fn force_remove_node(&self, node: NodeId) -> Result<(), Fault> {
+        let change = NodeChange::ForceRemove { node: node.0 };
         match self.core.change(change).await {
             // A leader of an earlier release cannot decode this request, but its normal removal has
             // no majority check.
-            Err(fault) if fault.code == ErrorCode::InvalidArgument => {
-                self.remove_member(node).await
-            }
+            Err(fault) if fault.code == ErrorCode::InvalidArgument => self.remove_node(node).await,
             done => done,
         }
     }
@@ -284,16 +280,11 @@ impl<S: StateMachine> Node<S> {
     /// Replaces a coordinator with a new one in one step, after the new one has caught up.
     ///
     /// # Errors
-    /// As [`Node::add_member`] and [`Node::remove_member`].
-    pub async fn replace_member(
-        &self,
-        old: NodeId,
-        new: NodeId,
-        address: &str,
-    ) -> Result<(), Fault> {
+    /// As [`Node::add_node`] and [`Node::remove_node`].
+    pub async fn replace_node(&self, old: NodeId, new: NodeId, address: &str) -> Result<(), Fault> {
         let address = address.to_owned();
         self.core
-            .change(MemberChange::Replace {
+            .change(NodeChange::Replace {
                 old: old.0,
                 new: new.0,
                 address,
@@ -303,8 +294,8 @@ impl<S: StateMachine> Node<S> {
 
     /// Returns the members, sorted by id.
     #[must_use]
-    pub fn members(&self) -> Vec<Member> {
-        self.core.members()
+    pub fn nodes(&self) -> Vec<ClusterNode> {
+        self.core.nodes()
     }
 
     /// Sets the [`NodeReport::key_file`] that this node reports.
@@ -317,7 +308,11 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// It does not respond within the timeout, or belongs to another cluster.
-    pub async fn report_of(&self, member: &Member, timeout: Duration) -> Result<NodeReport, Fault> {
+    pub async fn report_of(
+        &self,
+        member: &ClusterNode,
+        timeout: Duration,
+    ) -> Result<NodeReport, Fault> {
         self.core.report_of(member, timeout).await
     }
 

@@ -197,7 +197,7 @@ impl RaftService {
 
     /// Refuses if this node has yet to catch up, because it may have forgotten its earlier votes.
     fn refuse_newcomer(&self) -> Result<(), Fault> {
-        if self.core.identity.is_settled() {
+        if self.core.identity.may_vote() {
             return Ok(());
         }
         Err(Fault::precondition(format!("node {} has not caught up with its cluster yet", self.core.config.node),

@@ -34,7 +34,7 @@ pub(crate) fn start(
 }
 
 async fn open(config: RaftConfig, env: Env, machine: Arc<dyn Machine>) -> Result<Arc<Core>, Fault> {
-    config.engine()?;
+    config.openraft_config()?;
     let started = env.clock.monotonic();
     let identity = Identity::open(&env, &config).await?;
     let identity = Arc::new(identity);
@@ -114,7 +114,7 @@ async fn start_engine(
     log: LogStore,
     store: MachineStore,
 ) -> Result<Raft<TypeConfig, MachineStore>, Fault> {
-    let engine = Arc::new(config.engine()?);
+    let engine = Arc::new(config.openraft_config()?);
     let raft = Raft::new(config.node.0, engine, network, log, store);
     let seed = env.entropy.next_u64();
     Runtime::scope(seed, raft)

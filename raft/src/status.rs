@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::core::Core;
 use crate::leadership::{Participation, leadership_of};
-use crate::members::Member;
+use crate::members::ClusterNode;
 use crate::peers::CallError;
 use crate::type_config::position_of;
 use crate::wire::{ForwardReply, ForwardRequest, NodeReport};
@@ -48,12 +48,12 @@ pub struct RaftStatus {
     /// Whether its disk is nearly full, so that it accepts no new work if it has to lead.
     pub storage_full: bool,
     /// The members, sorted by id.
-    pub members: Vec<MemberStatus>,
+    pub members: Vec<NodeStatus>,
 }
 
 /// A member's status, as seen by one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberStatus {
+pub struct NodeStatus {
     /// Its id.
     pub node: NodeId,
     /// Its advertised address.
@@ -77,13 +77,13 @@ impl Core {
     }
 
     fn is_catching_up(&self) -> bool {
-        self.identity.cluster().is_some() && !self.identity.is_settled()
+        self.identity.cluster().is_some() && !self.identity.may_vote()
     }
 
     /// Fetches another node's report.
     pub(crate) fn report_of<'a>(
         &'a self,
-        member: &'a Member,
+        member: &'a ClusterNode,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<NodeReport, Fault>> {
         Box::pin(async move {
@@ -116,7 +116,7 @@ impl Core {
             let leadership = leadership_of(&metrics);
             let is_leader = metrics.state == ServerState::Leader;
             let members = self
-                .members()
+                .nodes()
                 .into_iter()
                 .map(|member| {
                     let matched = if is_leader && member.node == self.config.node {
@@ -128,7 +128,7 @@ impl Core {
                             .and_then(|matching| matching.get(&member.node.0).copied().flatten())
                             .map(|id| id.index)
                     };
-                    MemberStatus {
+                    NodeStatus {
                         node: member.node,
                         address: member.address,
                         is_voter: member.is_voter,

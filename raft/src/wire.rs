@@ -22,7 +22,7 @@ pub(crate) struct SnapshotAnnouncement {
 
 /// A membership change. Add variants only at the end.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum MemberChange {
+pub(crate) enum NodeChange {
     Add {
         node: u64,
         address: String,
@@ -50,7 +50,7 @@ pub(crate) enum ForwardRequest {
     /// Return the index that a linearizable read must see.
     ReadIndex,
     /// Change the membership.
-    Change(MemberChange),
+    Change(NodeChange),
     /// Transfer leadership to a node.
     Transfer(u64),
     /// Check that the node is reachable and can join the sender's cluster. Meant for a node that

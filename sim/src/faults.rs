@@ -663,7 +663,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_that_breaks_is_mended() {
+    fn every_fault_is_repaired() {
         let mut most = 0;
         for seed in 0..50 {
             let (wrong, acts) = play(seed);

@@ -87,7 +87,7 @@ impl Operator {
     /// Polls all jobs until the audit begins.
     pub(crate) async fn watch(&self) -> Result<(), Failure> {
         while self.progress.stage() < Stage::Audit {
-            if let Err(fault) = self.look().await? {
+            if let Err(fault) = self.poll_jobs().await? {
                 trace::event("user", format_args!("{}: {fault}", self.name));
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
@@ -96,7 +96,7 @@ impl Operator {
     }
 
     /// Polls all jobs once.
-    pub(crate) async fn look(&self) -> Result<Result<(), Fault>, Failure> {
+    pub(crate) async fn poll_jobs(&self) -> Result<Result<(), Fault>, Failure> {
         let request = v1::ListJobsRequest {
             all: true,
             limit: 1_000,

@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_showed_nothing_is_told() {
+    fn a_script_that_showed_nothing_is_reported() {
         let marks = BTreeMap::from([("backups", 3)]);
         assert!(Scenario::Zombie.judge(&marks).is_err());
         assert!(Scenario::Clocks.judge(&marks).is_ok());

@@ -317,7 +317,7 @@ impl Script {
         loop {
             self.progress
                 .doing(format!("unfinished: {}", self.oracle.unfinished()));
-            let polled = operator.look().await?;
+            let polled = operator.poll_jobs().await?;
             let unfinished: Vec<_> = self
                 .oracle
                 .jobs()

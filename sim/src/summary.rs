@@ -27,7 +27,7 @@ fn owned<T: Copy>(map: &BTreeMap<&'static str, T>) -> BTreeMap<String, T> {
         .collect()
 }
 
-fn listed(map: &BTreeMap<String, u64>) -> String {
+fn format_counts(map: &BTreeMap<String, u64>) -> String {
     let words = map.iter().filter(|(_, count)| **count > 0);
     let words: Vec<_> = words
         .map(|(what, count)| format!("{count} {what}"))
@@ -90,8 +90,8 @@ impl Summary {
             self.simulated_seconds,
             self.events,
             self.trace,
-            listed(&self.marks),
-            listed(&self.faults),
+            format_counts(&self.marks),
+            format_counts(&self.faults),
             latencies.join(", ")
         )
     }
@@ -159,8 +159,8 @@ impl fmt::Display for Totals {
             self.simulated_seconds,
             self.cpu_seconds,
             self.simulated_seconds / self.cpu_seconds.max(0.001),
-            listed(&self.marks),
-            listed(&self.faults)
+            format_counts(&self.marks),
+            format_counts(&self.faults)
         )?;
         match self.missed() {
             missed if missed.is_empty() => Ok(()),

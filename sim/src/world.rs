@@ -322,7 +322,7 @@ impl World<'_> {
             self.sim_store.arrive(now);
             if now >= next_check {
                 next_check = now + LOOK_INTERVAL;
-                self.look()?;
+                self.check_step()?;
             }
             if self.progress.stage() != stage {
                 stage = self.progress.stage();
@@ -340,7 +340,7 @@ impl World<'_> {
                 }
                 Stage::Audit => self.bound(now, AUDIT_BOUND)?,
                 Stage::Done => match self.catalogue_gap() {
-                    None => return self.look(),
+                    None => return self.check_step(),
                     Some(_) if now.saturating_sub(self.since) <= CATALOGUE_BOUND => {}
                     Some(gap) => return Err(Failure::safety("C7", CATALOGUED, gap)),
                 },
@@ -359,13 +359,13 @@ impl World<'_> {
         )))
     }
 
-    fn look(&mut self) -> Result<(), Failure> {
+    fn check_step(&mut self) -> Result<(), Failure> {
         if let Some(failure) = self.steps.violation() {
             return Err(failure);
         }
         let mut leads = false;
         for node in newest_first(&self.coordinators) {
-            if let Some(seen) = node.look() {
+            if let Some(seen) = node.sample() {
                 leads |= seen.leads.is_some();
                 let judge = |ledger: &Ledger| self.checker.check(&seen, ledger);
                 node.read(judge).transpose()?;

@@ -159,7 +159,7 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_looks_at_each_member() {
+async fn a_cluster_checks_each_member() {
     let place = tempfile::tempdir().expect("a temporary directory");
     let from = backed_up(&place);
     let shape = Shape {

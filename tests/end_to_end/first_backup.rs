@@ -260,7 +260,7 @@ fn databases_that_were_backed_up_one_by_one_are_told_apart() {
 }
 
 #[test]
-fn what_cannot_be_understood_is_answered_with_a_way_out() {
+fn a_malformed_command_gets_a_hint() {
     let shell = Shell::new();
     let backup = "holdfast backup shop INTO ./shop";
     shell.fails(backup, 2, &["postgres://ROLE@HOST/DATABASE"]);

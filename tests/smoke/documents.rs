@@ -289,7 +289,7 @@ until says postgres "SELECT count(*) FROM pg_replication_slots WHERE active" 0; 
 ];
 
 #[test]
-fn every_way_out_of_an_emergency_runs() {
+fn every_command_of_the_emergency_page_runs() {
     let (server, new) = (shop(), Server::start_alike(Options::default()));
     let variables = [
         ("PGPORT", server.port().to_string()),

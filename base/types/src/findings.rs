@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_of_one_is_bounded() {
+    fn a_description_is_bounded() {
         let mut one = Findings::default();
         one.add(&"ü".repeat(1000));
         assert_eq!(

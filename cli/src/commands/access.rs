@@ -4,7 +4,7 @@ use holdfast_client::{ControlApi, describe_role, read_audit_log, v1};
 use holdfast_types::Fault;
 use serde_json::json;
 
-use super::{only, shown};
+use super::{only, wire_text};
 use crate::args::{AuditArgs, RoleCommand, StoreCommand, TokenCommand};
 use crate::context::Context;
 use crate::exit::Exit;
@@ -73,7 +73,7 @@ pub(super) async fn role(context: &Context, command: RoleCommand) -> Result<Exit
     let request = v1::RoleRequest {
         user: arguments.name.clone(),
         role: arguments.role.to_string(),
-        source: shown(arguments.source),
+        source: wire_text(arguments.source),
     };
     let role = describe_role(&request.role, &request.source);
     let response = if is_grant {
@@ -107,7 +107,7 @@ pub(super) async fn store(context: &Context, command: StoreCommand) -> Result<Ex
     let prefix = arguments.prefix.uri_for_cluster()?;
     let request = v1::AllowedStore {
         prefix,
-        source: shown(arguments.source),
+        source: wire_text(arguments.source),
     };
     let response = if is_allowed {
         api.allow_store(request).await?
@@ -126,11 +126,11 @@ pub(super) async fn store(context: &Context, command: StoreCommand) -> Result<Ex
 
 pub(super) async fn audit(context: &Context, arguments: AuditArgs) -> Result<Exit, Fault> {
     let filter = v1::ListAuditRequest {
-        user: shown(arguments.by),
-        action: shown(arguments.action),
-        result: shown(arguments.result),
-        source: shown(arguments.source),
-        since: shown(arguments.since),
+        user: wire_text(arguments.by),
+        action: wire_text(arguments.action),
+        result: wire_text(arguments.result),
+        source: wire_text(arguments.source),
+        since: wire_text(arguments.since),
         ..v1::ListAuditRequest::default()
     };
     let page = read_audit_log(&context.client()?, filter, arguments.limit).await?;

@@ -8,7 +8,7 @@ use holdfast_postgres::log::hold::PREFIX;
 use holdfast_types::{ErrorCode, Fault, JobState};
 
 use self::restore_line::RestoreLine;
-use super::{place_of, print_resolved_time, shown, table_in, typed_collection, wire_target};
+use super::{place_of, print_resolved_time, table_in, typed_collection, wire_target, wire_text};
 use crate::args::{
     AppendTo, BackupArgs, CollectionArg, ONLY_MEMBER, RawAddress, StoreUris, TargetArgs,
     first_and_others, read_backup, stores,
@@ -65,7 +65,7 @@ pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<
     following::resolve_options(&mut arguments);
     let is_new = arguments.append.is_none();
     let encryption =
-        keys::given(context, &arguments.keys, arguments.kdf.as_deref(), is_new).await?;
+        keys::read_keys(context, &arguments.keys, arguments.kdf.as_deref(), is_new).await?;
     match source {
         BackupSource::Registered(source) => {
             Box::pin(run_by_cluster(context, arguments, encryption, source, into)).await
@@ -119,7 +119,7 @@ async fn run_by_cluster(
     let into = first_and_others(context.cluster_uris(&into)?);
     let without_cluster = |fault| {
         let remedy = "to back up a server without a cluster, give its address: postgres://ROLE@HOST/DATABASE";
-        context.with_way_out(fault, remedy)
+        context.add_cluster_hint(fault, remedy)
     };
     let api = context.client().map_err(without_cluster)?;
     let detach = arguments.detach;
@@ -377,9 +377,9 @@ fn request(
         target: Some(wire_target(&arguments.target)?),
         into,
         layer: Some(layer),
-        as_of: shown(arguments.as_of),
+        as_of: wire_text(arguments.as_of),
         revision_history: arguments.revision_history,
-        execution_locality: shown(arguments.execution_locality),
+        execution_locality: wire_text(arguments.execution_locality),
         start_chain,
         more_into,
         encryption: None,

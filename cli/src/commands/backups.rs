@@ -5,7 +5,7 @@ use holdfast_types::Fault;
 
 use super::backup::announce;
 use super::known_backups::find_collection;
-use super::{print_resolved_time, shown};
+use super::{print_resolved_time, wire_text};
 use crate::args::{
     BackupsArgs, BackupsCommand, CollectionArg, CompactArgs, ExpireArgs, ListArgs, StoreUris,
     first_and_others,
@@ -45,7 +45,7 @@ async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Faul
     if collection.is_empty() {
         let remedy = "name the collection: holdfast backups show /backups/shop";
         let found = known_collection(context).await;
-        collection = found.map_err(|fault| context.with_way_out(fault, remedy))?;
+        collection = found.map_err(|fault| context.add_cluster_hint(fault, remedy))?;
     }
     let (local, access) = match &command {
         BackupsCommand::List(ListArgs { local, .. })
@@ -64,7 +64,7 @@ async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Faul
         BackupsCommand::Compact(_) => (false, AccessMode::OfCluster),
     };
     let api = CollectionApi::choose(context, &collection, local, access).await?;
-    let result = ask(context, &api, &collection, command).await;
+    let result = run_on_collection(context, &api, &collection, command).await;
     api.end(context).await;
     result
 }
@@ -93,7 +93,7 @@ fn collection_of(command: &BackupsCommand) -> Vec<CollectionArg> {
     }
 }
 
-async fn ask(
+async fn run_on_collection(
     context: &Context,
     api: &CollectionApi,
     collection: &[CollectionArg],
@@ -130,7 +130,7 @@ async fn ask(
             let request = v1::CheckResidencyRequest {
                 collections: uris,
                 subdir,
-                encryption: keys::given(context, &keys, None, false).await?,
+                encryption: keys::read_keys(context, &keys, None, false).await?,
             };
             let view = ResidencyView(api.api().check_residency(request).await?);
             context.output.result(&view, || view.text());
@@ -152,7 +152,7 @@ async fn ask(
                 subdir,
                 check_files,
                 more_collections,
-                encryption: keys::given(context, &keys, None, false).await?,
+                encryption: keys::read_keys(context, &keys, None, false).await?,
                 list_files: false,
                 as_of: String::new(),
                 log_windows: true,
@@ -183,10 +183,10 @@ async fn expire(
         older_than,
         keep_fulls: arguments.keep_fulls.unwrap_or_default(),
         dry_run: arguments.dry_run,
-        encryption: keys::given(context, &arguments.keys, None, false).await?,
+        encryption: keys::read_keys(context, &arguments.keys, None, false).await?,
     };
     let answer = api.api().expire_backups(request).await;
-    let answer = answer.map_err(|fault| api.with_way_out(context, fault))?;
+    let answer = answer.map_err(|fault| api.add_cluster_hint(context, fault))?;
     let job = answer.job;
     let view = ExpiryView::new(answer, arguments.dry_run);
     if job == 0 || arguments.detach {
@@ -218,8 +218,8 @@ async fn compact(
         into,
         more_into,
         layer: Some(v1::submit_backup_request::Layer::Compact(arguments.subdir)),
-        execution_locality: shown(arguments.execution_locality),
-        encryption: keys::given(context, &arguments.keys, None, false).await?,
+        execution_locality: wire_text(arguments.execution_locality),
+        encryption: keys::read_keys(context, &arguments.keys, None, false).await?,
         ..v1::SubmitBackupRequest::default()
     };
     let submitted = api.api().submit_backup(request).await?;

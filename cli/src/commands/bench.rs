@@ -97,10 +97,10 @@ fn scratch(parent: Option<String>) -> Result<TempDir, Fault> {
         Some(parent) => builder.tempdir_in(parent),
         None => builder.tempdir(),
     }
-    .map_err(|error| broken("make a directory for the data", &error))
+    .map_err(|error| local_error("make a directory for the data", &error))
 }
 
 /// Builds the error for a failed operation on this machine.
-fn broken(what: &str, error: &dyn Display) -> Fault {
+fn local_error(what: &str, error: &dyn Display) -> Fault {
     Fault::unavailable(format!("cannot {what}: {error}"))
 }

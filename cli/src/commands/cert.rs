@@ -108,14 +108,16 @@ fn create_authority(
     let mut previous = String::new();
     if exists(env, &file)? {
         if !files.overwrite {
-            return Err(taken(&file).hint("add a new authority to it with --overwrite"));
+            return Err(exists_error(&file).hint("add a new authority to it with --overwrite"));
         }
         let bytes = env.disk.read(&file);
         previous = decode_text(&file, bytes.map_err(|error| failed("read", &file, &error))?)?;
     }
     let has_key = exists(env, key)?;
     if has_key && !may_reuse_key {
-        return Err(taken(key).hint("name a new file, or use this key with --allow-ca-key-reuse"));
+        return Err(
+            exists_error(key).hint("name a new file, or use this key with --allow-ca-key-reuse")
+        );
     }
     let new = OwnAuthority::create(env, has_key.then_some(key), lifetime)?;
     let directory = &files.certs_dir;
@@ -138,7 +140,7 @@ fn write_pair(
     let [file, key] = ["crt", "key"].map(|kind| path(&files.certs_dir, &format!("{name}.{kind}")));
     for path in [&file, &key] {
         if !files.overwrite && exists(env, path)? {
-            return Err(taken(path).hint("replace it with --overwrite"));
+            return Err(exists_error(path).hint("replace it with --overwrite"));
         }
     }
     write_key(env, &key, &new.key)?;
@@ -252,7 +254,7 @@ fn exists(env: &Env, path: &str) -> Result<bool, Fault> {
     (env.disk.exists(path)).map_err(|error| failed("inspect", path, &error))
 }
 
-fn taken(path: &str) -> Fault {
+fn exists_error(path: &str) -> Fault {
     Fault::new(ErrorCode::AlreadyExists, format!("{path} already exists"))
 }
 

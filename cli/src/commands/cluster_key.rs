@@ -62,7 +62,7 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
     let mut file = before.clone();
     let force = match command {
         ClusterKeyCommand::Status => {
-            let cluster = ask(context).await?;
+            let cluster = fetch_keys(context).await?;
             let step = Step::next(&file, &cluster);
             return Ok(show(context, path, &file, Some(cluster), &step));
         }
@@ -71,7 +71,7 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
         ClusterKeyCommand::Drop { force } => file.drop_old().map(|()| force),
     }?;
     let is_drop = matches!(command, ClusterKeyCommand::Drop { .. });
-    let cluster = ask(context).await;
+    let cluster = fetch_keys(context).await;
     match cluster.and_then(|cluster| check_ready(&before, &cluster, is_drop, path)) {
         Ok(()) => {}
         // Even --force never removes a key that may be needed.
@@ -95,7 +95,7 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
     Ok(show(context, path, &file, None, &Step::Copy(Vec::new())))
 }
 
-async fn ask(context: &Context) -> Result<v1::ClusterKeys, Fault> {
+async fn fetch_keys(context: &Context) -> Result<v1::ClusterKeys, Fault> {
     let status = context.client()?.cluster_status().await?;
     status.cluster_keys.ok_or_else(|| {
         Fault::unavailable("no leader has reported the keys")

@@ -19,12 +19,12 @@ pub(super) async fn run(context: &Context, command: KeysCommand) -> Result<Exit,
     };
     let collection = std::slice::from_ref(&chain.collection);
     let api = CollectionApi::choose(context, collection, chain.local, access).await?;
-    let result = ask(context, &api, &chain, command).await;
+    let result = run_on_chain(context, &api, &chain, command).await;
     api.end(context).await;
     result
 }
 
-async fn ask(
+async fn run_on_chain(
     context: &Context,
     api: &CollectionApi,
     chain: &ChainArgs,
@@ -44,18 +44,18 @@ async fn ask(
             return Ok(Exit::Ok);
         }
         KeysCommand::Add { keys, further, .. } => v1::ChangeKeysRequest {
-            old: keys::given(context, &keys, None, false).await?,
+            old: keys::read_keys(context, &keys, None, false).await?,
             add: keys::further(context, &further).await?,
             ..change
         },
         KeysCommand::Drop { id, keys, .. } => v1::ChangeKeysRequest {
-            old: keys::given(context, &keys, None, false).await?,
+            old: keys::read_keys(context, &keys, None, false).await?,
             drop: id,
             ..change
         },
     };
     let changed = api.api().change_keys(change).await;
-    let changed = changed.map_err(|fault| api.with_way_out(context, fault))?;
+    let changed = changed.map_err(|fault| api.add_cluster_hint(context, fault))?;
     for left in changed.left {
         context.output.note(format!(
             "an older key file in the collection still contains a dropped key, and stays until the store allows its removal: {left}"

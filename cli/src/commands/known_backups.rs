@@ -46,12 +46,12 @@ pub(super) async fn find_collection(
     }
     if known.len() > 1 {
         let commands = known.iter().map(|one| {
-            let place = shown(one);
+            let place = describe_location(one);
             let words = option.into_iter().chain([place.as_str()]);
             typed_line::again(&words.collect::<Vec<_>>())
         });
         let commands: Vec<String> = commands.collect();
-        let names: Vec<String> = known.iter().map(shown).collect();
+        let names: Vec<String> = known.iter().map(describe_location).collect();
         return Err(Fault::invalid(format!(
             "several collections have backups of it: {}",
             names.join(", ")
@@ -64,13 +64,15 @@ pub(super) async fn find_collection(
                 .hint("name the collection: FROM /backups/shop"),
         );
     };
-    context
-        .output
-        .note(format!("from {}, {}", shown(&only), only.writer));
+    context.output.note(format!(
+        "from {}, {}",
+        describe_location(&only),
+        only.writer
+    ));
     Ok(only.stores)
 }
 
-fn shown(known: &BackupLocation) -> String {
+fn describe_location(known: &BackupLocation) -> String {
     let first = known.stores.first();
     first.map_or_else(String::new, |uri| typed_collection(uri))
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use self::destination::Destination;
 use super::backup::{announce, print_job_notes};
 use super::known_backups::find_collection;
-use super::{kind_of, place_of, print_resolved_time, read_members, shown, wire_target};
+use super::{kind_of, place_of, print_resolved_time, read_members, wire_target, wire_text};
 use crate::args::{
     CollectionArg, MemberAddress, RawAddress, RestoreArgs, RestoreOperands, StoreUris, TargetArgs,
     first_and_others, stores,
@@ -80,7 +80,7 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
             schedule: schedule.get(),
             ..v1::EncryptionKeys::default()
         }),
-        None => keys::given(context, &arguments.keys, None, false).await?,
+        None => keys::read_keys(context, &arguments.keys, None, false).await?,
     };
     let now = context.env.clock.now();
     let request = RestoreInvocation {
@@ -109,7 +109,7 @@ fn is_named(target: &TargetArgs) -> bool {
 
 /// Asks the cluster for the collection with backups of the target, if the command names none.
 async fn find_from(context: &Context, arguments: &RestoreArgs) -> Result<Vec<String>, Fault> {
-    let without_cluster = |fault| context.with_way_out(fault, NO_CLUSTER_HINT);
+    let without_cluster = |fault| context.add_cluster_hint(fault, NO_CLUSTER_HINT);
     let api = context.client().map_err(without_cluster)?;
     let target = v1::Target {
         databases: arguments.target.database.clone(),
@@ -170,7 +170,7 @@ fn server_of(
 }
 
 async fn run_by_cluster(context: &Context, mut request: RestoreInvocation) -> Result<Exit, Fault> {
-    let without_cluster = |fault| context.with_way_out(fault, NO_CLUSTER_HINT);
+    let without_cluster = |fault| context.add_cluster_hint(fault, NO_CLUSTER_HINT);
     let api = context.client().map_err(without_cluster)?;
     let completing = request.complete_tables(context, &api);
     completing.await.map_err(without_cluster)?;
@@ -239,7 +239,9 @@ async fn restore(
     let opening = Destination::open(context, server, &request);
     let Destination { server, database } = Box::pin(opening).await?;
     let submit = async |cluster: &LocalCluster, source: String| {
-        let mut request = request.decided(context, cluster.api(), &database).await?;
+        let mut request = request
+            .resolve_choices(context, cluster.api(), &database)
+            .await?;
         request.offer_later_log(context, cluster.api()).await;
         let submitted = cluster.api().submit_restore(request.onto(source)?).await?;
         let job = submitted.job;
@@ -263,7 +265,7 @@ async fn dry_run_here(
     let Destination { server, database } = Box::pin(opening).await?;
     let source = LOCAL_SOURCE.to_owned();
     one_shot.register(&source, member, server.server).await?;
-    let request = request.decided(context, api, &database).await?;
+    let request = request.resolve_choices(context, api, &database).await?;
     show_dry_run(context, api, request.onto(source)?).await
 }
 
@@ -304,7 +306,7 @@ impl RestoreInvocation {
             more_collections: self.from.1.clone(),
             encryption: self.encryption.clone(),
             list_files: false,
-            as_of: shown(self.arguments.as_of),
+            as_of: wire_text(self.arguments.as_of),
             log_windows: false,
         }
     }
@@ -385,11 +387,11 @@ impl RestoreInvocation {
             more_from: self.from.1,
             subdir: arguments.subdir,
             target: Some(wire_target(&arguments.target)?),
-            as_of: shown(arguments.as_of),
+            as_of: wire_text(arguments.as_of),
             into_source: arguments.into_source.unwrap_or_default(),
             into_db: arguments.into_db.unwrap_or_default(),
             new_db_name: arguments.new_db_name.unwrap_or_default(),
-            execution_locality: shown(arguments.execution_locality),
+            execution_locality: wire_text(arguments.execution_locality),
             into_schema: arguments.into_schema.unwrap_or_default(),
             new_name_if_exists: !arguments.target.table.is_empty()
                 && arguments.new_table_name.is_none()

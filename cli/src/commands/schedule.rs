@@ -5,7 +5,7 @@ use holdfast_source::MemberCheck;
 use holdfast_types::Fault;
 use std::time::Duration;
 
-use super::{print_resolved_time, shown, wire_target};
+use super::{print_resolved_time, wire_target, wire_text};
 use crate::args::{
     AlterScheduleArgs, CollectionArg, CreateScheduleArgs, ScheduleCommand, first_and_others,
     read_backup, stores,
@@ -29,7 +29,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             let label = arguments.label.clone();
             let prove = arguments.prove.clone();
             let (keys, kdf) = (arguments.keys.clone(), arguments.kdf.clone());
-            let encryption = keys::given(context, &keys, kdf.as_deref(), true).await?;
+            let encryption = keys::read_keys(context, &keys, kdf.as_deref(), true).await?;
             let made = api
                 .create_schedule(v1::CreateScheduleRequest {
                     encryption,
@@ -57,7 +57,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         ScheduleCommand::Show {
             schedule: Some(schedule),
         } => {
-            let mut found = named(&api, &schedule).await?;
+            let mut found = fetch_schedules(&api, &schedule).await?;
             match (found.pop(), found.is_empty()) {
                 (Some(only), true) => {
                     let view = ScheduleView(only);
@@ -73,7 +73,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         }
         ScheduleCommand::Alter(arguments) => {
             let encryption = keys::further(context, &arguments.keys).await?;
-            let found = named(&api, &arguments.schedule).await?;
+            let found = fetch_schedules(&api, &arguments.schedule).await?;
             let prove = arguments.prove.clone();
             let changed = api
                 .alter_schedule(v1::AlterScheduleRequest {
@@ -94,7 +94,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         ScheduleCommand::Prove { schedule } => (schedule, "test"),
         ScheduleCommand::Drop { schedule } => (schedule, "drop"),
     };
-    let found = named(&api, &name).await?;
+    let found = fetch_schedules(&api, &name).await?;
     let chosen: Vec<&v1::Schedule> = match verb {
         "run" => schedule_to_run(&found).into_iter().collect(),
         // The full schedule has the restore test. Dropping it also drops the incremental one.
@@ -168,7 +168,7 @@ fn check_restore_test_kept(prove: Option<&str>, schedules: &[v1::Schedule]) -> R
 
 /// Returns the schedule with this number, or those with this label: one, or a pair with the
 /// incremental schedule first.
-async fn named(api: &dyn ControlApi, name: &str) -> Result<Vec<v1::Schedule>, Fault> {
+async fn fetch_schedules(api: &dyn ControlApi, name: &str) -> Result<Vec<v1::Schedule>, Fault> {
     find_schedules(api.list_schedules().await?.schedules, name)
 }
 
@@ -203,7 +203,7 @@ fn create(
         into,
         more_into,
         revision_history: arguments.revision_history,
-        execution_locality: shown(arguments.execution_locality),
+        execution_locality: wire_text(arguments.execution_locality),
         recurring: arguments.recurring,
         full_backup: arguments.full_backup.unwrap_or_default(),
         first_run: arguments.first_run.unwrap_or_default(),

@@ -22,7 +22,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
     let api = context.client()?;
     match command {
         SourceCommand::Add(arguments) => {
-            let members = members_of(context, &arguments)?;
+            let members = read_source_members(context, &arguments)?;
             let source = api.register_source(request(arguments, &members)?).await?;
             report_setting_origins(context, &members);
             show(context, source);
@@ -31,7 +31,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
             source,
             clear_passwords,
         } => {
-            let mut members = members_of(context, &source)?;
+            let mut members = read_source_members(context, &source)?;
             if clear_passwords {
                 // PGPASSWORD may be set for another purpose.
                 members.iter_mut().for_each(|it| it.server.password = None)
@@ -158,7 +158,7 @@ fn report_setting_origins(context: &Context, members: &[MemberAddress]) {
     }
 }
 
-fn members_of(context: &Context, source: &SourceArgs) -> Result<Vec<MemberAddress>, Fault> {
+fn read_source_members(context: &Context, source: &SourceArgs) -> Result<Vec<MemberAddress>, Fault> {
     let (address, password) = (source.address.as_ref(), source.password.as_ref());
     read_members(context, &source.member, address, password)
 }

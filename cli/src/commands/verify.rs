@@ -4,7 +4,7 @@ use holdfast_client::v1;
 use holdfast_types::Fault;
 
 use super::backup::announce;
-use super::{print_resolved_time, shown};
+use super::{print_resolved_time, wire_text};
 use crate::args::{StoreUris, VerifyArgs, first_and_others, read_collection, stores};
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
@@ -19,7 +19,7 @@ pub(super) async fn run(context: &Context, mut arguments: VerifyArgs) -> Result<
         "name the collection: FROM /backups/shop",
     )?;
     print_resolved_time(context, "the layer that ends at", arguments.layer_end);
-    let encryption = keys::given(context, &arguments.keys, None, false).await?;
+    let encryption = keys::read_keys(context, &arguments.keys, None, false).await?;
     let is_of_cluster = arguments.detach
         || arguments.request_key.is_some()
         || arguments.execution_locality.is_some();
@@ -79,8 +79,8 @@ fn request(arguments: VerifyArgs, (from, more_from): StoreUris) -> v1::SubmitVer
         from,
         more_from,
         subdir: arguments.subdir,
-        layer_end: shown(arguments.layer_end),
-        execution_locality: shown(arguments.execution_locality),
+        layer_end: wire_text(arguments.layer_end),
+        execution_locality: wire_text(arguments.execution_locality),
         encryption: None,
         check_files: arguments.check_files,
     }

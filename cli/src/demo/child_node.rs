@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use super::{broken, wrong};
+use super::{local_error, wrong};
 use crate::roles::StartedView;
 
 /// How long a process may take to start listening.
@@ -27,9 +27,10 @@ impl ChildNode {
         directory: &Path,
         arguments: &[String],
     ) -> Result<(Self, String), Fault> {
-        let own = std::env::current_exe().map_err(|error| broken("find this binary", &error))?;
+        let own =
+            std::env::current_exe().map_err(|error| local_error("find this binary", &error))?;
         let log = std::fs::File::create(directory.join(format!("{name}.log")))
-            .map_err(|error| broken("make a log file", &error))?;
+            .map_err(|error| local_error("make a log file", &error))?;
         let mut child = Command::new(own)
             .args(arguments)
             .arg("--json")
@@ -40,7 +41,7 @@ impl ChildNode {
             .stderr(log)
             .kill_on_drop(true)
             .spawn()
-            .map_err(|error| broken("start a process", &error))?;
+            .map_err(|error| local_error("start a process", &error))?;
         let stdout = child.stdout.take().map(BufReader::new);
         let line = tokio::time::timeout(STARTS_WITHIN, async {
             match stdout {

@@ -47,7 +47,7 @@ struct DemoScript<'a> {
 }
 
 /// Runs the whole demo, and fails at the first violated expectation.
-pub(super) async fn tell(
+pub(super) async fn run_script(
     context: &Context,
     arguments: &DemoArgs,
     directory: &Path,

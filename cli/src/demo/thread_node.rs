@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-use super::{broken, wrong};
+use super::{local_error, wrong};
 
 /// How long a killed node's thread waits for blocking work that cannot be dropped, so that nothing
 /// writes to the demo's directory after its removal.
@@ -41,7 +41,7 @@ impl ThreadNode {
         let thread = std::thread::Builder::new()
             .name(name.to_owned())
             .spawn(move || live(start, ready, killed))
-            .map_err(|error| broken("start a thread", &error))?;
+            .map_err(|error| local_error("start a thread", &error))?;
         let node = Self {
             kill: Some(kill),
             thread: Some(thread),
@@ -83,7 +83,7 @@ fn live(
     {
         Ok(runtime) => runtime,
         Err(error) => {
-            let _ = ready.send(Err(broken("start a runtime", &error)));
+            let _ = ready.send(Err(local_error("start a runtime", &error)));
             return;
         }
     };

@@ -48,7 +48,7 @@ impl ChainsView {
                 "{table}\n\nthe collected log makes the latest chain restorable until {}",
                 chain.log_end
             ),
-            None => told(&table),
+            None => render_table(&table),
         }
     }
 
@@ -70,11 +70,11 @@ impl ChainsView {
             ]);
         }
         table.named_columns(backups.iter().map(|(backup, _)| &backup.options));
-        told(&table)
+        render_table(&table)
     }
 }
 
-fn told(table: &Table) -> String {
+fn render_table(table: &Table) -> String {
     if table.is_empty() {
         "no backups".to_owned()
     } else {

@@ -69,7 +69,7 @@ impl ScheduleView {
     }
 
     /// Describes the schedule's state, including whether a backup is overdue.
-    fn told(&self) -> String {
+    fn describe_state(&self) -> String {
         let overdue = some(self.0.overdue_since.clone());
         let overdue = overdue.map(|since| format!("OVERDUE since {since}"));
         let both: Vec<String> = overdue
@@ -206,7 +206,7 @@ impl SchedulesView {
                 schedule.source.clone(),
                 schedule.into.clone(),
                 view.running(),
-                view.told(),
+                view.describe_state(),
             ]);
         }
         table.to_string()

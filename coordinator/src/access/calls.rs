@@ -546,7 +546,7 @@ impl Guard {
     /// The running and the paused jobs that the caller may see.
     fn count_jobs(&self, rights: &Rights) -> (u64, u64) {
         self.core().replica.read(|ledger| {
-            let jobs = ledger.unsettled_jobs().filter(|job| sees_job(rights, job));
+            let jobs = ledger.open_jobs().filter(|job| sees_job(rights, job));
             jobs.fold((0, 0), |(running, paused), job| match job.state() {
                 JobState::Paused => (running, paused + 1),
                 state => (running + u64::from(!state.is_terminal()), paused),

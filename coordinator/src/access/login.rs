@@ -188,7 +188,7 @@ async fn conclude(
         (current.ok()? == matched).then_some(Subject::Password(name, record.changed_at))
     });
     let now = core.env.clock.monotonic();
-    let wait = lock(&core.access.throttle).attempt(user, session.host(), subject.is_some(), now);
+    let wait = lock(&core.access.throttle).take_turn(user, session.host(), subject.is_some(), now);
     let Some(wait) = wait else {
         return Err(refuse_password(core, session, user, too_many()));
     };

@@ -14,7 +14,7 @@ use super::call;
 use super::prefix;
 use super::rights::{Subject, not_accepted};
 use crate::core::Core;
-use crate::replica::unexpected;
+use crate::replica::wrong_outcome;
 
 const HOUR: u64 = 3600 * 1000;
 const DAY: u64 = 24 * HOUR;
@@ -30,7 +30,7 @@ async fn change(core: &Core, change: AccessChange) -> Result<bool, Fault> {
         Outcome::Done => false,
         Outcome::NoOp => true,
         Outcome::Refused(fault) => return Err(fault),
-        other => return Err(unexpected(&other)),
+        other => return Err(wrong_outcome(&other)),
     };
     // The caller's next call to this coordinator must see the change, which is made in any case.
     drop(core.replica.linearizable().await);
@@ -55,7 +55,7 @@ pub(crate) fn list_grants(core: &Core, user: &str) -> v1::ListGrantsResponse {
         let view = |(name, grant): (&UserName, &RoleGrant)| v1::UserGrant {
             user: name.to_string(),
             role: grant.role.to_string(),
-            source: shown(grant.source.as_ref()),
+            source: wire_text(grant.source.as_ref()),
         };
         grants.map(view).collect()
     });
@@ -80,7 +80,7 @@ pub(crate) async fn change_store(
 pub(crate) fn list_stores(core: &Core) -> v1::ListAllowedStoresResponse {
     let view = |store: &AllowedStore| v1::AllowedStore {
         prefix: store.prefix.clone(),
-        source: shown(store.source.as_ref()),
+        source: wire_text(store.source.as_ref()),
     };
     let stores = (core.replica).read(|ledger| ledger.allowed_stores().map(view).collect());
     v1::ListAllowedStoresResponse { stores }
@@ -211,7 +211,7 @@ pub(crate) fn who_am_i(core: &Core) -> v1::Caller {
         name: name.to_string(),
         method: subject.method().to_owned(),
         roles,
-        expires: shown(expires.as_ref()),
+        expires: wire_text(expires.as_ref()),
         authentication_required: core.requires_authentication(),
     }
 }
@@ -225,23 +225,23 @@ fn token_view(token: &TokenRecord, now: Timestamp) -> v1::Token {
     v1::Token {
         name: token.name.to_string(),
         roles: views(&token.grants),
-        user: shown(token.user.as_ref()),
+        user: wire_text(token.user.as_ref()),
         created_by: token.created_by.to_string(),
         created: token.created_at.to_string(),
         expires: token.expires_at.to_string(),
         expired: now >= token.expires_at,
-        last_used: shown(token.last_used.as_ref()),
+        last_used: wire_text(token.last_used.as_ref()),
     }
 }
 
 fn views(grants: &BTreeSet<RoleGrant>) -> Vec<v1::RoleGrant> {
     let view = |grant: &RoleGrant| v1::RoleGrant {
         role: grant.role.to_string(),
-        source: shown(grant.source.as_ref()),
+        source: wire_text(grant.source.as_ref()),
     };
     grants.iter().map(view).collect()
 }
 
-fn shown(value: Option<&impl ToString>) -> String {
+fn wire_text(value: Option<&impl ToString>) -> String {
     value.map(ToString::to_string).unwrap_or_default()
 }

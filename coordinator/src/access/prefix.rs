@@ -162,7 +162,7 @@ pub(super) fn check(
             (place.as_ref()).is_some_and(|place| allowed.iter().any(|it| it.covers(place)))
         };
         if !(is_in(&allowed) || is_bare_address(uri) && is_in(&addresses)) {
-            let needed = format!("an admin to allow {} for the source", shown(uri));
+            let needed = format!("an admin to allow {} for the source", redact_uri(uri));
             return Err(rights.denied(needed).hint(
                 "`holdfast store list` shows what is allowed; parameters other than credentials must match too",
             ));
@@ -184,7 +184,7 @@ pub(super) fn uses_connection(store: &AllowedStore, name: &str) -> bool {
 }
 
 /// A URI without its credentials, for errors and the audit log.
-pub(super) fn shown(uri: &str) -> String {
+pub(super) fn redact_uri(uri: &str) -> String {
     // A mistyped URI may have its credentials in the path.
     let path = uri.split('?').next().unwrap_or_default();
     let shown = match uri.parse::<Reference>() {
@@ -297,7 +297,7 @@ mod tests {
         ] {
             let fault = normalize(uri).expect_err(uri);
             assert!(
-                !format!("{fault} {}", shown(uri)).contains("canary"),
+                !format!("{fault} {}", redact_uri(uri)).contains("canary"),
                 "{uri}"
             );
         }

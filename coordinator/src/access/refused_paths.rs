@@ -8,7 +8,7 @@ use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
 
 use crate::core::Core;
-use crate::encryption::{of_schedule, read_ring};
+use crate::encryption::{open_schedule_keys, read_ring};
 use crate::location::location_of;
 
 /// A local path, and the schedule or connection that names it.
@@ -68,7 +68,7 @@ fn named_paths(ledger: &Ledger, key: &ClusterKey) -> Vec<NamedPath> {
         }
         let former = schedule.former_keys.iter().map(|it| &it.keys);
         let rings = former.chain([&template.keys]).flatten();
-        let rings = rings.filter_map(|keys| read_ring(of_schedule(key, keys).ok()).ok());
+        let rings = rings.filter_map(|keys| read_ring(open_schedule_keys(key, keys).ok()).ok());
         let files = rings.flat_map(|ring| ring.local_files());
         note(&used_by, PathUse::File, files.collect());
     }

@@ -175,7 +175,7 @@ impl Rule {
     /// The audit entry of the call, as if it had succeeded.
     pub(super) fn entry(&self, core: &Core, session: &Session) -> AuditEntry {
         // The stores come first, because a long entry is cut.
-        let uris = self.uris.iter().take(8).map(|uri| prefix::shown(uri));
+        let uris = self.uris.iter().take(8).map(|uri| prefix::redact_uri(uri));
         let uris: String = uris.map(|uri| format!(" uri={uri}")).collect();
         let source = core.replica.read(|ledger| self.source(ledger));
         let source = source.filter(|name| name.parse::<SourceName>().is_ok());
@@ -229,7 +229,7 @@ impl Rule {
             Need::Stores(roles) if roles.iter().any(|role| rights.has_anywhere(*role)) => {
                 (true, "")
             }
-            Need::Stores(roles) => return Err(rights.denied(named(roles))),
+            Need::Stores(roles) => return Err(rights.denied(list_roles(roles))),
             Need::SeeJob(id) => (
                 has(Role::Viewer) || job(id).is_some(),
                 "a role on the job's source",
@@ -294,12 +294,12 @@ pub(super) fn require(rights: &Rights, roles: &[Role], source: Option<&str>) -> 
         return Ok(());
     }
     Err(rights.denied(match source.map(str::parse::<SourceName>) {
-        Some(Ok(source)) => format!("{} on source {source}", named(roles)),
-        _ => format!("{} on the cluster", named(roles)),
+        Some(Ok(source)) => format!("{} on source {source}", list_roles(roles)),
+        _ => format!("{} on the cluster", list_roles(roles)),
     }))
 }
 
-fn named(roles: &[Role]) -> String {
+fn list_roles(roles: &[Role]) -> String {
     let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
     format!("the role {}", names.join(" or "))
 }

@@ -41,7 +41,7 @@ impl AnonymousClients {
 }
 
 /// This coordinator's own part.
-pub(crate) async fn own(core: &Core) -> v1::SecurityStatusResponse {
+pub(crate) async fn own_status(core: &Core) -> v1::SecurityStatusResponse {
     let refused_paths = refused_paths::list(core).await;
     let (node, now) = (core.config.raft.node.0, core.env.clock.now());
     let authentication_required = core.requires_authentication();
@@ -80,7 +80,7 @@ pub(crate) async fn own(core: &Core) -> v1::SecurityStatusResponse {
 
 /// The parts of all coordinators.
 pub(crate) async fn of_cluster(core: &Core) -> v1::SecurityStatusResponse {
-    let mut members = core.replica.members();
+    let mut members = core.replica.nodes();
     members.retain(|member| member.node != core.config.raft.node);
     let questions = members.iter().map(|member| {
         let question = v1::SecurityStatusRequest {};
@@ -92,7 +92,7 @@ pub(crate) async fn of_cluster(core: &Core) -> v1::SecurityStatusResponse {
         )
     });
     let answers = join_all(questions).await;
-    let mut status = own(core).await;
+    let mut status = own_status(core).await;
     for (member, answer) in members.iter().zip(answers) {
         match answer {
             Some(answer) => {

@@ -52,7 +52,7 @@ impl Throttle {
     }
 
     /// Takes the next turn for an attempt, and returns how long its answer must wait.
-    pub(super) fn attempt(
+    pub(super) fn take_turn(
         &mut self,
         user: &str,
         host: &str,
@@ -127,29 +127,29 @@ mod tests {
     /// How many of 1000 simultaneous wrong guesses get an answer.
     fn flood(throttle: &mut Throttle, who: impl Fn(u32) -> (String, String)) -> usize {
         let answers = (0..1000).map(who);
-        (answers.filter_map(|(user, host)| throttle.attempt(&user, &host, false, NOW))).count()
+        (answers.filter_map(|(user, host)| throttle.take_turn(&user, &host, false, NOW))).count()
     }
 
     #[test]
     fn guesses_take_turns_and_a_right_one_is_no_quicker() {
         let mut throttle = Throttle::default();
         assert_eq!(flood(&mut throttle, |_| ("ann".into(), "a".into())), 6);
-        assert_eq!(throttle.attempt("ann", "a", true, NOW), None);
+        assert_eq!(throttle.take_turn("ann", "a", true, NOW), None);
         let later = NOW + LONGEST_TURN;
         let wait = throttle.wait("ann", "a", later);
         assert!(wait.is_some_and(|wait| wait > Duration::ZERO));
-        assert_eq!(throttle.attempt("ann", "a", true, later), wait);
+        assert_eq!(throttle.take_turn("ann", "a", true, later), wait);
     }
 
     #[test]
     fn the_real_user_is_not_locked_out() {
         let mut throttle = Throttle::default();
-        assert_eq!(throttle.attempt("bob", "a", true, NOW), AT_ONCE);
+        assert_eq!(throttle.take_turn("bob", "a", true, NOW), AT_ONCE);
         flood(&mut throttle, |_| ("ann".into(), "a".into()));
-        assert_eq!(throttle.attempt("ann", "b", true, NOW), AT_ONCE);
+        assert_eq!(throttle.take_turn("ann", "b", true, NOW), AT_ONCE);
         assert!(flood(&mut throttle, |n| (format!("user{n}"), "a".into())) < 25);
-        assert_eq!(throttle.attempt("cid", "a", true, NOW), None);
-        assert_eq!(throttle.attempt("bob", "a", true, NOW), AT_ONCE);
+        assert_eq!(throttle.take_turn("cid", "a", true, NOW), None);
+        assert_eq!(throttle.take_turn("bob", "a", true, NOW), AT_ONCE);
     }
 
     #[test]
@@ -164,10 +164,10 @@ mod tests {
         flood(&mut throttle, |_| ("ann".into(), "a".into()));
         let later = NOW + 2 * FORGET_AFTER;
         for _ in 0..FREE_PER_USER {
-            assert_eq!(throttle.attempt("ann", "a", false, later), AT_ONCE);
+            assert_eq!(throttle.take_turn("ann", "a", false, later), AT_ONCE);
         }
         for host in 0..MAX_RECORDS / 2 + 10 {
-            throttle.attempt("ann", &host.to_string(), false, later);
+            throttle.take_turn("ann", &host.to_string(), false, later);
         }
         assert_eq!(throttle.0.len(), MAX_RECORDS);
     }

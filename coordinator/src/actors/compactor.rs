@@ -42,7 +42,7 @@ async fn submit_due(core: &Core, seen: &mut BTreeMap<ScheduleId, JobId>) {
         (usize::try_from(min_layers).unwrap_or(usize::MAX), runs)
     });
     for run in runs {
-        if run.is_settled(core, min_layers).await {
+        if run.compact_if_due(core, min_layers).await {
             seen.insert(run.record.id, run.job);
         }
     }
@@ -74,7 +74,7 @@ fn ended_runs(ledger: &Ledger) -> impl Iterator<Item = SuccessfulRun> {
 impl SuccessfulRun {
     /// Submits a compaction of the chain if one is due. Returns `false` if the check must be
     /// retried.
-    async fn is_settled(&self, core: &Core, min_layers: usize) -> bool {
+    async fn compact_if_due(&self, core: &Core, min_layers: usize) -> bool {
         let schedule = self.record.id;
         match self.submit(core, min_layers).await {
             Ok(None) => true,

@@ -182,7 +182,7 @@ fn demands(
         *running.entry(task.job).or_default() += 1;
     }
     ledger
-        .unsettled_jobs()
+        .open_jobs()
         .filter(|job| job.state().may_dispatch() && (job.kind() == JobKind::Follow) == follows)
         .map(|job| {
             let members = job.spec().members();

@@ -117,7 +117,7 @@ impl<P: EffectHandler> Handler<SetPending<P::Key>> for RunnerActor<P> {
     fn handle(&mut self, message: SetPending<P::Key>, context: &mut Context<Self>) {
         for key in self.queue.set_pending(message.0) {
             if let Some(job) = P::job(&key) {
-                self.term.notes.settled(job, P::describe(&key));
+                self.term.notes.note_recovery(job, P::describe(&key));
             }
         }
         self.start_due(context);
@@ -152,7 +152,7 @@ impl<P: EffectHandler> RunnerActor<P> {
                     );
                 }
                 if let Some(job) = P::job(key) {
-                    self.term.notes.settled(job, what);
+                    self.term.notes.note_recovery(job, what);
                 }
             }
             Err(EffectError::Later) => {

@@ -44,7 +44,7 @@ async fn run_due_expiries(core: Arc<Core>, before: ExpiryAttempts) -> ExpiryAtte
             tries.insert(id, last);
             continue;
         }
-        match due.look(&core).await {
+        match due.start_expiry(&core).await {
             ExpiryOutcome::Again(why) => {
                 tracing::debug!(schedule = %id, %why, "cannot submit an expiry, trying again soon");
                 tries.insert(id, now);

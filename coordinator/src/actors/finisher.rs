@@ -160,7 +160,7 @@ async fn part_of(core: &Core, job: JobId, part: u32) -> Result<(), EffectError> 
     });
     let Some(sealed) = found else { return Ok(()) };
     match store_part(core, sealed).await {
-        Ok(object) => settle(core, Action::PartWritten { job, part, object }).await,
+        Ok(object) => record_effect(core, Action::PartWritten { job, part, object }).await,
         Err(fault) if fault.is_retryable() => Err(fault.into()),
         Err(fault) => fail_job(core, job, fault).await,
     }
@@ -250,7 +250,7 @@ async fn layer_of(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(),
                 manifest: layer.digest,
                 length: layer.length,
             };
-            settle(core, action).await?;
+            record_effect(core, action).await?;
             if let Some(why) = missed {
                 tracing::warn!(
                     full = %job, why,
@@ -300,7 +300,7 @@ async fn store_manifest(
 
 /// Records an effect in the ledger. A refusal means that another command came first, and the ledger
 /// then determines what is pending.
-async fn settle(core: &Core, action: Action) -> Result<(), EffectError> {
+async fn record_effect(core: &Core, action: Action) -> Result<(), EffectError> {
     match core.replica.make(action).await {
         Ok(()) => Ok(()),
         Err(fault) if fault.is_retryable() => Err(fault.into()),

@@ -164,7 +164,7 @@ async fn check_all_holds(core: &Core, term: &LeaderTerm) {
     });
     term.hold_statuses.retain(&holds);
     stream::iter(watched)
-        .for_each_concurrent(AT_ONCE, |watched| look(core, term, watched))
+        .for_each_concurrent(AT_ONCE, |watched| check_hold(core, term, watched))
         .await;
 }
 
@@ -234,7 +234,7 @@ fn of(ledger: &Ledger, hold: &HoldRecord) -> Vec<WatchedHold> {
         .collect()
 }
 
-async fn look(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
+async fn check_hold(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
     let WatchedHold {
         hold,
         kind,

@@ -112,10 +112,7 @@ fn scan(
             pairs.push((sealed, new));
         }
     }
-    for job in ledger
-        .unsettled_jobs()
-        .filter(|it| !it.state().is_terminal())
-    {
+    for job in ledger.open_jobs().filter(|it| !it.state().is_terminal()) {
         let ids = job.bounds();
         for id in ids.filter_map(|bound| other_key(&SealPurpose::Bound, &bound)) {
             needs.entry(id).or_default().1.insert(job.id().0);

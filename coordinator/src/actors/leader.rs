@@ -158,7 +158,7 @@ impl LeaderTasks {
 
     /// Distributes all pending effects.
     fn hand_out_effects(&mut self, core: &Core) {
-        self.jobs.look(core);
+        self.jobs.log_changes(core);
         let mut pending = PendingEffects::default();
         let effects = core.replica.read(|ledger| ledger.pending_effects());
         for effect in effects {
@@ -211,7 +211,7 @@ impl LeaderTasks {
         let now = core.env.clock.monotonic();
         let samples: Vec<(JobId, Sample)> = core.replica.read(|ledger| {
             ledger
-                .unsettled_jobs()
+                .open_jobs()
                 .filter(|job| job.state() == JobState::Running)
                 .map(|job| {
                     let counters = job.counters();
@@ -226,7 +226,7 @@ impl LeaderTasks {
         });
         let unsettled: BTreeSet<JobId> = core
             .replica
-            .read(|ledger| ledger.unsettled_jobs().map(|job| job.id()).collect());
+            .read(|ledger| ledger.open_jobs().map(|job| job.id()).collect());
         self.term.notes.retain(&unsettled);
         self.term.worker_backoffs.retain(&unsettled);
         for (job, sample) in samples {
@@ -346,7 +346,7 @@ impl Actor for LeaderActor {
 
     fn started(&mut self, context: &mut Context<Self>) {
         // An earlier actor may have panicked and left its term behind.
-        if let Some(left) = self.core.current_term.present() {
+        if let Some(left) = self.core.current_term.handle() {
             end_term(&self.core, &left.term);
         }
         context.add_stream(WatchStream::new(self.core.replica.leadership()));

@@ -40,7 +40,7 @@ fn news(core: &Core, term: &LeaderTerm) -> Vec<Action> {
         return Vec::new();
     }
     replica.read(|ledger| {
-        let jobs = ledger.unsettled_jobs().filter(|job| job.may_wait());
+        let jobs = ledger.open_jobs().filter(|job| job.may_wait());
         let news = jobs.flat_map(|job| unrecorded(ledger, job, term, now));
         news.take(MAX_BATCH).collect()
     })

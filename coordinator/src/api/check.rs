@@ -13,14 +13,14 @@ use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::location::for_worker;
 use crate::submit::{read_target, restore_spec, whole_chain_spec};
-use crate::worker_requests::member_checks::{look_at_all, no_leader};
+use crate::worker_requests::member_checks::{check_members, no_leader};
 
 /// Checks the members of a source. Runs only on the leader.
 pub(super) async fn check_source(
     core: &Core,
     request: &v1::CheckSourceRequest,
 ) -> Result<v1::CheckSourceResponse, Fault> {
-    let Some(present) = core.current_term.present() else {
+    let Some(present) = core.current_term.handle() else {
         return Err(no_leader());
     };
     let term = &present.term;
@@ -34,7 +34,7 @@ pub(super) async fn check_source(
         .into_iter()
         .map(|member| (member, what.clone()))
         .collect();
-    let mut members = look_at_all(core, term, kind, questions).await?;
+    let mut members = check_members(core, term, kind, questions).await?;
     core.replica.read(|ledger| {
         for member in &mut members {
             let report = std::mem::take(&mut member.report);
@@ -49,7 +49,7 @@ pub(super) async fn check_restore(
     core: &Core,
     request: v1::SubmitRestoreRequest,
 ) -> Result<v1::CheckRestoreResponse, Fault> {
-    let Some(present) = core.current_term.present() else {
+    let Some(present) = core.current_term.handle() else {
         return Err(no_leader());
     };
     let (spec, notes) = restore_spec(core, request).await?;
@@ -78,7 +78,7 @@ pub(super) async fn show_definitions(
     core: &Core,
     request: v1::ShowBackupRequest,
 ) -> Result<v1::ShowDefinitionsResponse, Fault> {
-    let Some(present) = core.current_term.present() else {
+    let Some(present) = core.current_term.handle() else {
         return Err(no_leader());
     };
     let spec = whole_chain_spec(core, request).await?;
@@ -118,7 +118,7 @@ async fn ask_of_restore(
             )
         })
         .collect();
-    look_at_all(core, term, spec.kind, questions).await
+    check_members(core, term, spec.kind, questions).await
 }
 
 fn find(

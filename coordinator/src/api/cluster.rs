@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{Action, Ledger, WorkerRecord};
 use holdfast_proto::v1;
-use holdfast_raft::{MemberStatus, RaftStatus};
+use holdfast_raft::{NodeStatus, RaftStatus};
 use holdfast_types::{ClusterId, Fault, JobState, NodeId, WorkerId};
 use std::collections::BTreeMap;
 
@@ -82,7 +82,7 @@ pub(crate) async fn ensure_identity(core: &Core) -> Result<(), Fault> {
 /// Returns this node's view of the coordinators.
 pub(super) fn coordinators(core: &Core, status: &RaftStatus) -> Vec<v1::Coordinator> {
     let leader = status.leader.as_ref().map(|(node, _)| *node);
-    let view = |member: &MemberStatus| {
+    let view = |member: &NodeStatus| {
         let known = v1::Coordinator {
             node: member.node.0,
             address: member.address.clone(),
@@ -129,7 +129,7 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
         raft.leader = None;
     }
     let latency = core.replica.latency();
-    let present = core.current_term.present();
+    let present = core.current_term.handle();
     let now = core.env.clock.now();
     let micros =
         |duration: std::time::Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
@@ -197,7 +197,7 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
 
 fn count(ledger: &Ledger, is_counted: impl Fn(JobState) -> bool) -> u64 {
     ledger
-        .unsettled_jobs()
+        .open_jobs()
         .filter(|job| is_counted(job.state()))
         .count() as u64
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::location::Collection;
-use crate::replica::unexpected;
+use crate::replica::wrong_outcome;
 use crate::worker_requests::no_worker;
 
 /// The maximum length of a stored URI.
@@ -58,7 +58,7 @@ pub(super) async fn put(
     match core.replica.propose(action).await? {
         Outcome::Done | Outcome::NoOp => Ok(view(&record)),
         Outcome::Refused(fault) => Err(fault),
-        other => Err(unexpected(&other)),
+        other => Err(wrong_outcome(&other)),
     }
 }
 
@@ -78,7 +78,7 @@ async fn swept(core: &Core, connection: &ConnectionName) {
     let only_ended = || {
         core.replica.read(|ledger| {
             let mut users = ledger
-                .unsettled_jobs()
+                .open_jobs()
                 .filter(|job| job.spec().access().connections.contains(connection))
                 .peekable();
             users.peek().is_some() && users.all(|job| job.state().is_terminal())
@@ -131,7 +131,7 @@ pub(super) async fn check(
     core: &Core,
     request: &v1::CheckConnectionRequest,
 ) -> Result<v1::CheckConnectionResponse, Fault> {
-    let Some(present) = core.current_term.present() else {
+    let Some(present) = core.current_term.handle() else {
         return Err(Fault::new(
             ErrorCode::NoLeader,
             "cannot test the store: no leader is reachable",
@@ -160,7 +160,7 @@ pub(super) async fn check(
             transfer,
             ..order.clone()
         };
-        ask(term, one, order)
+        send_order(term, one, order)
     });
     let wrote = join_all(writing).await;
     let probes: Vec<String> = asked
@@ -178,7 +178,7 @@ pub(super) async fn check(
             others: others.cloned().collect(),
             ..order.clone()
         };
-        ask(term, one, order)
+        send_order(term, one, order)
     });
     let seen = join_all(looking).await;
     let removing = asked.iter().map(|one| {
@@ -186,7 +186,7 @@ pub(super) async fn check(
             probe: one.probe.clone(),
             ..order.clone()
         };
-        ask(term, one, order)
+        send_order(term, one, order)
     });
     let removed = join_all(removing).await;
     let name_of = |probe: &String| {
@@ -260,7 +260,7 @@ fn speed(bytes: u64, micros: u64) -> u64 {
 }
 
 /// Sends an order to one worker, and waits for its response or the end of its stream.
-async fn ask(
+async fn send_order(
     term: &LeaderTerm,
     one: &WorkerProbe,
     order: v1::StoreCheckOrder,
@@ -272,7 +272,7 @@ async fn ask(
         ))
         .hint("try again in a moment")
     };
-    let mut question = term.store_checks.ask(&one.worker);
+    let mut question = term.store_checks.register(&one.worker);
     let order = v1::StoreCheckOrder {
         question: question.id,
         ..order

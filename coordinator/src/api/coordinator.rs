@@ -63,7 +63,7 @@ impl Coordinator {
 
     /// Forwards a request to the leader, if that is another node. Returns `None` if this node must
     /// answer it.
-    pub(super) async fn ask<Q, A, F>(
+    pub(super) async fn forward_to_leader<Q, A, F>(
         &self,
         limit: Duration,
         question: Q,
@@ -77,7 +77,7 @@ impl Coordinator {
     {
         self.leader
             .as_ref()?
-            .ask(&self.core, limit, question, call)
+            .forward(&self.core, limit, question, call)
             .await
     }
 
@@ -163,7 +163,7 @@ impl ControlApi for Coordinator {
     async fn get_job(&self, job: u64) -> Result<v1::Job, Fault> {
         let question = v1::GetJobRequest { job };
         let answer = self
-            .ask(ANSWER_TIMEOUT, question, |mut client, request| async move {
+            .forward_to_leader(ANSWER_TIMEOUT, question, |mut client, request| async move {
                 client.get_job(request).await
             })
             .await;
@@ -176,7 +176,7 @@ impl ControlApi for Coordinator {
     async fn list_jobs(&self, request: v1::ListJobsRequest) -> Result<v1::ListJobsResponse, Fault> {
         let filter = JobFilter::read(&request)?;
         let answer = self
-            .ask(ANSWER_TIMEOUT, request, |mut client, request| async move {
+            .forward_to_leader(ANSWER_TIMEOUT, request, |mut client, request| async move {
                 client.list_jobs(request).await
             })
             .await;
@@ -251,7 +251,7 @@ impl ControlApi for Coordinator {
         request: v1::CheckSourceRequest,
     ) -> Result<v1::CheckSourceResponse, Fault> {
         let asked = self
-            .ask(
+            .forward_to_leader(
                 CHECK_TIMEOUT,
                 request.clone(),
                 |mut client, request| async move { client.check_source(request).await },
@@ -268,7 +268,7 @@ impl ControlApi for Coordinator {
         request: v1::SubmitRestoreRequest,
     ) -> Result<v1::CheckRestoreResponse, Fault> {
         let asked = self
-            .ask(
+            .forward_to_leader(
                 CHECK_TIMEOUT,
                 request.clone(),
                 |mut client, request| async move { client.check_restore(request).await },
@@ -285,7 +285,7 @@ impl ControlApi for Coordinator {
         request: v1::ShowBackupRequest,
     ) -> Result<v1::ShowDefinitionsResponse, Fault> {
         let asked = self
-            .ask(
+            .forward_to_leader(
                 CHECK_TIMEOUT,
                 request.clone(),
                 |mut client, request| async move { client.show_definitions(request).await },
@@ -319,7 +319,7 @@ impl ControlApi for Coordinator {
         request: v1::CheckConnectionRequest,
     ) -> Result<v1::CheckConnectionResponse, Fault> {
         let asked = self
-            .ask(
+            .forward_to_leader(
                 CHECK_TIMEOUT,
                 request.clone(),
                 |mut client, request| async move { client.check_connection(request).await },
@@ -357,9 +357,10 @@ impl ControlApi for Coordinator {
 
     async fn test_channel(&self, name: &str) -> Result<v1::TestChannelResponse, Fault> {
         let question = v1::TestChannelRequest { name: name.into() };
-        let leaders = self.ask(CHECK_TIMEOUT, question, |mut client, request| async move {
-            client.test_channel(request).await
-        });
+        let leaders =
+            self.forward_to_leader(CHECK_TIMEOUT, question, |mut client, request| async move {
+                client.test_channel(request).await
+            });
         match leaders.await {
             Some(response) => response,
             None => notify::test(&self.core, name).await,
@@ -440,7 +441,7 @@ impl ControlApi for Coordinator {
 
     async fn cluster_status(&self) -> Result<v1::ClusterStatusResponse, Fault> {
         let leaders = self
-            .ask(
+            .forward_to_leader(
                 ANSWER_TIMEOUT,
                 v1::ClusterStatusRequest {},
                 |mut client, request| async move { client.cluster_status(request).await },
@@ -479,9 +480,9 @@ impl ControlApi for Coordinator {
         let node = self.core.replica.node();
         let new = NodeId(request.node);
         match request.replace {
-            0 => node.add_member(new, &request.address).await?,
+            0 => node.add_node(new, &request.address).await?,
             old => {
-                node.replace_member(NodeId(old), new, &request.address)
+                node.replace_node(NodeId(old), new, &request.address)
                     .await?;
                 tracing::info!("coordinator {old} removed");
             }
@@ -496,9 +497,9 @@ impl ControlApi for Coordinator {
     ) -> Result<v1::MembersResponse, Fault> {
         let (node, gone) = (self.core.replica.node(), NodeId(request.node));
         if request.force {
-            node.force_remove_member(gone).await?
+            node.force_remove_node(gone).await?
         } else {
-            node.remove_member(gone).await?
+            node.remove_node(gone).await?
         }
         tracing::info!("coordinator {gone} removed");
         Ok(self.members().await)
@@ -589,7 +590,7 @@ impl ControlApi for Coordinator {
         Ok(if self.passes_on() {
             status::of_cluster(&self.core).await
         } else {
-            status::own(&self.core).await
+            status::own_status(&self.core).await
         })
     }
 }

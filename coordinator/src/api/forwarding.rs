@@ -33,7 +33,7 @@ pub(crate) struct LeaderChannel(Opaque<Mutex<Option<(String, Channel)>>>);
 impl LeaderChannel {
     /// Forwards a request to the leader, if that is another reachable node. Returns `None` if this
     /// node must answer it.
-    pub(crate) async fn ask<Q, A, F>(
+    pub(crate) async fn forward<Q, A, F>(
         &self,
         core: &Core,
         limit: Duration,

@@ -6,7 +6,7 @@ use holdfast_types::{Fault, HoldId, ScheduledLayer, Timestamp};
 
 use crate::core::Core;
 use crate::hold_statuses::HoldStatuses;
-use crate::replica::unexpected;
+use crate::replica::wrong_outcome;
 
 /// Returns the client view of a hold. Only the leader has `statuses`.
 pub(super) fn hold_view(
@@ -84,7 +84,7 @@ pub(super) async fn drop_hold(
             no_op: true,
         }),
         Outcome::Refused(fault) => Err(fault),
-        other => Err(unexpected(&other)),
+        other => Err(wrong_outcome(&other)),
     }
 }
 

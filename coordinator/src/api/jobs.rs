@@ -10,7 +10,7 @@ use super::job_view::{job_view, listed_view};
 use super::{Coordinator, ViewContext};
 use crate::access::call;
 use crate::core::Core;
-use crate::replica::unexpected;
+use crate::replica::wrong_outcome;
 
 /// The maximum length of a reason that is stored with a job.
 const MAX_REASON: usize = 1024;
@@ -25,7 +25,7 @@ impl Coordinator {
     }
 
     fn with_seen<T>(&self, view: impl FnOnce(&Core, ViewContext<'_>) -> T) -> T {
-        let present = self.core().current_term.present();
+        let present = self.core().current_term.handle();
         let seen = ViewContext {
             now: self.core().env.clock.now(),
             monotonic: self.core().env.clock.monotonic(),
@@ -112,7 +112,7 @@ impl Coordinator {
             Outcome::State(_) | Outcome::Done => already,
             Outcome::NoOp => true,
             Outcome::Refused(fault) => return Err(fault),
-            other => return Err(unexpected(&other)),
+            other => return Err(wrong_outcome(&other)),
         };
         // The change has been made, so a failure to get the view must not fail the request.
         let view = self.find_job(job).await.ok();

@@ -8,7 +8,7 @@
 use futures::future::{BoxFuture, join_all};
 
 use holdfast_proto::v1;
-use holdfast_raft::{Member, NodeReport};
+use holdfast_raft::{ClusterNode, NodeReport};
 use holdfast_types::{NodeId, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -97,7 +97,7 @@ impl Peers {
         older.min_by_key(|(_, level)| *level)
     }
 
-    fn retain(&self, members: &[Member]) {
+    fn retain(&self, members: &[ClusterNode]) {
         let is_member = |node| members.iter().any(|member| member.node == node);
         self.lock().retain(|node, _| is_member(*node));
     }
@@ -105,7 +105,7 @@ impl Peers {
 
 /// Returns whether every coordinator has reported that it supports this command level.
 pub(crate) fn all_read(core: &Core, level: u32) -> bool {
-    let members = core.replica.members();
+    let members = core.replica.nodes();
     let mut others = members
         .iter()
         .filter(|member| member.node != core.config.raft.node);
@@ -115,7 +115,7 @@ pub(crate) fn all_read(core: &Core, level: u32) -> bool {
 /// Returns the key file of each coordinator, this one's first.
 pub(crate) fn coordinator_keys(core: &Core) -> Vec<v1::ProcessKeys> {
     let (own, file) = (core.config.raft.node, core.config.cluster_key.file());
-    let others = core.replica.members().into_iter();
+    let others = core.replica.nodes().into_iter();
     let others = others.filter(|member| member.node != own).map(|member| {
         let peer = core.peers.get(member.node);
         let file = peer.report.key_file.filter(|_| peer.silent_since.is_none());
@@ -139,19 +139,19 @@ pub(crate) async fn watch_peers(core: Arc<Core>) {
     {
         let file = core.config.cluster_key.file();
         (core.replica.node()).report_key_file(file.revision(), file.trusted_ids());
-        let mut members = core.replica.members();
+        let mut members = core.replica.nodes();
         members.retain(|member| member.node != core.config.raft.node);
         core.peers.retain(&members);
         let mut questions: Vec<BoxFuture<'_, ()>> = Vec::new();
         for member in &members {
-            questions.push(Box::pin(ask(&core, member)));
+            questions.push(Box::pin(poll_peer(&core, member)));
         }
         closing.run_until_cancelled(join_all(questions)).await;
         core.replica.note_older(core.peers.older());
     }
 }
 
-async fn ask(core: &Core, member: &Member) {
+async fn poll_peer(core: &Core, member: &ClusterNode) {
     let node = core.replica.node();
     let answer = node.report_of(member, ANSWER_TIMEOUT).await;
     let now = (core.env.clock.now(), core.env.clock.monotonic());

@@ -8,7 +8,7 @@ use holdfast_types::{Hlc, JobId, JobSpec, JobState, SourceName, Timestamp};
 use std::collections::BTreeMap;
 
 use super::follow_view::followed;
-use crate::location::shown;
+use crate::location::show_stores;
 use crate::submit;
 
 /// The newest layer of each target, by the target's canonical form.
@@ -121,7 +121,7 @@ fn collection(
     let access = scheduled.map(|template| &template.access);
     let access = access.or_else(|| Some(ledger.job(last_job)?.spec().access()));
     let (first, more) = match access {
-        Some(access) => shown(key, address, access),
+        Some(access) => show_stores(key, address, access),
         None => (address.to_owned(), Vec::new()),
     };
     v1::SourceCollection {

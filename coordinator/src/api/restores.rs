@@ -23,7 +23,7 @@ impl Coordinator {
                 request.request_key = format!("auto-{a:016x}{b:016x}");
             }
             let asked = self
-                .ask(
+                .forward_to_leader(
                     CHECK_TIMEOUT,
                     request.clone(),
                     |mut client, request| async move { client.submit_restore(request).await },

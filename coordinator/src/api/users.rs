@@ -7,7 +7,7 @@ use holdfast_proto::v1;
 use holdfast_types::{Fault, SealedBytes, Secret, UserName, UserRecord};
 
 use crate::core::Core;
-use crate::replica::unexpected;
+use crate::replica::wrong_outcome;
 
 /// Creates a user, or changes or removes a user's password.
 pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::User, Fault> {
@@ -46,7 +46,7 @@ pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::
             ..(core.replica).read(|ledger| view(ledger.user(&name).unwrap_or(&record)))
         }),
         Outcome::Refused(fault) => Err(fault),
-        other => Err(unexpected(&other)),
+        other => Err(wrong_outcome(&other)),
     }
 }
 

@@ -137,7 +137,7 @@ impl WatchState {
         let question = v1::GetJobRequest { job: self.job.0 };
         let stream = self
             .api
-            .ask(ANSWER_TIMEOUT, question, |mut client, request| async move {
+            .forward_to_leader(ANSWER_TIMEOUT, question, |mut client, request| async move {
                 client.watch_job(request).await
             })
             .await;

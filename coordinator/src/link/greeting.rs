@@ -85,7 +85,7 @@ pub(super) async fn greet(
     let cluster = cluster_from_wire(&hello.cluster_id).map_err(HelloError::Dismissed)?;
     let has_other_key = !shares_key(&core.config.cluster_key, &hello);
     let announced = read_hello(hello).map_err(HelloError::Dismissed)?;
-    let present = core.current_term.present().ok_or(HelloError::NotLeader)?;
+    let present = core.current_term.handle().ok_or(HelloError::NotLeader)?;
     if !core.replica.leads_for_sure() {
         return Err(HelloError::NotLeader);
     }

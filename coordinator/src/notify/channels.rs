@@ -64,7 +64,7 @@ pub(crate) async fn remove(core: &Core, name: &str) -> Result<(), Fault> {
 /// Sends a test message past the channel's queue. A success ends the channel's backoff.
 pub(crate) async fn test(core: &Core, name: &str) -> Result<v1::TestChannelResponse, Fault> {
     let name: ChannelName = name.parse()?;
-    if core.current_term.present().is_none() {
+    if core.current_term.handle().is_none() {
         let message = "only the leader sends notifications, and it cannot be reached";
         return Err(Fault::new(ErrorCode::NoLeader, message).hint("try again in a moment"));
     }

@@ -50,7 +50,7 @@ async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
     let jobs = v1::ListJobsRequest {
         limit: core
             .replica
-            .read(|ledger| u32::try_from(ledger.unsettled_jobs().count() + 1).unwrap_or(u32::MAX)),
+            .read(|ledger| u32::try_from(ledger.open_jobs().count() + 1).unwrap_or(u32::MAX)),
         ..v1::ListJobsRequest::default()
     };
     let mut health = Health::ask(api, jobs).await?;

@@ -51,7 +51,7 @@ pub(crate) fn due_expiries(core: &Core) -> Vec<DueExpiry> {
 
 impl DueExpiry {
     /// Starts the job that removes the expired chains, if there are any.
-    pub(crate) async fn look(&self, core: &Core) -> ExpiryOutcome {
+    pub(crate) async fn start_expiry(&self, core: &Core) -> ExpiryOutcome {
         let may_retry = core.env.clock.now().since(self.due) < EXPIRY_RETRY_PERIOD;
         let result = match self.expire(core).await {
             Ok(ExpiryCheck::Waits(why)) if may_retry => return ExpiryOutcome::Again(why),

@@ -45,8 +45,8 @@ pub(crate) async fn alter(
     let mut change = ScheduleChange {
         label: request.label,
         history: request.revision_history,
-        on_failure: given(request.on_execution_failure.as_deref())?,
-        on_previous: given(request.on_previous_running.as_deref())?,
+        on_failure: parse_optional(request.on_execution_failure.as_deref())?,
+        on_previous: parse_optional(request.on_previous_running.as_deref())?,
         ..ScheduleChange::default()
     };
     let partner = incremental.as_ref().map(|record| record.cron.as_str());
@@ -147,7 +147,7 @@ fn interrupted(fault: Fault, full: ScheduleId, parts: &[&str], index: usize) -> 
     fault.context(context).hint(hint)
 }
 
-fn given<T>(text: Option<&str>) -> Result<Option<T>, Fault>
+fn parse_optional<T>(text: Option<&str>) -> Result<Option<T>, Fault>
 where
     T: std::str::FromStr<Err = Fault>,
 {

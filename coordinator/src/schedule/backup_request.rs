@@ -8,7 +8,7 @@ use holdfast_proto::v1::submit_backup_request::Layer;
 use holdfast_types::{Fault, ScheduleKeys};
 
 use crate::core::Core;
-use crate::encryption::{of_schedule, read_ring};
+use crate::encryption::{open_schedule_keys, read_ring};
 use crate::location::written;
 use crate::submit::wire_target;
 
@@ -51,6 +51,6 @@ pub(crate) fn open_keys(
     core: &Core,
     keys: Option<&ScheduleKeys>,
 ) -> Result<Option<v1::EncryptionKeys>, Fault> {
-    let open = |keys| of_schedule(&core.config.cluster_key, keys);
+    let open = |keys| open_schedule_keys(&core.config.cluster_key, keys);
     keys.map(open).transpose()
 }

@@ -125,7 +125,7 @@ impl<'a> ChainEnds<'a> {
     /// Returns whether any job is taking a full of the same source into the same collection.
     pub(crate) fn is_full_under_way(&self, record: &ScheduleRecord) -> bool {
         let template = &record.template;
-        let mut jobs = self.ledger.unsettled_jobs();
+        let mut jobs = self.ledger.open_jobs();
         jobs.any(|job| match job.spec().as_ref() {
             JobSpec::Backup(spec) => {
                 !job.state().is_terminal()
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_full_mends_ends_a_chain() {
+    fn a_chain_ends_only_for_errors_that_a_full_cures() {
         let job = Some(JobId(7));
         for (code, of_job, of_submission) in [
             (ErrorCode::HistoryGone, true, true),

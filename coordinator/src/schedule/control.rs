@@ -10,7 +10,7 @@ use super::chain_end::ChainEnds;
 use super::create::next_of;
 use super::view::views_of;
 use crate::core::Core;
-use crate::replica::unexpected;
+use crate::replica::wrong_outcome;
 use crate::submit;
 
 /// Applies an operator's request to a schedule.
@@ -57,7 +57,7 @@ pub(crate) async fn control(
         Outcome::Done => false,
         Outcome::NoOp => true,
         Outcome::Refused(fault) => return Err(fault),
-        other => return Err(unexpected(&other)),
+        other => return Err(wrong_outcome(&other)),
     };
     let after = views_of(core, &[id]).await.into_iter().next();
     Ok(v1::ControlScheduleResponse {

@@ -11,7 +11,7 @@ use super::pace::{FullsOption, Pace};
 use super::restore_test::RestoreTestOptions;
 use super::view::views_of;
 use crate::core::Core;
-use crate::replica::unexpected;
+use crate::replica::wrong_outcome;
 use crate::submit;
 
 /// Parses a keyword, or returns the default for an empty text.
@@ -148,7 +148,7 @@ pub(crate) async fn create(
             existed: true,
         }),
         Outcome::Refused(fault) => Err(fault),
-        other => Err(unexpected(&other)),
+        other => Err(wrong_outcome(&other)),
     }
 }
 

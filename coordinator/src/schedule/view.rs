@@ -11,7 +11,7 @@ use super::chain_end::ChainEnds;
 use super::overdue::{newest, overdue_since};
 use super::restore_test;
 use crate::core::Core;
-use crate::location::shown as shown_stores;
+use crate::location::show_stores;
 use crate::submit;
 
 /// The state of an incremental schedule that has no full yet, worded as in CockroachDB.
@@ -68,7 +68,7 @@ impl<'a> Viewer<'a> {
     fn view(&self, record: &ScheduleRecord) -> v1::Schedule {
         let (ledger, now) = (self.ledger, self.now);
         let template = &record.template;
-        let (into, others) = shown_stores(self.key, &template.collection, &template.access);
+        let (into, others) = show_stores(self.key, &template.collection, &template.access);
         let running: Vec<u64> = ledger
             .runs_under_way(record.id)
             .map(|job| job.id().0)
@@ -86,7 +86,7 @@ impl<'a> Viewer<'a> {
                 "PAUSED"
             }
             .to_owned(),
-            next_run: shown(record.next_run),
+            next_run: wire_time(record.next_run),
             state: if state.is_empty() {
                 last_problems(ledger, record)
             } else {
@@ -105,7 +105,7 @@ impl<'a> Viewer<'a> {
             on_execution_failure: record.on_failure.to_string(),
             on_previous_running: record.on_previous.to_string(),
             created: record.created_at.to_string(),
-            last_due: shown(record.last_due),
+            last_due: wire_time(record.last_due),
             last_job: record
                 .last
                 .as_ref()
@@ -129,8 +129,8 @@ impl<'a> Viewer<'a> {
                 Some(LastExpiry::Job(job)) => job.0,
                 _ => 0,
             },
-            overdue_since: shown(overdue_since(ledger, record, now)),
-            newest_backup: shown(newest(ledger, record)),
+            overdue_since: wire_time(overdue_since(ledger, record, now)),
+            newest_backup: wire_time(newest(ledger, record)),
             options: v1::JobOptions::of(template.job_options.values()),
             restore_test: restore_test::view(ledger, record, now),
         }
@@ -210,7 +210,7 @@ impl<'a> Viewer<'a> {
     }
 }
 
-fn shown(time: Option<Timestamp>) -> String {
+fn wire_time(time: Option<Timestamp>) -> String {
     time.map(|time| time.to_string()).unwrap_or_default()
 }
 

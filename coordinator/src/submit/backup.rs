@@ -249,7 +249,7 @@ pub(crate) fn writer<'a>(
     collection: &str,
     chain: &str,
 ) -> Option<(&'a Job, &'a BackupSpec)> {
-    let mut jobs = ledger.unsettled_jobs();
+    let mut jobs = ledger.open_jobs();
     jobs.find_map(|job| match job.spec().as_ref() {
         JobSpec::Backup(spec) => {
             let is_it = !job.state().is_terminal()
@@ -353,7 +353,7 @@ pub(super) async fn check_free(
 ) -> Result<(), Fault> {
     let busy = core.replica.read(|ledger| {
         ledger
-            .unsettled_jobs()
+            .open_jobs()
             .filter(|job| !job.state().is_terminal())
             .find_map(|job| match job.spec().as_ref() {
                 JobSpec::Backup(spec)
@@ -365,7 +365,11 @@ pub(super) async fn check_free(
             })
     });
     if let Some(job) = busy {
-        return Err(taken(collection, path, &format!("job {job} is writing it")));
+        return Err(taken_error(
+            collection,
+            path,
+            &format!("job {job} is writing it"),
+        ));
     }
     let store = match core.open_existing(collection).await {
         Ok(store) => store,
@@ -378,22 +382,22 @@ pub(super) async fn check_free(
     match core.bounded(&what, loading).await {
         Ok(Some(layer)) => {
             let by = format!("job {} wrote it", layer.manifest.job);
-            return Err(taken(collection, path, &by));
+            return Err(taken_error(collection, path, &by));
         }
-        Ok(None) => return Err(taken(collection, path, "it is encrypted")),
+        Ok(None) => return Err(taken_error(collection, path, "it is encrypted")),
         Err(fault) if fault.code == ErrorCode::NotFound => {}
         Err(fault) => return Err(fault),
     }
     match core.bounded(&what, store.read_claim(path)).await? {
         Some(claim) => {
             let by = format!("job {} of cluster {} claimed it", claim.job, claim.cluster);
-            Err(taken(collection, path, &by))
+            Err(taken_error(collection, path, &by))
         }
         None => Ok(()),
     }
 }
 
-fn taken(collection: &Collection, path: &LayerPath, by: &str) -> Fault {
+fn taken_error(collection: &Collection, path: &LayerPath, by: &str) -> Fault {
     let what = match path.incremental {
         None => "full backup",
         Some(_) => "incremental",

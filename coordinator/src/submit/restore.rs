@@ -63,7 +63,7 @@ impl RestoreRequest {
     }
 }
 
-fn given(text: String) -> Option<String> {
+fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
@@ -74,17 +74,19 @@ fn read(
     let parsed = RestoreRequest {
         request: own_key(&request.request_key)?,
         collection,
-        subdir: given(request.subdir).unwrap_or_else(|| "LATEST".to_owned()),
+        subdir: non_empty(request.subdir).unwrap_or_else(|| "LATEST".to_owned()),
         target: read_target(request.target)?,
-        as_of: given(request.as_of).map(|text| text.parse()).transpose()?,
-        into_source: given(request.into_source)
+        as_of: non_empty(request.as_of)
+            .map(|text| text.parse())
+            .transpose()?,
+        into_source: non_empty(request.into_source)
             .map(|text| text.parse())
             .transpose()?,
         names: NewNames {
-            into_db: given(request.into_db),
-            into_schema: given(request.into_schema),
-            table: given(request.new_table_name),
-            database: given(request.new_db_name),
+            into_db: non_empty(request.into_db),
+            into_schema: non_empty(request.into_schema),
+            table: non_empty(request.new_table_name),
+            database: non_empty(request.new_db_name),
         },
         name_clock: request.new_name_if_exists.then_some(request.utc_offset),
         last_state: request.last_state,
@@ -179,7 +181,7 @@ pub(crate) async fn submit_restore(
         return Ok(earlier);
     }
     let from = Collection::to_restore(core, &request.from, &request.more_from)?;
-    let expected = given(request.expected_name.clone());
+    let expected = non_empty(request.expected_name.clone());
     let parsed = read(request, from)?;
     let now = core.env.clock.now();
     let (spec, notes) = resolve(core, &parsed, now).await?;

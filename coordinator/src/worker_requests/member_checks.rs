@@ -22,7 +22,7 @@ const ALL_TIMEOUT: Duration = Duration::from_secs(50);
 const REPORT_BYTES: usize = 12 << 20;
 
 /// Queries all members with bounded concurrency, and returns one result for each, in order.
-pub(crate) async fn look_at_all(
+pub(crate) async fn check_members(
     core: &Core,
     term: &LeaderTerm,
     kind: SourceKind,
@@ -30,7 +30,7 @@ pub(crate) async fn look_at_all(
 ) -> Result<Vec<v1::CheckedMember>, Fault> {
     let members: Vec<MemberRecord> = questions.iter().map(|(member, _)| member.clone()).collect();
     let asking = questions.into_iter();
-    let asking = asking.map(|(member, what)| look(core, term, kind, member, what));
+    let asking = asking.map(|(member, what)| check_member(core, term, kind, member, what));
     let mut asking = stream::iter(asking).buffer_unordered(AT_ONCE);
     let mut found: BTreeMap<MemberName, v1::CheckedMember> = BTreeMap::new();
     let late = tokio::time::sleep(ALL_TIMEOUT);
@@ -65,7 +65,7 @@ pub(crate) fn no_leader() -> Fault {
     .hint("try again in a moment, or see `holdfast status`")
 }
 
-async fn look(
+async fn check_member(
     core: &Core,
     term: &LeaderTerm,
     kind: SourceKind,

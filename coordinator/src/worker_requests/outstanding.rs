@@ -32,7 +32,7 @@ impl<A> Questions<A> {
     }
 
     /// Registers a new question to a worker.
-    pub(crate) fn ask(&self, worker: &WorkerId) -> Question<'_, A> {
+    pub(crate) fn register(&self, worker: &WorkerId) -> Question<'_, A> {
         let (sender, answer) = oneshot::channel();
         let mut state = self.lock();
         state.asked += 1;
@@ -89,8 +89,8 @@ mod tests {
     fn an_answer_reaches_who_asked_and_only_from_who_was_asked() {
         let questions = Questions::default();
         let (one, other) = (id("w1"), id("w2"));
-        let mut first = questions.ask(&one);
-        let mut second = questions.ask(&one);
+        let mut first = questions.register(&one);
+        let mut second = questions.register(&one);
         assert_ne!(first.id, second.id);
         questions.answer(&other, first.id, 1);
         assert!(first.answer.try_recv().is_err());
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn a_question_that_is_given_up_is_forgotten() {
         let questions = Questions::<u8>::default();
-        let given_up = questions.ask(&id("w")).id;
+        let given_up = questions.register(&id("w")).id;
         assert!(questions.lock().waiting.is_empty());
         questions.answer(&id("w"), given_up, 1);
     }

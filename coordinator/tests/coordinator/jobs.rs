@@ -254,7 +254,7 @@ fn a_watch_shows_every_step_forwards_and_ends() {
 }
 
 #[test]
-fn requests_that_cannot_be_are_refused_with_a_way_out() {
+fn impossible_requests_are_refused_with_a_hint() {
     play(async {
         let scene = Scene::start(&[EU]).await;
         let worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;

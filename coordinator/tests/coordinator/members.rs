@@ -26,7 +26,7 @@ fn fault(checked: &v1::CheckedMember) -> Fault {
 }
 
 #[test]
-fn each_member_is_looked_at_by_a_worker_of_its_locality() {
+fn each_member_is_checked_by_a_worker_of_its_locality() {
     play(async {
         let scene = Scene::start(&[EU, US, "region=eu,zone=b", EU]).await;
         let eu = scene.worker("w-eu", EU, WorkerBehaviour::Diligent(1)).await;
@@ -217,7 +217,7 @@ pub(crate) async fn holds(scene: &Scene) -> Vec<v1::Hold> {
 }
 
 #[test]
-fn holds_are_looked_after_while_nobody_reads_them() {
+fn holds_are_checked_while_no_job_reads_them() {
     play(async {
         let scene = Scene::start(&[EU]).await;
         register_shop(&scene).await;

@@ -142,20 +142,20 @@ impl Health {
 
     fn evaluate(&self, now: Timestamp, max_age: Option<Millis>) -> Problems {
         let mut found = Problems::default();
-        self.coordinators(&mut found);
+        self.check_coordinators(&mut found);
         if self.status.leader != 0 {
-            self.workers(&mut found);
-            self.protection(&mut found, now, max_age);
-            self.schedules(&mut found);
-            self.jobs(&mut found, now);
-            self.followers(&mut found);
-            self.holds(&mut found);
-            self.channels(&mut found);
+            self.check_workers(&mut found);
+            self.check_protection(&mut found, now, max_age);
+            self.check_schedules(&mut found);
+            self.check_jobs(&mut found, now);
+            self.check_followers(&mut found);
+            self.check_holds(&mut found);
+            self.check_channels(&mut found);
         }
         found
     }
 
-    fn coordinators(&self, found: &mut Problems) {
+    fn check_coordinators(&self, found: &mut Problems) {
         let status = &self.status;
         if status.starting {
             let what = format!("coordinator {} is starting", status.node);
@@ -223,11 +223,11 @@ impl Health {
                 )
             }
         }
-        self.releases(found);
+        self.check_releases(found);
     }
 
     /// Reports processes of different releases, which indicate an unfinished upgrade.
-    fn releases(&self, found: &mut Problems) {
+    fn check_releases(&self, found: &mut Problems) {
         let mut releases: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         let coordinators = self.status.coordinators.iter();
         let coordinators = coordinators.map(|it| (&it.version, format!("coordinator {}", it.node)));
@@ -252,7 +252,7 @@ impl Health {
         }
     }
 
-    fn workers(&self, found: &mut Problems) {
+    fn check_workers(&self, found: &mut Problems) {
         let (missing, present): (Vec<_>, Vec<_>) =
             (self.status.workers.iter()).partition(|worker| !worker.missing_since.is_empty());
         for worker in missing {
@@ -287,7 +287,7 @@ impl Health {
         }
     }
 
-    fn protection(&self, found: &mut Problems, now: Timestamp, max_age: Option<Millis>) {
+    fn check_protection(&self, found: &mut Problems, now: Timestamp, max_age: Option<Millis>) {
         for source in &self.sources {
             let name = &source.name;
             if source.protection.is_empty() && !self.is_scratch(name) {
@@ -359,7 +359,7 @@ impl Health {
         job != 0 && parts.any(|part| part.incomplete_job == job)
     }
 
-    fn schedules(&self, found: &mut Problems) {
+    fn check_schedules(&self, found: &mut Problems) {
         for schedule in &self.schedules {
             restore_test::report(schedule, found);
             let id = schedule.id;
@@ -402,7 +402,7 @@ impl Health {
         }
     }
 
-    fn jobs(&self, found: &mut Problems, now: Timestamp) {
+    fn check_jobs(&self, found: &mut Problems, now: Timestamp) {
         let is = |job: &v1::Job, state: JobState| job.state == state.as_str();
         for job in self.jobs.iter().flatten() {
             let (id, kind) = (job.id, &job.kind);
@@ -442,7 +442,7 @@ impl Health {
         }
     }
 
-    fn holds(&self, found: &mut Problems) {
+    fn check_holds(&self, found: &mut Problems) {
         for hold in &self.status.holds {
             let id = hold.id;
             if !hold.left_on.is_empty() && hold.age_seconds > LEFT_BEHIND_SECONDS {

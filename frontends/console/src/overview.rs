@@ -77,7 +77,7 @@ fn sources(cx: &Context, sources: &[SourceStatus]) -> Markup {
             @let name = source.name.as_str();
             @let advice = status::advice(cx, source);
             tr.has-advice[advice.is_some()] id={ "source-" (name) } {
-                td.name { (ui::source_link(name)) (status::parts(source)) }
+                td.name { (ui::source_link(name)) (status::render_parts(source)) }
                 td.nowrap { (status::state(source)) }
                 td.nowrap.wide-only { (cx.time(source.protected_until)) }
                 td.nowrap { (status::exposure(source)) }

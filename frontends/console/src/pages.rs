@@ -31,9 +31,9 @@ pub(crate) fn routes() -> Router {
         .route("/schedules", get(schedules::list))
         .route(
             "/schedules/new",
-            get(new_schedule::form).post(new_schedule::create),
+            get(new_schedule::show_form).post(new_schedule::create),
         )
-        .route("/schedules/preview", post(new_schedule::form))
+        .route("/schedules/preview", post(new_schedule::show_form))
         .route("/schedules/{id}", get(schedules::show))
         .route("/schedules/{id}/set-test", post(restore_tests::change))
         .route("/schedules/{id}/{verb}", post(schedules::control))

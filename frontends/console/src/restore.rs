@@ -34,7 +34,7 @@ use holdfast_client::protected_until;
 use maud::html;
 
 pub(crate) use self::backups::without_secrets;
-pub(crate) use self::form::form;
+pub(crate) use self::form::render_form;
 use crate::context::Context;
 use crate::layout::Section;
 use crate::overview::no_sources;

@@ -93,7 +93,7 @@ impl Console {
     async fn route(&self, mut request: Parts, browser: &Browser) -> Result<Response, Fault> {
         let logins = self.logins.as_ref();
         match (browser.is_get, browser.path()) {
-            (true, "/login") => return Ok(login::form(logins, browser, None)),
+            (true, "/login") => return Ok(login::render_form(logins, browser, None)),
             (false, "/login") => return Ok(login::log_in(logins, browser).await),
             (false, "/logout") => return login::log_out(logins, browser).await,
             _ => {}

@@ -47,7 +47,7 @@ async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     };
     let content = html! {
         (ui::live("source", top))
-        (restore::form(&cx, source, &health.sources))
+        (restore::render_form(&cx, source, &health.sources))
     };
     let section = if cx.may_somewhere(Role::Restorer) {
         Section::Restore
@@ -66,7 +66,7 @@ fn subtitle(source: &v1::Source, own: &SourceStatus) -> Markup {
                 several => { (several.len()) " " (source.kind) " servers" }
             }
         }
-        (status::parts(own))
+        (status::render_parts(own))
     }
 }
 

@@ -64,7 +64,7 @@ impl ScrapeData {
         self.sources(&mut page);
         self.schedules(&mut page);
         self.restore_tests(&mut page);
-        self.holds(&mut page);
+        self.write_holds(&mut page);
         self.channels(&mut page);
         let mut text = String::new();
         encode(&mut text, &page.0)?;
@@ -291,7 +291,7 @@ impl ScrapeData {
         );
     }
 
-    fn holds(&self, page: &mut Page) {
+    fn write_holds(&self, page: &mut Page) {
         let standings = self.health.status.holds.iter().flat_map(|hold| {
             let standings = hold.standings.iter();
             standings.map(move |standing| {

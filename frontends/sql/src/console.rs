@@ -96,7 +96,7 @@ impl SqlConsole {
                         .map(|row| {
                             let values = row.into_iter();
                             values
-                                .map(|value| shown(self.session.zone(), value))
+                                .map(|value| format_value(self.session.zone(), value))
                                 .collect()
                         })
                         .collect(),
@@ -146,7 +146,7 @@ impl SqlConsole {
     }
 }
 
-fn shown(zone: &Zone, value: Value) -> Option<String> {
+fn format_value(zone: &Zone, value: Value) -> Option<String> {
     Some(match value {
         Value::Null => return None,
         Value::Bool(value) => value.to_string(),

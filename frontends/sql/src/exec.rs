@@ -160,9 +160,9 @@ impl Execution<'_> {
         self.executor.api.as_ref()
     }
 
-    fn known(&self) -> EvalContext<'_> {
+    fn eval_context(&self) -> EvalContext<'_> {
         self.session
-            .known(self.executor.env.clock.now(), self.parameters)
+            .eval_context(self.executor.env.clock.now(), self.parameters)
     }
 
     async fn notice(&self, message: impl Into<String>, hint: Option<&str>) {

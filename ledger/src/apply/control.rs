@@ -15,7 +15,7 @@ impl Apply<'_> {
             return Ok(Outcome::NoOp);
         }
         self.fire(id, JobEvent::Start)?;
-        self.settle(id);
+        self.advance_job(id);
         Ok(Outcome::Done)
     }
 
@@ -40,7 +40,7 @@ impl Apply<'_> {
             if verb == ControlVerb::Cancel {
                 job.failure_reason = Some(FailureReason::Canceled);
             }
-            self.settle(id);
+            self.advance_job(id);
         }
         Ok(Outcome::State(self.job(id)?.state))
     }
@@ -54,7 +54,7 @@ impl Apply<'_> {
             self.fail_job(id, fault.clone())?;
         }
         self.note_error(id, None, fault.clone());
-        self.settle(id);
+        self.advance_job(id);
         Ok(Outcome::State(self.job(id)?.state))
     }
 
@@ -70,7 +70,7 @@ impl Apply<'_> {
     /// Records an error with a job, for display.
     pub(super) fn note_error(&mut self, id: JobId, task: Option<u32>, fault: Fault) {
         let at = self.at;
-        if let Some(job) = self.known(id) {
+        if let Some(job) = self.existing_job(id) {
             let task = task.map(|index| holdfast_types::TaskId { job: id, index });
             job.note_error(JobError { at, task, fault });
         }

@@ -47,7 +47,7 @@ impl Apply<'_> {
         }
         let collection = spec.collection();
         for chain in spec.chains() {
-            let mut jobs = self.ledger.unsettled_jobs();
+            let mut jobs = self.ledger.open_jobs();
             if let Some(job) = jobs.find(|job| job.is_to_expire(collection, chain)) {
                 return Err(Fault::precondition(format!(
                         "the chain '{chain}' in '{collection}' is being removed by job {}: it has expired",
@@ -103,12 +103,12 @@ impl Apply<'_> {
         }
         let collection = job.spec.collection().to_owned();
         for writer in self.ledger.catalogue.remove_chain(&collection, chain) {
-            if let Some(backup) = self.known(writer).and_then(|job| job.backup_mut()) {
+            if let Some(backup) = self.existing_job(writer).and_then(|job| job.backup_mut()) {
                 backup.layer_expired = true;
             }
         }
         self.moved.insert(id);
-        self.settle(id);
+        self.advance_job(id);
         Ok(Outcome::Done)
     }
 }

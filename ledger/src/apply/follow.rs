@@ -77,13 +77,13 @@ impl Apply<'_> {
             }
             (Some(old), wanted) => {
                 // The credentials may be newer.
-                if let (Some(job), Some(spec)) = (self.known(old), wanted) {
+                if let (Some(job), Some(spec)) = (self.existing_job(old), wanted) {
                     *Arc::make_mut(&mut job.spec).access_mut() = spec.access;
                 }
                 old
             }
         };
-        if let Some(body) = self.known(follower).and_then(Job::follow_mut) {
+        if let Some(body) = self.existing_job(follower).and_then(Job::follow_mut) {
             let before = std::mem::replace(&mut body.members, databases);
             for (now, before) in body.members.iter_mut().zip(before) {
                 for (name, database) in now {
@@ -123,11 +123,11 @@ impl Apply<'_> {
         // Only a pending job can start. Every other state of a live follower can complete.
         let _ = self.fire(id, JobEvent::Start);
         let _ = self.fire(id, JobEvent::Complete);
-        if let Some(job) = self.known(id) {
+        if let Some(job) = self.existing_job(id) {
             job.note(None, &format!("stopped following because {why}"));
         }
         self.end_job(id);
-        self.settle(id);
+        self.advance_job(id);
     }
 
     /// Marks an incremental whose chain has a collected log. A worker that cannot read the log
@@ -226,7 +226,7 @@ impl Apply<'_> {
         let last = jobs.get(&follower).and_then(|job| job.follow()?.last_layer);
         let finished = last.and_then(|last| jobs.get(&last)?.finished_at);
         let is_in_a_row = finished.is_some_and(|finished| self.at.since(finished) < CALM);
-        let Some(job) = self.known(follower) else {
+        let Some(job) = self.existing_job(follower) else {
             return;
         };
         let owner = job.owner.clone();
@@ -238,7 +238,7 @@ impl Apply<'_> {
                 0
             };
         }
-        if let Some(job) = self.known(id) {
+        if let Some(job) = self.existing_job(id) {
             job.owner = owner;
         }
     }

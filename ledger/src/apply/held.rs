@@ -41,7 +41,7 @@ impl Apply<'_> {
 
     /// Discards the relations that an earlier lease of a settling span reported.
     pub(super) fn forget_held(&mut self, task: TaskId) {
-        let Some(job) = self.known(task.job) else {
+        let Some(job) = self.existing_job(task.job) else {
             return;
         };
         // A task that was never leased has reported nothing.

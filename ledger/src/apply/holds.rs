@@ -78,7 +78,9 @@ impl Apply<'_> {
 
     /// Passes a terminal job's hold to its chain, or starts releasing it.
     pub(super) fn end_hold_of(&mut self, id: JobId) {
-        let Some(job) = self.known(id) else { return };
+        let Some(job) = self.existing_job(id) else {
+            return;
+        };
         // A follower that succeeds was ended by the ledger, which then decides about the hold.
         if let Some((spec, hold)) = job.follows().filter(|_| job.state != JobState::Succeeded) {
             let kind = spec.kind;
@@ -289,7 +291,7 @@ impl Apply<'_> {
         if hold.releasing.as_ref().is_some_and(BTreeSet::is_empty) {
             let job = hold.job;
             self.ledger.holds.remove(&id);
-            if let Some(job) = self.known(job)
+            if let Some(job) = self.existing_job(job)
                 && job.hold == Some(id)
             {
                 job.hold = None;

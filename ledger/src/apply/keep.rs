@@ -92,7 +92,7 @@ impl Apply<'_> {
         if !request.is_some_and(RequestKey::is_of_an_expiry) {
             return Ok(());
         }
-        let mut jobs = self.ledger.unsettled_jobs();
+        let mut jobs = self.ledger.open_jobs();
         let other = jobs.find(|job| {
             job.kind() == JobKind::Expire
                 && !job.state().is_terminal()

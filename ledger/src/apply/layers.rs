@@ -49,7 +49,7 @@ impl Apply<'_> {
             .seal(limit, limit, |member| spec.store_of(member));
         job.goes_on(None);
         self.moved.insert(id);
-        self.settle(id);
+        self.advance_job(id);
         Ok(Outcome::Done)
     }
 
@@ -95,7 +95,7 @@ impl Apply<'_> {
         }
         backup.committed = true;
         self.ledger.catalogue.insert(layer);
-        self.settle(id);
+        self.advance_job(id);
         Ok(Outcome::Done)
     }
 }

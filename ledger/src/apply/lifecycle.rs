@@ -35,9 +35,9 @@ impl Apply<'_> {
     }
 
     /// Makes all automatic transitions that are possible. Called after every change; idempotent.
-    pub(super) fn settle(&mut self, id: JobId) {
+    pub(super) fn advance_job(&mut self, id: JobId) {
         // This terminates, because every round moves the state or the phase forwards.
-        while self.settle_once(id) {}
+        while self.advance_job_once(id) {}
         if let Some(job) = self.ledger.jobs.get(&id)
             && !job.needs_attention()
         {
@@ -45,8 +45,8 @@ impl Apply<'_> {
         }
     }
 
-    fn settle_once(&mut self, id: JobId) -> bool {
-        let Some(job) = self.known(id) else {
+    fn advance_job_once(&mut self, id: JobId) -> bool {
+        let Some(job) = self.existing_job(id) else {
             return false;
         };
         match job.state {
@@ -104,7 +104,7 @@ impl Apply<'_> {
     /// Moves a running job to its next phase when the current one is complete.
     fn advance(&mut self, id: JobId) -> bool {
         let at = self.at;
-        let Some(job) = self.known(id) else {
+        let Some(job) = self.existing_job(id) else {
             return false;
         };
         if job.started_at.is_none() {
@@ -149,7 +149,7 @@ impl Apply<'_> {
     /// Performs the steps that remain once every span is transferred.
     fn finish(&mut self, id: JobId) -> bool {
         let limit = self.ledger.settings.get(Setting::PartListThreshold);
-        let Some(job) = self.known(id) else {
+        let Some(job) = self.existing_job(id) else {
             return false;
         };
         let spec = Arc::clone(&job.spec);
@@ -192,7 +192,9 @@ impl Apply<'_> {
     /// Starts reverting a job, and discards its remaining work. A restore reverts on every member
     /// whose plan task was ever leased, because planning creates the tables.
     pub(super) fn begin_reverting(&mut self, id: JobId) {
-        let Some(job) = self.known(id) else { return };
+        let Some(job) = self.existing_job(id) else {
+            return;
+        };
         if job.state != JobState::Reverting {
             return;
         }
@@ -217,13 +219,15 @@ impl Apply<'_> {
     /// Trims a terminal job to the state needed for display and clean-up.
     pub(super) fn end_job(&mut self, id: JobId) {
         let at = self.at;
-        let Some(job) = self.known(id) else { return };
+        let Some(job) = self.existing_job(id) else {
+            return;
+        };
         if !job.state.is_terminal() || job.finished_at.is_some() {
             return;
         }
         job.finished_at = Some(at);
         self.end_hold_of(id);
-        if let Some(job) = self.known(id) {
+        if let Some(job) = self.existing_job(id) {
             for member_state in &mut job.member_states {
                 member_state.relations = Arc::default();
                 member_state.settled_relations = Arc::default();

@@ -15,7 +15,7 @@ impl Apply<'_> {
             let mut members = source.members.iter();
             members.any(|it| it.name == member.name && it.locality == member.locality)
         };
-        for job in self.ledger.unsettled_jobs() {
+        for job in self.ledger.open_jobs() {
             let is_over = job.state.is_terminal() && job.lingering.is_empty();
             if is_over || job.spec.source() != Some(&source.name) {
                 continue;

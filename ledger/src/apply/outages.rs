@@ -17,9 +17,9 @@ impl Apply<'_> {
         self.end_lease(task, true);
         // A cancelled task is not a failure, whether the worker stopped on request or by itself.
         if fault.code == ErrorCode::Cancelled {
-            return self.settle(task.job);
+            return self.advance_job(task.job);
         }
-        let Some(job) = self.known(task.job) else {
+        let Some(job) = self.existing_job(task.job) else {
             return;
         };
         if let Some(work) = job.tasks.work_mut(task.index) {
@@ -67,7 +67,9 @@ impl Apply<'_> {
         else {
             return;
         };
-        let Some(job) = self.known(id) else { return };
+        let Some(job) = self.existing_job(id) else {
+            return;
+        };
         let state = job.state;
         // A follower outlasts every error. It ends with its chain, at the latest when the hold
         // exceeds its budget.
@@ -97,6 +99,6 @@ impl Apply<'_> {
             }
             None => {}
         }
-        self.settle(id);
+        self.advance_job(id);
     }
 }

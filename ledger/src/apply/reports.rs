@@ -109,7 +109,7 @@ impl Apply<'_> {
 
     fn stopped(&mut self, task: TaskId, epoch: Epoch) {
         self.end_lingering(task, epoch);
-        self.settle(task.job);
+        self.advance_job(task.job);
     }
 
     /// Applies a report under a current lease.
@@ -119,7 +119,7 @@ impl Apply<'_> {
         match (&report.body, place) {
             (ReportBody::Released, _) => {
                 self.end_lease(task, false);
-                self.settle(task.job);
+                self.advance_job(task.job);
                 Ok(())
             }
             (ReportBody::Notes { notes, problems }, _) => {
@@ -224,7 +224,7 @@ impl Apply<'_> {
     }
 
     fn take_done(&mut self, task: TaskId, rows: RowCount, fingerprint: Option<Digest>) {
-        if let Some(job) = self.known(task.job) {
+        if let Some(job) = self.existing_job(task.job) {
             let member = job.tasks.member(task.index);
             job.goes_on(member);
             if let Some(TaskIndex::Finish(_)) = job.tasks.locate(task.index)
@@ -242,12 +242,12 @@ impl Apply<'_> {
     }
 
     fn finish_step(&mut self, task: TaskId) {
-        if let Some(job) = self.known(task.job)
+        if let Some(job) = self.existing_job(task.job)
             && let Some(lease) = job.tasks.finish_step(task.index)
         {
             self.forget_lease(task, &lease);
         }
-        self.settle(task.job);
+        self.advance_job(task.job);
     }
 
     /// Removes a finished task's lease from its worker.
@@ -298,7 +298,7 @@ impl Apply<'_> {
 
     fn finish_span(&mut self, task: TaskId) {
         let threshold = self.ledger.settings.get(Setting::PartListThreshold);
-        let Some(job) = self.known(task.job) else {
+        let Some(job) = self.existing_job(task.job) else {
             return;
         };
         let place = job.tasks.locate(task.index);
@@ -329,7 +329,7 @@ impl Apply<'_> {
         if let Some(lease) = active.work.lease {
             self.forget_lease(task, &lease);
         }
-        self.settle(task.job);
+        self.advance_job(task.job);
     }
 
     /// Handles a task failure in the form that older releases report. The task is retried a few
@@ -341,9 +341,9 @@ impl Apply<'_> {
         let cancelled = fault.code == ErrorCode::Cancelled;
         self.end_lease(task, true);
         if cancelled {
-            return self.settle(task.job);
+            return self.advance_job(task.job);
         }
-        let Some(job) = self.known(task.job) else {
+        let Some(job) = self.existing_job(task.job) else {
             return;
         };
         let fault = with_task_context(job, task.index, fault);
@@ -363,13 +363,13 @@ impl Apply<'_> {
             JobState::Reverting if permanent => self.revert_failed(task.job),
             _ => {}
         }
-        self.settle(task.job);
+        self.advance_job(task.job);
     }
 
     fn pause_for(&mut self, task: TaskId, fault: &Fault) {
         let paused = self.fire(task.job, JobEvent::Control(ControlVerb::Pause));
         if paused.is_ok()
-            && let Some(job) = self.known(task.job)
+            && let Some(job) = self.existing_job(task.job)
         {
             job.reason = Some(format!("{fault}; make room, then resume the job"));
         }

@@ -155,7 +155,9 @@ impl Apply<'_> {
     /// Starts dropping the scratch databases once every member has finished. The job succeeds only
     /// after that, so a crash at any point can neither leave them behind nor fake a pass.
     pub(super) fn begin_dropping_scratch(&mut self, id: JobId) {
-        let Some(job) = self.known(id) else { return };
+        let Some(job) = self.existing_job(id) else {
+            return;
+        };
         match compare_rows(job) {
             Ok(()) => {
                 let members = job.members();

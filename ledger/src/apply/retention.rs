@@ -31,7 +31,7 @@ impl Apply<'_> {
         }
         backup.swept = Some(SweepTotals { objects, bytes });
         job.forget_key();
-        self.settle(id);
+        self.advance_job(id);
         Ok(Outcome::Done)
     }
 

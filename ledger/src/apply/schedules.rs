@@ -38,7 +38,7 @@ impl Apply<'_> {
             self.check_new(id)?;
         }
         if partner == Some(new.full) {
-            return Err(taken(new.full));
+            return Err(taken_error(new.full));
         }
         let full = ScheduleRecord {
             id: new.full,
@@ -95,7 +95,7 @@ impl Apply<'_> {
 
     fn check_new(&self, id: ScheduleId) -> Result<(), Fault> {
         if self.ledger.schedules.contains_key(&id) {
-            return Err(taken(id));
+            return Err(taken_error(id));
         }
         if self.ledger.schedules.len() >= MAX_SCHEDULES {
             return Err(Fault::new(
@@ -286,7 +286,7 @@ impl Apply<'_> {
         let at = self.at;
         let run = ScheduledRun { schedule: id, due };
         if let RunResult::Job(job) = result
-            && let Some(other) = self.known(*job).and_then(|job| job.scheduled)
+            && let Some(other) = self.existing_job(*job).and_then(|job| job.scheduled)
             && other != run
         {
             return Err(Fault::precondition(format!(
@@ -331,7 +331,7 @@ impl Apply<'_> {
                     result: None,
                 });
                 // If the job is already forgotten, it ended long ago and its result is unknown.
-                if let Some(job) = self.known(*job) {
+                if let Some(job) = self.existing_job(*job) {
                     job.scheduled = Some(run);
                 }
                 self.run_ended(*job);
@@ -440,7 +440,7 @@ fn alter(record: &mut ScheduleRecord, change: &ScheduleChange, cadence: Option<&
     }
 }
 
-fn taken(id: ScheduleId) -> Fault {
+fn taken_error(id: ScheduleId) -> Fault {
     Fault::new(
         ErrorCode::AlreadyExists,
         format!("there is a schedule {id} already"),

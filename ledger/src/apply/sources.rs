@@ -104,7 +104,7 @@ impl Apply<'_> {
     }
 
     fn check_idle(&self, name: &SourceName, what: &str) -> Result<(), Fault> {
-        let busy = self.ledger.unsettled_jobs().find(|job| {
+        let busy = self.ledger.open_jobs().find(|job| {
             job.spec.source() == Some(name)
                 && (!job.state.is_terminal() || !job.lingering.is_empty())
         });

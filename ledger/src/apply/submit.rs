@@ -72,7 +72,7 @@ impl Apply<'_> {
         self.note_log(&mut spec);
         let shortfalls = spec.job_options().map(|it| it.shortfalls.clone());
         self.insert_job(id, spec, request, hold, owner);
-        if let Some(job) = self.known(id) {
+        if let Some(job) = self.existing_job(id) {
             for text in shortfalls.iter().flatten() {
                 job.problem(None, text);
             }
@@ -157,7 +157,7 @@ impl Apply<'_> {
 
     fn live_jobs(&self) -> impl Iterator<Item = &Job> {
         self.ledger
-            .unsettled_jobs()
+            .open_jobs()
             .filter(|job| !job.state.is_terminal())
     }
 
@@ -241,7 +241,7 @@ impl Apply<'_> {
             )
             .hint("layers are never overwritten: back up as of another time"));
         }
-        for job in self.ledger.unsettled_jobs() {
+        for job in self.ledger.open_jobs() {
             let JobSpec::Backup(other) = job.spec.as_ref() else {
                 continue;
             };

@@ -83,7 +83,7 @@ impl Apply<'_> {
         }
         let lingering: Vec<_> = self
             .ledger
-            .unsettled_jobs()
+            .open_jobs()
             .filter(|job| !job.lingering.is_empty())
             .flat_map(|job| {
                 let own = job.lingering().filter(|(_, _, lease)| lease.worker == *id);
@@ -101,7 +101,7 @@ impl Apply<'_> {
             .collect();
         jobs.dedup();
         for job in jobs {
-            self.settle(job);
+            self.advance_job(job);
         }
         Outcome::Done
     }

@@ -76,7 +76,7 @@ fn check_keeps(ledger: &Ledger, findings: &mut Violations) {
         });
     }
     let mut collections = BTreeSet::new();
-    for job in ledger.unsettled_jobs() {
+    for job in ledger.open_jobs() {
         let is_ours = job.kind() == JobKind::Expire
             && !job.state().is_terminal()
             && (job.request.as_ref()).is_some_and(RequestKey::is_of_an_expiry);
@@ -103,7 +103,7 @@ fn check_restore_tests(ledger: &Ledger, findings: &mut Violations) {
         });
     }
     let mut running = BTreeSet::new();
-    for job in ledger.unsettled_jobs() {
+    for job in ledger.open_jobs() {
         if let Some(id) = job.restore_test_of().filter(|_| !job.state.is_terminal()) {
             findings.expect(InvariantId::S4, running.insert(id), || {
                 format!("two restore tests of schedule {id} run at once")

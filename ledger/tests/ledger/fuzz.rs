@@ -53,10 +53,7 @@ impl Fuzz {
     }
 
     fn lease(&self, by: u16) -> Option<TaskView> {
-        let leases = self
-            .ledger()
-            .unsettled_jobs()
-            .flat_map(|job| job.leased_tasks());
+        let leases = self.ledger().open_jobs().flat_map(|job| job.leased_tasks());
         pick(leases.collect(), by)
     }
 
@@ -73,7 +70,7 @@ impl Fuzz {
     }
 
     fn action(&mut self, (op, a, b): Choice) -> Option<Action> {
-        let crowded = self.ledger().unsettled_jobs().count() > 4;
+        let crowded = self.ledger().open_jobs().count() > 4;
         let action = match op % 28 {
             0 => self.register(a, b),
             1 if b.is_multiple_of(4) => Action::ExpireWorker {
@@ -240,7 +237,7 @@ impl Fuzz {
     fn grant(&self, a: u16, b: u16) -> Action {
         let ready = self
             .ledger()
-            .unsettled_jobs()
+            .open_jobs()
             .flat_map(|job| self.ledger().ready_tasks(job.id()).take(4))
             .map(|ready| ready.task);
         let odd = TaskId {

@@ -155,7 +155,7 @@ fn a_restore_is_finished_member_by_member() {
         world.ledger.job(job).expect("a job").finish_results().len(),
         2
     );
-    assert!(world.ledger.unsettled_jobs().next().is_none());
+    assert!(world.ledger.open_jobs().next().is_none());
 }
 
 #[test]

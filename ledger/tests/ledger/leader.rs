@@ -201,7 +201,7 @@ impl World {
     pub(crate) fn work_all(&mut self, seed: u64) {
         let leases: Vec<_> = self
             .ledger
-            .unsettled_jobs()
+            .open_jobs()
             .flat_map(|job| job.leased_tasks())
             .collect();
         for (step, view) in (0u64..).zip(leases) {
@@ -250,8 +250,7 @@ impl World {
             }
             self.perform_pending();
             self.work_all(round);
-            if self.ledger.pending_effects().is_empty()
-                && self.ledger.unsettled_jobs().next().is_none()
+            if self.ledger.pending_effects().is_empty() && self.ledger.open_jobs().next().is_none()
             {
                 break;
             }

@@ -183,7 +183,7 @@ fn a_plan_that_is_not_whole_is_no_progress() {
 }
 
 #[test]
-fn what_waiting_cannot_mend_ends_the_job_at_once() {
+fn a_permanent_error_ends_the_job_at_once() {
     let mut world = World::new();
     let id = world.planned_backup();
     let task = first_task(&world, id);

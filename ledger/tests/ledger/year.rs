@@ -236,7 +236,7 @@ impl Year {
             self.world.work_all(round);
         }
         if self.dice.one_in(200) {
-            let jobs = self.world.ledger.unsettled_jobs();
+            let jobs = self.world.ledger.open_jobs();
             let running = jobs.filter(|job| job.state() == JobState::Running);
             let first = running.map(|job| job.id()).min();
             if let Some(job) = first {

@@ -39,13 +39,13 @@ async fn a_node_with_another_key_is_not_added_and_ends() {
     let hosts = found(3, with_key).await;
     leader(&hosts).await;
     let stranger = Host::new(4, with_other_key).await;
-    let added = hosts[0].node.add_member(NodeId(4), &stranger.address).await;
+    let added = hosts[0].node.add_node(NodeId(4), &stranger.address).await;
     assert_names_the_key(&added.expect_err("refused"), "/keys/other");
     assert_names_the_key(&refused(&stranger).await, "/keys/other");
-    assert_eq!(hosts[0].node.members().len(), 3);
+    assert_eq!(hosts[0].node.nodes().len(), 3);
     // With the right key it is admitted.
     let right = Host::new(5, with_key).await;
-    insist(async || hosts[0].node.add_member(NodeId(5), &right.address).await).await;
+    insist(async || hosts[0].node.add_node(NodeId(5), &right.address).await).await;
 }
 
 #[tokio::test]
@@ -91,7 +91,7 @@ async fn a_node_that_was_removed_learns_it_again_after_a_restart() {
     let mut hosts = found(3, with_key).await;
     let leading = leader(&hosts).await;
     let gone = hosts.remove((leading + 1) % 3);
-    insist(async || hosts[0].node.remove_member(NodeId(gone.id)).await).await;
+    insist(async || hosts[0].node.remove_node(NodeId(gone.id)).await).await;
     let is_removed = |participation: &Participation| *participation == Participation::Removed;
     gone.wait_participation(is_removed).await;
     let again = gone.stop().await.start().await;
@@ -103,13 +103,13 @@ async fn a_node_that_was_removed_while_it_was_down_learns_it_when_it_starts() {
     let mut hosts = found(1, with_key).await;
     leader(&hosts).await;
     let second = Host::new(2, with_key).await;
-    insist(async || hosts[0].node.add_member(NodeId(2), &second.address).await).await;
+    insist(async || hosts[0].node.add_node(NodeId(2), &second.address).await).await;
     hosts.push(second);
     let third = Host::new(3, with_key).await;
-    insist(async || hosts[0].node.add_member(NodeId(3), &third.address).await).await;
+    insist(async || hosts[0].node.add_node(NodeId(3), &third.address).await).await;
     // The node stops, so it does not learn of its removal.
     let stopped = third.stop().await;
-    insist(async || hosts[0].node.remove_member(NodeId(3)).await).await;
+    insist(async || hosts[0].node.remove_node(NodeId(3)).await).await;
     let again = stopped.start().await;
     let is_removed = |participation: &Participation| *participation == Participation::Removed;
     again.wait_participation(is_removed).await;

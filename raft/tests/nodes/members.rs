@@ -5,7 +5,7 @@ use crate::cluster::{
 };
 use holdfast_env_testing::MemoryDisk;
 use holdfast_ledger::COMMAND_LEVEL;
-use holdfast_raft::{Member, Participation, RaftConfig};
+use holdfast_raft::{ClusterNode, Participation, RaftConfig};
 use holdfast_types::{ClusterId, ErrorCode, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ async fn a_new_voter_votes_from_the_first_moment() {
     insist(async || {
         hosts[first]
             .node
-            .replace_member(old, NodeId(4), &host.address)
+            .replace_node(old, NodeId(4), &host.address)
             .await
     })
     .await;
@@ -69,7 +69,7 @@ async fn a_new_node_catches_up_by_a_snapshot() {
         .await
         .expect("the log is cut");
     let host = Host::new(2, short_log).await;
-    insist(async || hosts[0].node.add_member(NodeId(2), &host.address).await).await;
+    insist(async || hosts[0].node.add_node(NodeId(2), &host.address).await).await;
     hosts.push(host);
     converge(&hosts).await;
     assert_eq!(hosts[1].values(), (0..200).collect::<Vec<_>>());
@@ -137,13 +137,13 @@ async fn members_come_and_go_while_commands_flow() {
     };
     let node = hosts[0].node.clone();
     let fourth = Host::new(4, short_log).await;
-    insist(async || node.add_member(NodeId(4), &fourth.address).await).await;
+    insist(async || node.add_node(NodeId(4), &fourth.address).await).await;
     hosts.push(fourth);
-    insist(async || node.add_member(NodeId(4), &hosts[3].address).await).await;
+    insist(async || node.add_node(NodeId(4), &hosts[3].address).await).await;
 
     let third = hosts.remove(2);
-    insist(async || hosts[2].node.remove_member(NodeId(3)).await).await;
-    insist(async || node.remove_member(NodeId(3)).await).await;
+    insist(async || hosts[2].node.remove_node(NodeId(3)).await).await;
+    insist(async || node.remove_node(NodeId(3)).await).await;
     third
         .wait_participation(|participation| *participation == Participation::Removed)
         .await;
@@ -154,7 +154,7 @@ async fn members_come_and_go_while_commands_flow() {
     let second = hosts.remove(1);
     let fifth = Host::new(5, short_log).await;
     insist(async || {
-        node.replace_member(NodeId(2), NodeId(5), &fifth.address)
+        node.replace_node(NodeId(2), NodeId(5), &fifth.address)
             .await
     })
     .await;
@@ -171,7 +171,7 @@ async fn members_come_and_go_while_commands_flow() {
     stop.store(true, Ordering::SeqCst);
     writer.await.expect("writes");
     converge(&hosts).await;
-    let members: Vec<u64> = node.members().iter().map(|member| member.node.0).collect();
+    let members: Vec<u64> = node.nodes().iter().map(|member| member.node.0).collect();
     assert_eq!(members, [1, 4, 5]);
     let values = hosts[2].values();
     for value in 0..written.load(Ordering::SeqCst) {
@@ -186,12 +186,12 @@ async fn the_leader_itself_can_be_removed() {
     let gone = hosts.remove(leading);
     hosts[0].append(1).await.expect("is committed");
     // Send the request to a follower. The response may be lost with the leader, so retry.
-    insist(async || hosts[0].node.remove_member(NodeId(gone.id)).await).await;
+    insist(async || hosts[0].node.remove_node(NodeId(gone.id)).await).await;
     leader(&hosts).await;
     gone.wait_participation(|participation| *participation == Participation::Removed)
         .await;
     assert_eq!(hosts[1].append(2).await, Ok(2));
-    assert_eq!(hosts[0].node.members().len(), 2);
+    assert_eq!(hosts[0].node.nodes().len(), 2);
 }
 
 #[tokio::test]
@@ -205,7 +205,7 @@ async fn a_removal_that_would_cost_the_majority_is_refused() {
     let (node, other) = (&hosts[leading].node, hosts[1 - leading].id);
     // On a busy machine the leader may change meanwhile, so retry.
     let fault = loop {
-        match node.remove_member(NodeId(other)).await {
+        match node.remove_node(NodeId(other)).await {
             Err(fault) if fault.is_retryable() => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
@@ -215,12 +215,12 @@ async fn a_removal_that_would_cost_the_majority_is_refused() {
     assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
     let named = format!("node {} at {} does not vote", silent.id, silent.address);
     assert!(fault.message.contains(&named), "{fault}");
-    assert_eq!(node.members().len(), 3);
+    assert_eq!(node.nodes().len(), 3);
     // The cluster still commits.
     insist(async || hosts[leading].append(2).await.map(drop)).await;
     // The node that does not vote can be removed.
-    insist(async || node.remove_member(NodeId(silent.id)).await).await;
-    assert_eq!(node.members().len(), 2);
+    insist(async || node.remove_node(NodeId(silent.id)).await).await;
+    assert_eq!(node.nodes().len(), 2);
 }
 
 #[tokio::test]
@@ -228,7 +228,7 @@ async fn a_node_tells_the_others_how_it_is_while_it_runs() {
     let mut hosts = found(2, |_| {}).await;
     leader(&hosts).await;
     let other = hosts.pop().expect("two");
-    let member = Member {
+    let member = ClusterNode {
         node: NodeId(other.id),
         address: other.address.clone(),
         is_voter: true,
@@ -248,7 +248,7 @@ async fn a_node_that_was_removed_while_cut_off_learns_it_when_it_returns() {
     let leading = leader(&hosts).await;
     let gone = hosts.remove((leading + 1) % 3);
     gone.net.cut(true);
-    insist(async || hosts[0].node.remove_member(NodeId(gone.id)).await).await;
+    insist(async || hosts[0].node.remove_node(NodeId(gone.id)).await).await;
     gone.net.cut(false);
     gone.wait_participation(|participation| *participation == Participation::Removed)
         .await;
@@ -265,41 +265,41 @@ async fn changes_that_cannot_be_are_refused_and_name_the_reason() {
     let new = Host::new(3, |_| {}).await;
 
     let fault = node
-        .add_member(NodeId(2), &new.address)
+        .add_node(NodeId(2), &new.address)
         .await
         .expect_err("taken id");
     assert_eq!(fault.code, ErrorCode::AlreadyExists, "{fault}");
     let fault = node
-        .add_member(NodeId(3), &hosts[1].address)
+        .add_node(NodeId(3), &hosts[1].address)
         .await
         .expect_err("taken address");
     assert_eq!(fault.code, ErrorCode::AlreadyExists, "{fault}");
     let fault = node
-        .add_member(NodeId(3), "no address")
+        .add_node(NodeId(3), "no address")
         .await
         .expect_err("no address");
     assert_eq!(fault.code, ErrorCode::InvalidArgument, "{fault}");
     let fault = node
-        .add_member(NodeId(3), "127.0.0.1:1")
+        .add_node(NodeId(3), "127.0.0.1:1")
         .await
         .expect_err("nobody there");
     assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}");
     let fault = node
-        .add_member(NodeId(9), &new.address)
+        .add_node(NodeId(9), &new.address)
         .await
         .expect_err("another id");
     assert_eq!(fault.code, ErrorCode::WrongCluster, "{fault}");
-    let fault = node.remove_member(NodeId(9)).await.expect_err("no member");
+    let fault = node.remove_node(NodeId(9)).await.expect_err("no member");
     assert_eq!(fault.code, ErrorCode::NotFound, "{fault}");
     assert_eq!(fault.hint.as_deref(), Some("its members are 1, 2"));
 
-    insist(async || node.remove_member(NodeId(2)).await).await;
+    insist(async || node.remove_node(NodeId(2)).await).await;
     let fault = node
-        .add_member(NodeId(2), &new.address)
+        .add_node(NodeId(2), &new.address)
         .await
         .expect_err("used id");
     assert_eq!(fault.code, ErrorCode::AlreadyExists, "{fault}");
-    let fault = node.remove_member(NodeId(1)).await.expect_err("the last");
+    let fault = node.remove_node(NodeId(1)).await.expect_err("the last");
     assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
     assert_eq!(hosts[0].append(1).await, Ok(1));
 }
@@ -319,7 +319,7 @@ async fn a_node_of_another_cluster_is_refused() {
     stranger.append(5).await.expect("is committed");
     let fault = hosts[0]
         .node
-        .add_member(NodeId(2), &stranger.address)
+        .add_node(NodeId(2), &stranger.address)
         .await
         .expect_err("another cluster");
     assert_eq!(fault.code, ErrorCode::WrongCluster, "{fault}");

@@ -1,7 +1,7 @@
 //! Audits restores of the log-based source, at the ends of layers and at instants inside them.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres::server::layout::Lsn;
+use holdfast_postgres::server::layout::WalPosition;
 use holdfast_types::{ErrorCode, Fault, Hlc};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -178,7 +178,7 @@ impl Audit<'_> {
     fn compare_log(&self, name: &str, what: &str) -> Result<(), Failure> {
         let tables = workload::tables(&self.script.config).iter();
         let tables = tables.map(|(_, name)| *name).collect();
-        self.compare_servers(name, what, &tables, |_, restored| Lsn(restored.at))
+        self.compare_servers(name, what, &tables, |_, restored| WalPosition(restored.at))
     }
 
     /// Compares some tables with each server's state at an instant, ignoring the position that the
@@ -200,7 +200,7 @@ impl Audit<'_> {
         name: &str,
         what: &str,
         tables: &BTreeSet<&str>,
-        position: impl Fn(&ModelServer, &ModelDatabase) -> Lsn,
+        position: impl Fn(&ModelServer, &ModelDatabase) -> WalPosition,
     ) -> Result<(), Failure> {
         let broken = |seen: String| Failure::safety("D1", RESTORE_EQUALS, seen);
         for region in &self.script.config.members {

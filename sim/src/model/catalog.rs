@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_postgres::log::changes::ChangePosition;
-use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_types::{Fault, MemberEnd, Relation, RelationId, TableName, Timestamp};
 use holdfast_types::{Hlc, Position};
 use serde::de::DeserializeOwned;
@@ -36,9 +36,9 @@ pub(super) struct TableEntry {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Catalog {
     /// The start of the window, inclusive.
-    pub(super) start: Lsn,
+    pub(super) start: WalPosition,
     /// The end of the window, exclusive.
-    pub(super) end: Lsn,
+    pub(super) end: WalPosition,
     /// The wall time of `end`.
     pub(super) ended_at: Timestamp,
     pub(super) tables: BTreeMap<Oid, TableEntry>,
@@ -56,14 +56,14 @@ pub(super) struct Versions {
     /// The positions at which tables were truncated.
     pub(super) truncations: Vec<(Oid, ChangePosition)>,
     /// The commit time of each transaction.
-    pub(super) times: Vec<(Lsn, Timestamp)>,
+    pub(super) times: Vec<(WalPosition, Timestamp)>,
 }
 
 /// The plan for the database.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct DatabasePlan {
     /// The start of the window, inclusive.
-    pub(super) start: Lsn,
+    pub(super) start: WalPosition,
     /// Whether the layer has a parent.
     pub(super) continues: bool,
 }
@@ -85,7 +85,7 @@ pub(super) fn relation_id(oid: Oid) -> RelationId {
 }
 
 /// Returns the last position before `end`.
-pub(super) fn last_before(end: Lsn) -> Position {
+pub(super) fn last_before(end: WalPosition) -> Position {
     Position::Lsn(holdfast_types::Lsn {
         lsn: end.0.saturating_sub(1),
         ordinal: u32::MAX,
@@ -93,7 +93,12 @@ pub(super) fn last_before(end: Lsn) -> Position {
 }
 
 /// Builds a relation of the member.
-pub(super) fn relation(oid: Oid, name: TableName, since: Lsn, definition: Vec<u8>) -> Relation {
+pub(super) fn relation(
+    oid: Oid,
+    name: TableName,
+    since: WalPosition,
+    definition: Vec<u8>,
+) -> Relation {
     Relation {
         id: relation_id(oid),
         name,
@@ -123,12 +128,12 @@ impl Catalog {
 
     /// Returns the LSN of the first commit after `as_of`, a time or position inside the layer.
     /// Returns `None` if the layer has no history.
-    pub(super) fn commit_after(&self, as_of: Option<Position>) -> Option<Lsn> {
+    pub(super) fn commit_after(&self, as_of: Option<Position>) -> Option<WalPosition> {
         let versions = self.history.as_ref()?;
         Some(match as_of {
-            Some(Position::Lsn(at)) => Lsn(at.lsn),
+            Some(Position::Lsn(at)) => WalPosition(at.lsn),
             Some(Position::Hlc(at)) => {
-                let later = |(_, time): &&(Lsn, Timestamp)| *time > at.wall;
+                let later = |(_, time): &&(WalPosition, Timestamp)| *time > at.wall;
                 let later = versions.times.iter().find(later);
                 later.map_or(self.end, |(commit, _)| *commit)
             }

@@ -117,7 +117,7 @@ impl ModelClient {
     pub(super) fn verify(
         &self,
         backup: &LoggedBackup,
-        start: holdfast_postgres::server::layout::Lsn,
+        start: holdfast_postgres::server::layout::WalPosition,
     ) -> Result<(), Fault> {
         let hold = backup.hold;
         match self.server.slot(hold) {
@@ -140,7 +140,7 @@ impl ModelClient {
 
     fn settling(
         &self,
-        start: holdfast_postgres::server::layout::Lsn,
+        start: holdfast_postgres::server::layout::WalPosition,
         continues: bool,
     ) -> Result<LoggedRelation, Fault> {
         let definition = encode(&DatabasePlan { start, continues })?;
@@ -281,8 +281,10 @@ impl LoggedSource for ModelClient {
         self.server.gate().await?;
         if let Position::Lsn(to) = to {
             // `to` is the layer's last position. The next window starts one position later.
-            self.server
-                .confirm(hold, holdfast_postgres::server::layout::Lsn(to.lsn + 1));
+            self.server.confirm(
+                hold,
+                holdfast_postgres::server::layout::WalPosition(to.lsn + 1),
+            );
         }
         Ok(())
     }

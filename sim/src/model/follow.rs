@@ -6,7 +6,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
-use holdfast_postgres::server::layout::{Lsn, Oid};
+use holdfast_postgres::server::layout::{Oid, WalPosition};
 use holdfast_source::{LayerReader, LogFollower, LogReader, LogRound, LogSink, LoggedFollow};
 use holdfast_types::{ErrorCode, Fault, HoldId, Position, SegmentId};
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub(super) struct ModelFollower {
     server: ModelServer,
     hold: HoldId,
     /// The end of the previous round.
-    position: Lsn,
+    position: WalPosition,
     /// The tables of the chain's newest layer.
     tables: Vec<TableEntry>,
 }
@@ -45,7 +45,7 @@ impl ModelFollower {
         let mut follower = Self {
             server: server.clone(),
             hold: follow.hold,
-            position: Lsn(follow.start),
+            position: WalPosition(follow.start),
             tables: Vec::new(),
         };
         follower.rebase(layer_reader).await?;
@@ -96,7 +96,7 @@ impl LogFollower for ModelFollower {
 
     async fn confirm(&mut self, end: u64) -> Result<(), Fault> {
         self.server.gate().await?;
-        self.server.confirm_followed(self.hold, Lsn(end));
+        self.server.confirm_followed(self.hold, WalPosition(end));
         Ok(())
     }
 }
@@ -105,7 +105,7 @@ impl LogFollower for ModelFollower {
 async fn read(
     log: &dyn LogReader,
     segments: Vec<SegmentId>,
-    mut window: Range<Lsn>,
+    mut window: Range<WalPosition>,
 ) -> Result<Vec<LogRecord>, Fault> {
     let chunks = log.changes(relation_id(Oid(0)), segments);
     let bytes = chunks.try_collect::<Vec<Bytes>>().await?.concat();
@@ -126,14 +126,16 @@ pub(super) async fn take_over(
     server: &ModelServer,
     log: &dyn LogReader,
     hold: HoldId,
-    mut window: Range<Lsn>,
+    mut window: Range<WalPosition>,
 ) -> Result<Vec<LogRecord>, Fault> {
     let mut records = Vec::new();
     while !window.is_empty() {
         // All log that the slot has released by now must be in the listing.
         let released = server.confirmed(hold)?;
         let segments = log.segments(relation_id(Oid(0)), 0, window.start.0).await?;
-        let reached = segments.last().map_or(window.start, |last| Lsn(last.end));
+        let reached = segments
+            .last()
+            .map_or(window.start, |last| WalPosition(last.end));
         if reached < released {
             let seen = format!("hold {hold} was moved to {released}; the log ends at {reached}");
             server.violated(seen.clone());
@@ -155,13 +157,13 @@ pub(super) struct CollectedCommits {
     records: Vec<LogRecord>,
     definitions: Definitions,
     /// The exclusive end of the restore.
-    pub(super) end: Lsn,
+    pub(super) end: WalPosition,
 }
 
 impl CollectedCommits {
     pub(super) async fn read(
         log: &dyn LogReader,
-        start: Lsn,
+        start: WalPosition,
         as_of: Option<Position>,
     ) -> Result<Self, Fault> {
         let database = relation_id(Oid(0));
@@ -173,14 +175,14 @@ impl CollectedCommits {
             return Err(Fault::corrupted(message));
         };
         let (description, _) = log.description(database, last).await?;
-        let mut records = read(log, segments, start..Lsn(last.end)).await?;
+        let mut records = read(log, segments, start..WalPosition(last.end)).await?;
         let is_later = |record: &&LogRecord| match as_of {
             Some(Position::Hlc(at)) => record.time > at.wall,
             Some(Position::Lsn(at)) => record.commit.0 >= at.lsn,
             _ => false,
         };
         let later = records.iter().find(is_later);
-        let end = later.map_or(Lsn(last.end), |record| record.commit);
+        let end = later.map_or(WalPosition(last.end), |record| record.commit);
         records.retain(|record| record.commit < end);
         Ok(Self {
             records,

@@ -1,7 +1,7 @@
 //! The model's log: transactions, their writes, and the events that a slot decodes from them.
 
 use holdfast_postgres::log::changes::{ChangePosition, Event, RowChange, Transaction, Truncation};
-use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_types::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -65,7 +65,7 @@ pub(crate) enum Write {
 /// A committed transaction in the log.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct LogRecord {
-    pub(super) commit: Lsn,
+    pub(super) commit: WalPosition,
     pub(super) time: Timestamp,
     pub(super) xid: u32,
     pub(super) writes: Vec<Write>,

@@ -7,7 +7,7 @@ use holdfast_postgres::log::changes::{Event, Truncation};
 use holdfast_postgres::log::fold::{
     ChangedKeys, Entry, Fold, KeepVersions, NetChanges, Op, Version,
 };
-use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Target};
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ pub(crate) const UNKNOWN: &str =
 pub(super) struct RestoreLayers {
     catalogs: Vec<Catalog>,
     /// The exclusive end of the restore, if it lies inside the last layer.
-    upto: Option<Lsn>,
+    upto: Option<WalPosition>,
     /// The commits after the last layer, if the restore ends in the collected log.
     collected: Option<CollectedCommits>,
     database: String,
@@ -125,10 +125,10 @@ impl RestoreLayers {
     }
 
     /// Returns the position that is restored.
-    pub(super) fn end(&self) -> Lsn {
+    pub(super) fn end(&self) -> WalPosition {
         let end = self.catalogs.last().map(|catalog| catalog.end);
         let collected = self.collected.as_ref().map(|collected| collected.end);
-        collected.or(self.upto).or(end).unwrap_or(Lsn::ZERO)
+        collected.or(self.upto).or(end).unwrap_or(WalPosition::ZERO)
     }
 
     /// Returns the tables at the restored position.
@@ -137,7 +137,7 @@ impl RestoreLayers {
     }
 
     /// Returns the layer's history and the restore point, if the restore ends inside this layer.
-    fn history_of(&self, layer: usize) -> Option<(&Versions, Lsn)> {
+    fn history_of(&self, layer: usize) -> Option<(&Versions, WalPosition)> {
         let versions = self.catalogs.get(layer)?.history.as_ref()?;
         let upto = self.upto.filter(|_| layer + 1 == self.catalogs.len())?;
         Some((versions, upto))
@@ -158,7 +158,7 @@ pub(super) async fn load(
     layout: &Layout,
     layer_reader: &dyn LayerReader,
 ) -> Result<BTreeMap<u64, ModelRow>, Fault> {
-    let Parts { changed, bases } = gather(client, chain, layout, layer_reader).await?;
+    let Parts { changed, bases } = read_table(client, chain, layout, layer_reader).await?;
     let mut touched = changed.touched()?;
     let heirs = heirs(client, &changed)?;
     let mut rows = BTreeMap::new();
@@ -205,7 +205,7 @@ pub(super) async fn load(
 }
 
 /// Reads a table from the layers, newest first, and stops at a layer that replaces all older data.
-async fn gather(
+async fn read_table(
     client: &ModelClient,
     chain: &RestoreLayers,
     layout: &Layout,

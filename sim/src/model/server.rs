@@ -3,7 +3,7 @@
 mod state;
 
 use holdfast_postgres::log::changes::Event;
-use holdfast_postgres::server::layout::{FileNode, Layout, Lsn, Oid};
+use holdfast_postgres::server::layout::{FileNode, Layout, Oid, WalPosition};
 use holdfast_postgres::server::tuple::Tuple;
 use holdfast_types::{ErrorCode, Fault, HoldId, JobId, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
@@ -23,9 +23,9 @@ use crate::trace;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Slot {
     /// The start of the log that the slot retains.
-    pub(crate) confirmed: Lsn,
+    pub(crate) confirmed: WalPosition,
     /// The position up to which followers have released the log.
-    pub(crate) followed: Lsn,
+    pub(crate) followed: WalPosition,
 }
 
 /// A database that a restore creates.
@@ -91,12 +91,12 @@ impl ModelServer {
 
     /// Returns the tables as a writer sees them. Commits that are not yet visible are included,
     /// because their rows are locked.
-    pub(crate) fn present(&self) -> Arc<ModelRows> {
+    pub(crate) fn current_rows(&self) -> Arc<ModelRows> {
         Arc::clone(&self.lock().present)
     }
 
     /// Returns the tables after all commits before `end`.
-    pub(crate) fn at(&self, end: Lsn) -> ModelRows {
+    pub(crate) fn at(&self, end: WalPosition) -> ModelRows {
         let state = self.lock();
         let mut rows: ModelRows = state
             .heaps
@@ -113,7 +113,7 @@ impl ModelServer {
 
     /// Returns each table's layout, and the transaction that created its file, in a snapshot at
     /// `end`.
-    pub(crate) fn layouts_at(&self, end: Lsn) -> BTreeMap<Oid, (Layout, u32)> {
+    pub(crate) fn layouts_at(&self, end: WalPosition) -> BTreeMap<Oid, (Layout, u32)> {
         let state = self.lock();
         let mut layouts: BTreeMap<_, _> = state
             .heaps
@@ -135,7 +135,7 @@ impl ModelServer {
     }
 
     /// Returns the transaction that last changed each table's definition before `end`.
-    pub(crate) fn definitions_at(&self, end: Lsn) -> BTreeMap<Oid, u32> {
+    pub(crate) fn definitions_at(&self, end: WalPosition) -> BTreeMap<Oid, u32> {
         let state = self.lock();
         let last = |oid: &Oid| {
             let mut log = state.log.iter();
@@ -148,7 +148,7 @@ impl ModelServer {
     }
 
     /// Returns the LSN of the first commit after `instant`, on any table.
-    pub(crate) fn first_after(&self, instant: Timestamp) -> Lsn {
+    pub(crate) fn first_after(&self, instant: Timestamp) -> WalPosition {
         let state = self.lock();
         let later = state.log.iter().find(|logged| logged.time > instant);
         later.map_or(state.end, |logged| logged.commit)
@@ -156,7 +156,7 @@ impl ModelServer {
 
     /// Whether a table got a new file at or after `end`. If so, a snapshot at `end` sees none of
     /// its rows.
-    pub(crate) fn is_emptied_since(&self, table: Oid, end: Lsn) -> bool {
+    pub(crate) fn is_emptied_since(&self, table: Oid, end: WalPosition) -> bool {
         let state = self.lock();
         state
             .log
@@ -204,7 +204,7 @@ impl ModelServer {
         let mut state = self.lock();
         let new = Slot {
             confirmed: state.end,
-            followed: Lsn::ZERO,
+            followed: WalPosition::ZERO,
         };
         let slot = *state.slots.entry(hold).or_insert(new);
         (slot, state.unseen())
@@ -221,14 +221,14 @@ impl ModelServer {
     }
 
     /// Advances a slot, which releases the log before `to`.
-    pub(crate) fn confirm(&self, hold: HoldId, to: Lsn) {
+    pub(crate) fn confirm(&self, hold: HoldId, to: WalPosition) {
         if let Some(slot) = self.lock().slots.get_mut(&hold) {
             slot.confirmed = slot.confirmed.max(to);
         }
     }
 
     /// Advances a slot on behalf of a follower.
-    pub(super) fn confirm_followed(&self, hold: HoldId, to: Lsn) {
+    pub(super) fn confirm_followed(&self, hold: HoldId, to: WalPosition) {
         self.confirm(hold, to);
         if let Some(slot) = self.lock().slots.get_mut(&hold) {
             slot.followed = slot.followed.max(to);
@@ -246,7 +246,7 @@ impl ModelServer {
     }
 
     /// Returns the end of the log.
-    pub(crate) fn end(&self) -> Lsn {
+    pub(crate) fn end(&self) -> WalPosition {
         self.lock().end
     }
 
@@ -255,8 +255,8 @@ impl ModelServer {
     pub(crate) fn changes(
         &self,
         hold: HoldId,
-        from: Lsn,
-        to: Lsn,
+        from: WalPosition,
+        to: WalPosition,
         planned: &BTreeMap<Oid, Arc<Layout>>,
     ) -> Result<Vec<Event>, Fault> {
         let from = from.max(self.confirmed(hold)?);
@@ -264,7 +264,7 @@ impl ModelServer {
     }
 
     /// Returns the start of the log that a slot retains.
-    pub(super) fn confirmed(&self, hold: HoldId) -> Result<Lsn, Fault> {
+    pub(super) fn confirmed(&self, hold: HoldId) -> Result<WalPosition, Fault> {
         let gone = || {
             let message = format!("the model has no slot {hold}");
             Fault::new(ErrorCode::HistoryGone, message)
@@ -273,7 +273,7 @@ impl ModelServer {
     }
 
     /// Returns the commits in a window. The caller must check that a slot retains them.
-    pub(super) fn records(&self, window: Range<Lsn>) -> Vec<LogRecord> {
+    pub(super) fn records(&self, window: Range<WalPosition>) -> Vec<LogRecord> {
         let state = self.lock();
         let inside = state.log.iter().filter(|it| window.contains(&it.commit));
         inside.cloned().collect()
@@ -283,7 +283,7 @@ impl ModelServer {
     pub(super) fn decode(
         &self,
         records: &[LogRecord],
-        from: Lsn,
+        from: WalPosition,
         planned: &BTreeMap<Oid, Arc<Layout>>,
     ) -> Result<Vec<Event>, Fault> {
         let mut events = Vec::new();
@@ -396,7 +396,7 @@ mod tests {
         later();
         assert!(server.unseen().is_empty());
         assert_eq!(seen(&server), [1]);
-        assert_eq!(server.present()[&TABLE][&1].ballast, b"big");
+        assert_eq!(server.current_rows()[&TABLE][&1].ballast, b"big");
         let events = server
             .changes(hold, slot.confirmed, server.end(), &planned)
             .expect("a slot");
@@ -434,7 +434,7 @@ mod tests {
         assert!(!server.is_emptied_since(TABLE, server.end()));
         assert_eq!(server.read_pages(&planned, 0, None), Ok(None));
         assert_eq!(server.at(before)[&TABLE].len(), 1);
-        assert!(server.present()[&TABLE].is_empty());
+        assert!(server.current_rows()[&TABLE].is_empty());
         assert_eq!(server.layouts_at(before)[&TABLE].0.file_node, file);
     }
 

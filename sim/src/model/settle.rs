@@ -6,7 +6,7 @@ use holdfast_postgres::backup::settle::fixup::{SnapshotRelation, replaced};
 use holdfast_postgres::layer::rows::{final_row, version_row};
 use holdfast_postgres::log::changes::{ChangePosition, Event};
 use holdfast_postgres::log::fold::{Fold, History, KeepVersions, NetChanges, Op, Sorter, Version};
-use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres::server::tuple::Tuple;
 use holdfast_source::{LayerWriter, LoggedBackup, Row};
 use holdfast_types::{
@@ -149,7 +149,7 @@ async fn attempt(
     let redefined = redefined.map(|(oid, _)| *oid).collect();
     let whole = replaced(planned, &snapshot_relations, &folded, &redefined);
     let rows = if client.is(Mutant::FixUpReadsNow) {
-        Arc::unwrap_or_clone(client.server.present())
+        Arc::unwrap_or_clone(client.server.current_rows())
     } else {
         client.server.at(f)
     };
@@ -231,7 +231,7 @@ async fn attempt(
 fn keep_all(
     client: &ModelClient,
     events: &[Event],
-) -> Result<(History, Vec<(Lsn, Timestamp)>), Fault> {
+) -> Result<(History, Vec<(WalPosition, Timestamp)>), Fault> {
     let directory = room(&client.env)?;
     let mut fold = Fold::new(
         KeepVersions::All,
@@ -343,7 +343,7 @@ fn shuffle_commit_order(events: &mut [Event]) {
         if let Event::Row(change) = event {
             let commit = change.position.commit.0;
             // Swap adjacent commits.
-            change.position.commit = Lsn(commit ^ 64);
+            change.position.commit = WalPosition(commit ^ 64);
         }
     }
 }
@@ -355,7 +355,7 @@ fn fix_up(
     whole: &BTreeSet<Oid>,
     snapshot_relations: &BTreeMap<Oid, SnapshotRelation>,
     rows: &ModelRows,
-    f: Lsn,
+    f: WalPosition,
 ) -> Result<NetChanges, Fault> {
     let directory = room(&client.env)?;
     let disk = Arc::clone(&client.env.disk);
@@ -396,7 +396,7 @@ fn fix_up(
         };
         // This sorts after every commit before the final snapshot, and before all others.
         let position = ChangePosition {
-            commit: Lsn(f.0 - 1),
+            commit: WalPosition(f.0 - 1),
             ordinal: u64::MAX,
         };
         let version = Version {
@@ -414,7 +414,7 @@ async fn copy_whole(
     client: &ModelClient,
     layout: &Layout,
     rows: &ModelRows,
-    f: Lsn,
+    f: WalPosition,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<Option<String>, Fault> {
     if client.server.is_emptied_since(layout.oid, f) {

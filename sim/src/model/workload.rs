@@ -174,7 +174,7 @@ impl ServerWorkload {
     }
 
     fn transaction(&mut self) -> Vec<Write> {
-        let rows = self.server.present();
+        let rows = self.server.current_rows();
         let pick = |rng: &mut StdRng, table: Oid| {
             let rows = rows.get(&table)?;
             let at = rng.random_range(0..rows.len().max(1));

@@ -24,7 +24,7 @@ pub(super) struct CoordinatorHost {
 
 impl CoordinatorHost {
     /// Samples the coordinator's state. Returns `None` while it is down or starting.
-    pub(super) fn look(&self) -> Option<CoordinatorSample> {
+    pub(super) fn sample(&self) -> Option<CoordinatorSample> {
         let slot = self.slot.borrow();
         let node = slot.as_ref()?;
         let leadership = node.leadership().borrow().clone();

@@ -28,7 +28,7 @@ impl World<'_> {
                     .collect();
                 (ledger.applied(), jobs.join(", "))
             });
-            let (Some(seen), Some((applied, jobs))) = (node.look(), stands) else {
+            let (Some(seen), Some((applied, jobs))) = (node.sample(), stands) else {
                 continue;
             };
             let role = match seen.leads {

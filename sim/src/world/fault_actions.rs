@@ -89,7 +89,7 @@ impl World<'_> {
             FaultAction::LoseFollowersDisk(time) => {
                 // A leader that was deposed during a partition has not noticed, and still leads an
                 // old term.
-                let mut seen = self.coordinators.iter().filter_map(CoordinatorHost::look);
+                let mut seen = self.coordinators.iter().filter_map(CoordinatorHost::sample);
                 if let Some(follower) = seen.find(|node| node.leads.is_none()) {
                     self.choose(FaultAction::LoseDisk(follower.host), time);
                 }
@@ -122,14 +122,14 @@ impl World<'_> {
 
     /// Returns the leader of the newest term.
     fn leader(&self) -> Option<String> {
-        let seen = self.coordinators.iter().filter_map(CoordinatorHost::look);
+        let seen = self.coordinators.iter().filter_map(CoordinatorHost::sample);
         let leaders = seen.filter(|node| node.leads.is_some());
         Some(leaders.max_by_key(|node| node.leads)?.host)
     }
 
     /// Returns the running coordinators other than `host`.
     fn coordinators_but(&self, host: &str) -> Vec<String> {
-        let seen = self.coordinators.iter().filter_map(CoordinatorHost::look);
+        let seen = self.coordinators.iter().filter_map(CoordinatorHost::sample);
         (seen.map(|node| node.host).filter(|other| other != host)).collect()
     }
 

@@ -49,7 +49,7 @@ impl World<'_> {
     /// Reads the leader's ledger, if there is a leader.
     fn read_of_the_leader<T>(&self, read: impl FnOnce(&Ledger) -> Option<T>) -> Option<T> {
         let terms = self.coordinators.iter().filter_map(|node| {
-            let term = node.look()?.leads?;
+            let term = node.sample()?.leads?;
             Some((term, node))
         });
         let (_, leader) = terms.max_by_key(|(term, _)| *term)?;

@@ -60,7 +60,7 @@ impl Notes {
     /// # Errors
     /// Fails with `FailedPrecondition` and the same text if the job is strict.
     pub fn problem(&self, what: impl Into<String>, remedy: Option<&str>) -> Result<(), Fault> {
-        self.tell(what.into(), remedy, true)
+        self.add_difference(what.into(), remedy, true)
     }
 
     /// Records that an object exists but is incomplete, such as a constraint that is not validated
@@ -69,10 +69,15 @@ impl Notes {
     /// # Errors
     /// The same as [`Notes::problem`].
     pub fn difference(&self, what: impl Into<String>, remedy: Option<&str>) -> Result<(), Fault> {
-        self.tell(what.into(), remedy, false)
+        self.add_difference(what.into(), remedy, false)
     }
 
-    fn tell(&self, what: String, remedy: Option<&str>, is_problem: bool) -> Result<(), Fault> {
+    fn add_difference(
+        &self,
+        what: String,
+        remedy: Option<&str>,
+        is_problem: bool,
+    ) -> Result<(), Fault> {
         if self.is_strict {
             let fault = Fault::precondition(what);
             return Err(match remedy {

@@ -127,7 +127,7 @@ impl Steps {
 
     /// Returns the current progress and the number of changes so far.
     #[must_use]
-    pub fn look(&self) -> (Option<StepProgress>, u64) {
+    pub fn read_progress(&self) -> (Option<StepProgress>, u64) {
         let state = self.lock();
         let mut progress = state.progress.clone();
         if let Some(progress) = &mut progress {
@@ -149,14 +149,14 @@ mod tests {
     #[test]
     fn steps_are_counted_and_the_next_phase_begins_anew() {
         let steps = Steps::default();
-        assert_eq!(steps.look(), (None, 0));
+        assert_eq!(steps.read_progress(), (None, 0));
         let shown = steps.clone();
         steps.begin("indexes", 3, 100);
         steps.started("a");
         steps.started("b");
         steps.ended("a", 60);
         steps.moved(5);
-        let (progress, changes) = shown.look();
+        let (progress, changes) = shown.read_progress();
         let expected = StepProgress {
             phase: "indexes".to_owned(),
             done: 1,
@@ -166,7 +166,7 @@ mod tests {
             now: vec!["b".to_owned()],
         };
         assert_eq!(progress, Some(expected));
-        let bytes = || shown.look().0.map(|it| it.bytes_done);
+        let bytes = || shown.read_progress().0.map(|it| it.bytes_done);
         steps.reached("b", 10);
         steps.reached("b", 20);
         assert_eq!(bytes(), Some(85));
@@ -176,17 +176,17 @@ mod tests {
         assert_eq!(bytes(), Some(94), "what is done was not reached besides");
         steps.given_up("b");
         assert_eq!(bytes(), Some(74));
-        let (progress, later) = shown.look();
+        let (progress, later) = shown.read_progress();
         assert!(later > changes);
         assert_eq!(progress.map(|it| (it.done, it.now.len())), Some((2, 0)));
         steps.begin("rights", 1, 0);
-        let (progress, _) = shown.look();
+        let (progress, _) = shown.read_progress();
         assert_eq!(
             progress.map(|it| (it.phase, it.done, it.bytes_done)),
             Some(("rights".to_owned(), 0, 0))
         );
         steps.clear();
-        assert_eq!(shown.look().0, None);
+        assert_eq!(shown.read_progress().0, None);
     }
 
     #[test]
@@ -197,11 +197,11 @@ mod tests {
             .map(|n| format!("{n:02}{}", "ä".repeat(300)))
             .collect();
         names.iter().for_each(|name| steps.started(name));
-        let now = steps.look().0.expect("a phase").now;
+        let now = steps.read_progress().0.expect("a phase").now;
         assert_eq!(now.len(), MAX_NAMED_STEPS);
         assert!(now.iter().all(|name| name.len() <= LONGEST_NAME));
         names.iter().for_each(|name| steps.ended(name, 1));
-        let progress = steps.look().0.expect("a phase");
+        let progress = steps.read_progress().0.expect("a phase");
         assert_eq!((progress.done, progress.now.len()), (20, 0));
     }
 }

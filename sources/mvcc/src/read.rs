@@ -45,7 +45,7 @@ impl MvccStore {
         range: KeyRange,
         at: Option<Hlc>,
     ) -> Result<RowStream, Fault> {
-        let at = self.settled(at).await?;
+        let at = self.wait_until_repeatable(at).await?;
         history_gone(at, self.inner.shared.directory().threshold)?;
         let (relation, created_at) = self.table_at(table, at)?;
         let view = View {
@@ -82,7 +82,7 @@ impl MvccStore {
                 upto.wall
             )));
         }
-        self.settled(Some(upto)).await?;
+        self.wait_until_repeatable(Some(upto)).await?;
         let directory = self.inner.shared.directory();
         history_gone(after.unwrap_or(upto), directory.threshold)?;
         let record = directory

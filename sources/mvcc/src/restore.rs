@@ -199,7 +199,7 @@ impl MvccStore {
                 });
             }
         }
-        let upto = self.settled(at).await?;
+        let upto = self.wait_until_repeatable(at).await?;
         history_gone(upto, self.inner.shared.directory().threshold)?;
         let (relation, created_at) = self.table_at(table, upto)?;
         Ok(View {

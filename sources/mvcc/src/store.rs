@@ -216,7 +216,7 @@ impl MvccStore {
         key: &[u8],
         at: Option<Hlc>,
     ) -> Result<(Hlc, Option<Row>), Fault> {
-        let at = self.settled(at).await?;
+        let at = self.wait_until_repeatable(at).await?;
         let (relation, created_at) = self.table_at(table, at)?;
         let view = View {
             relation,
@@ -270,7 +270,7 @@ impl MvccStore {
     /// # Errors
     /// A name does not exist at that position, or history is gone.
     pub async fn describe(&self, target: &Target, at: Hlc) -> Result<Vec<Relation>, Fault> {
-        let at = self.settled(Some(at)).await?;
+        let at = self.wait_until_repeatable(Some(at)).await?;
         let directory = self.inner.shared.directory();
         history_gone(at, directory.threshold)?;
         directory.catalogue.describe(target, at)
@@ -286,7 +286,7 @@ impl MvccStore {
         after: Hlc,
         upto: Hlc,
     ) -> Result<Vec<Relation>, Fault> {
-        let upto = self.settled(Some(upto)).await?;
+        let upto = self.wait_until_repeatable(Some(upto)).await?;
         let directory = self.inner.shared.directory();
         history_gone(after, directory.threshold)?;
         Ok(directory.catalogue.dropped(target, after, upto))
@@ -302,7 +302,7 @@ impl MvccStore {
         after: Option<Hlc>,
         upto: Hlc,
     ) -> Result<Vec<Relation>, Fault> {
-        let upto = self.settled(Some(upto)).await?;
+        let upto = self.wait_until_repeatable(Some(upto)).await?;
         let directory = self.inner.shared.directory();
         history_gone(after.unwrap_or(upto), directory.threshold)?;
         let catalogue = &directory.catalogue;
@@ -314,7 +314,7 @@ impl MvccStore {
     /// # Errors
     /// History is gone.
     pub async fn databases(&self, at: Hlc) -> Result<Vec<String>, Fault> {
-        let at = self.settled(Some(at)).await?;
+        let at = self.wait_until_repeatable(Some(at)).await?;
         let directory = self.inner.shared.directory();
         history_gone(at, directory.threshold)?;
         Ok(directory.catalogue.databases_at(at))
@@ -420,7 +420,7 @@ impl MvccStore {
 
     /// Returns a position at which reads are repeatable: `at`, once nothing more can commit at or
     /// before it, or else the current position.
-    pub(crate) async fn settled(&self, at: Option<Hlc>) -> Result<Hlc, Fault> {
+    pub(crate) async fn wait_until_repeatable(&self, at: Option<Hlc>) -> Result<Hlc, Fault> {
         match at {
             Some(at) if at <= self.inner.shared.stable() => Ok(at),
             Some(at) => self.position(at).await.map(|_| at),

@@ -204,7 +204,7 @@ impl Writer {
             return Err(self.abandon(error));
         }
         if let Err(error) = transaction.commit() {
-            self.settle(sequence, redb::Error::from(error))?;
+            self.resolve_failed_commit(sequence, redb::Error::from(error))?;
         }
         self.sequence = sequence;
         if let Some(bound) = bound {
@@ -234,7 +234,7 @@ impl Writer {
     }
 
     /// Determines whether a failed commit became durable.
-    fn settle(&self, sequence: u64, error: redb::Error) -> Result<(), Fault> {
+    fn resolve_failed_commit(&self, sequence: u64, error: redb::Error) -> Result<(), Fault> {
         let fault = self.engine.fault(error);
         let found = self
             .engine

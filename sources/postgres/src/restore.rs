@@ -57,7 +57,7 @@ pub use plan::{
     Finding, Level, RestoredDatabase, TablePlan, TargetFacts, keep_rights, limit_rights,
     spare_missing_roles,
 };
-pub(crate) use plan::{listed, may_create_databases, usable_tablespaces};
+pub(crate) use plan::{join_names, may_create_databases, usable_tablespaces};
 
 pub use destination::name::RestoreName;
 pub(crate) use destination::pool::run_on_sessions;
@@ -133,16 +133,16 @@ impl Destination {
 
     /// Keeps a session that wrote no rows for a later phase, unless an application uses its
     /// database.
-    fn pass_on(&self, session: Session) {
+    fn keep_session(&self, session: Session) {
         if let Self::New(database) = self {
-            database.pass_on(session);
+            database.keep_session(session);
         }
     }
 
-    async fn put_checks_off(&self, load: &str) -> Result<bool, Fault> {
+    async fn defer_checks(&self, load: &str) -> Result<bool, Fault> {
         match self {
-            Self::New(database) => database.put_checks_off(load).await,
-            Self::Existing(tables) => tables.put_checks_off(load).await,
+            Self::New(database) => database.defer_checks(load).await,
+            Self::Existing(tables) => tables.defer_checks(load).await,
         }
     }
 

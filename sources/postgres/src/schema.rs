@@ -29,7 +29,7 @@ pub use pg_dump::tools::DumpTool;
 pub use plan::{
     IndexStep, OrderedStep, Ownership, Plan, PlanOptions, SplitConstraint, Step, ValidatedStep,
 };
-pub(crate) use plan::{OWN_PUBLICATIONS, is_kept, mend};
+pub(crate) use plan::{OWN_PUBLICATIONS, is_kept, manual_sql};
 pub(crate) use statement::{UniqueIndex, unique_index};
 
 /// The prefix of the hidden databases and schemas of restores. Backups skip them.

@@ -41,7 +41,7 @@ impl Claim {
     }
 
     /// Builds the error for a layer that another job has claimed.
-    pub(crate) fn taken(&self, path: &LayerPath) -> Fault {
+    pub(crate) fn taken_error(&self, path: &LayerPath) -> Fault {
         Fault::precondition(format!(
             "layer {path} is claimed by job {} of cluster {} (object {path}/{})",
             self.job,

@@ -19,7 +19,7 @@ pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
     if let Some(response) = ErrorResponse::of(error)
         && let Some(meaning) = response.meaning()
     {
-        return fault_of(action, place, meaning, &response.words());
+        return fault_of(action, place, meaning, &response.describe());
     }
     match error {
         Error::NotFound { .. } => at(ErrorCode::NotFound, "the object does not exist"),

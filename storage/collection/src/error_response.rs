@@ -193,7 +193,7 @@ impl ErrorResponse {
     }
 
     /// Returns the server's code and message in parentheses, or an empty string if it gave neither.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match (&self.code, &self.message) {
             (Some(code), Some(message)) => format!(" ({code}: {message})"),
             (Some(word), None) | (None, Some(word)) => format!(" ({word})"),
@@ -282,12 +282,12 @@ mod tests {
     fn the_servers_words_are_short_and_readable() {
         let body = "<?xml version=\"1.0\"?><Error><Code>AuthenticationFailed</Code>\
             <Message>Make sure that &apos;x&apos; is right.\nRequestId:1\nTime:2</Message></Error>";
-        let words = response(403, body).words();
+        let words = response(403, body).describe();
         assert_eq!(
             words,
             " (AuthenticationFailed: Make sure that 'x' is right.)"
         );
-        assert_eq!(response(403, "").words(), "");
+        assert_eq!(response(403, "").describe(), "");
         assert!(ErrorResponse::of(&std::io::Error::other("a broken line")).is_none());
     }
 }

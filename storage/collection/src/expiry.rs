@@ -379,7 +379,7 @@ impl CollectionStore {
             while batch.len() < BATCH {
                 let next = listed.try_next();
                 let next = within(LIST_DEADLINE, "listing", directory, next).await;
-                match next.map_err(|fault| self.own(fault))? {
+                match next.map_err(|fault| self.attribute_error(fault))? {
                     Some(meta) if is_wanted(&meta.location) => batch.push(meta),
                     Some(_) => {}
                     None => break,

@@ -44,7 +44,7 @@ impl CollectionStore {
                 let found = self.read_claim(path).await?;
                 match found {
                     Some(found) if found == claim => {}
-                    Some(found) => return Err(found.taken(path)),
+                    Some(found) => return Err(found.taken_error(path)),
                     None => return Err(fault),
                 }
             }

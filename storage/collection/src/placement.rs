@@ -42,7 +42,7 @@ impl Description {
     }
 
     /// Builds the error for a store that already has another layer's description.
-    fn taken(&self, store: &CollectionStore) -> Fault {
+    fn taken_error(&self, store: &CollectionStore) -> Fault {
         Fault::precondition(format!(
             "{} already holds the {} part of another layer in {}",
             store.store_uri(),
@@ -240,7 +240,7 @@ impl CollectionStore {
             match store.put_once(&key, body).await {
                 Ok(_) => {}
                 Err(fault) if fault.code == ErrorCode::AlreadyExists => {
-                    return Err(description.taken(&store));
+                    return Err(description.taken_error(&store));
                 }
                 Err(fault) => return Err(fault),
             }

@@ -44,7 +44,7 @@ pub trait StoreProvider: Debug + Send + Sync {
     ///
     /// # Errors
     /// The error of the sync.
-    fn settle(&self, uri: &CollectionUri, key: &str) -> Result<(), Fault> {
+    fn make_durable(&self, uri: &CollectionUri, key: &str) -> Result<(), Fault> {
         let _ = (uri, key);
         Ok(())
     }
@@ -200,7 +200,7 @@ impl StoreProvider for SystemStores {
         Ok(memory.contains_key(uri.place()))
     }
 
-    fn settle(&self, uri: &CollectionUri, key: &str) -> Result<(), Fault> {
+    fn make_durable(&self, uri: &CollectionUri, key: &str) -> Result<(), Fault> {
         let Some(directory) = self.directory(uri)? else {
             return Ok(());
         };

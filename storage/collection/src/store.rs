@@ -367,7 +367,7 @@ impl CollectionStore {
             && let Ok(meta) = within(CALL_DEADLINE, "reading", at, self.objects().head(at)).await
             && meta.size <= range.start
         {
-            return Err(self.own(damaged(at, "it is shorter than its manifest says")));
+            return Err(self.attribute_error(damaged(at, "it is shorter than its manifest says")));
         }
         read
     }
@@ -511,7 +511,7 @@ impl CollectionStore {
                     ErrorCode::Corrupted => other_content(at),
                     // The object is gone again or never existed. Some stores answer a concurrent
                     // write with "already exists".
-                    ErrorCode::NotFound => self.own(Fault::unavailable(format!(
+                    ErrorCode::NotFound => self.attribute_error(Fault::unavailable(format!(
                         "writing {at}: the store reports that the object exists, but cannot \
                              find it"
                     ))),
@@ -520,9 +520,9 @@ impl CollectionStore {
                 let (provider, uri) = (Arc::clone(&self.inner.provider), self.store_uri().clone());
                 let key = at.to_string();
                 self.env()
-                    .blocking(move || provider.settle(&uri, &key))
+                    .blocking(move || provider.make_durable(&uri, &key))
                     .await
-                    .map_err(|fault| self.own(fault))?;
+                    .map_err(|fault| self.attribute_error(fault))?;
                 Ok(stored)
             }
             Err(fault) => Err(fault),
@@ -530,7 +530,7 @@ impl CollectionStore {
     }
 
     /// Attributes an error to this handle's store.
-    pub(crate) fn own(&self, fault: Fault) -> Fault {
+    pub(crate) fn attribute_error(&self, fault: Fault) -> Fault {
         of_store(self.at, fault)
     }
 
@@ -543,8 +543,8 @@ impl CollectionStore {
         let (mut failures, mut damages) = (1, 1);
         loop {
             let fault = match operation().await {
-                Err(fault) if is_transient_store_error(&fault) => self.own(fault),
-                other => return other.map_err(|fault| self.own(fault)),
+                Err(fault) if is_transient_store_error(&fault) => self.attribute_error(fault),
+                other => return other.map_err(|fault| self.attribute_error(fault)),
             };
             let (count, limit) = match fault.code {
                 ErrorCode::Corrupted => (&mut damages, READS),

@@ -50,7 +50,7 @@ impl CollectionStore {
         let layer = self.find_layer(path).await?;
         let keep = match &layer {
             Some(_) if fail_point::is_active("sweeps-anything") => LiveObjects::default(),
-            Some(layer) => self.named(layer).await?,
+            Some(layer) => self.list_live_objects(layer).await?,
             None => LiveObjects::default(),
         };
         let mut report = SweepReport::default();
@@ -98,7 +98,7 @@ impl CollectionStore {
 
     /// Collects the names in a layer's manifest and file list. A name takes 24 bytes, so even a
     /// million objects need little memory.
-    async fn named(&self, layer: &Layer) -> Result<LiveObjects, Fault> {
+    async fn list_live_objects(&self, layer: &Layer) -> Result<LiveObjects, Fault> {
         let mut keep = LiveObjects::default();
         for part in &layer.manifest.parts {
             // A name that is not in our format is never listed for removal, so it need not be kept.

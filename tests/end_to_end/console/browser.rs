@@ -117,7 +117,7 @@ pub(crate) fn now(server: &Server) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
-async fn the_morning_look_is_true_and_every_page_is_accessible() {
+async fn the_overview_shows_the_true_state_and_every_page_is_accessible() {
     let (node, server) = shop(WITH_HISTORY).await;
     node.holdfast(&format!("backup bank INTO {}", node.collection("bank")));
     node.add_user("ann", "viewer");
@@ -164,7 +164,7 @@ async fn the_morning_look_is_true_and_every_page_is_accessible() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
-async fn in_a_panic_lost_tables_and_rows_come_back() {
+async fn the_console_restores_a_dropped_table_and_overwritten_rows() {
     let (node, server) = shop(WITH_HISTORY).await;
     server.psql("shop", "UPDATE orders SET status = 'packed' WHERE id > 100");
     let (packed, packed_from) = (rows(&server, "orders"), now(&server));

@@ -45,7 +45,7 @@ valid true
 
 #[test]
 #[ignore = "long"]
-fn a_python_driver_is_at_home() {
+fn a_python_driver_runs_statements() {
     let environment = installed("psycopg-3.3.9", |environment| {
         run(
             Command::new("python3")
@@ -68,7 +68,7 @@ fn a_python_driver_is_at_home() {
 }
 
 #[test]
-fn a_node_driver_is_at_home() {
+fn a_node_driver_runs_statements() {
     let environment = installed("pg-8.23.1", |environment| {
         std::fs::create_dir_all(environment).expect("a directory");
         for file in ["package.json", "package-lock.json"] {
@@ -90,7 +90,7 @@ fn a_node_driver_is_at_home() {
 }
 
 #[test]
-fn a_java_driver_is_at_home() {
+fn a_java_driver_runs_statements() {
     let place = SqlNode::with_everything();
     let mut java = Command::new("java");
     java.args(["-cp", "/usr/share/java/postgresql.jar"])

@@ -50,7 +50,7 @@ impl Handler<SessionStart> for Agent {
             self.drop_lease(lease, Some(LeaseReportBody::Released));
             self.introduced.remove(&lease);
         }
-        self.settle_introduced();
+        self.release_ended_leases();
         self.resend_pending_reports();
     }
 }
@@ -71,7 +71,7 @@ impl Agent {
 
     /// Releases the leases that were announced in Hello but ended before Welcome. The leader still
     /// considers them active.
-    fn settle_introduced(&mut self) {
+    fn release_ended_leases(&mut self) {
         let gone: Vec<Lease> = self
             .introduced
             .iter()
@@ -176,7 +176,7 @@ impl Agent {
             let final_report = match fault.code {
                 ErrorCode::StaleEpoch => LeaseReportBody::Released,
                 _ => LeaseReportBody::Failed {
-                    fault: for_good(fault.clone()),
+                    fault: make_permanent(fault.clone()),
                 },
             };
             // If the receiver is gone, the result is not needed.
@@ -232,7 +232,7 @@ impl Handler<Inbound> for Agent {
 }
 
 /// Makes an error non-retryable. A refused report would be refused again, so waiting cannot help.
-fn for_good(fault: Fault) -> Fault {
+fn make_permanent(fault: Fault) -> Fault {
     if fault.is_retryable() {
         Fault {
             code: ErrorCode::Unsupported,

@@ -111,7 +111,7 @@ impl LeaderLink {
             body: Some(v1::worker_message::Body::Hello(hello)),
         };
         if outbox.try_send(hello).is_err() {
-            return LinkEnd::Unreachable(broken("its outbox is closed"));
+            return LinkEnd::Unreachable(protocol_error("its outbox is closed"));
         }
         let mut inbound = match self.open(address, queue).await {
             Ok(inbound) => inbound,
@@ -122,11 +122,13 @@ impl LeaderLink {
             Err(fault) => return LinkEnd::Unreachable(fault),
         };
         let first = tokio::time::timeout(WELCOME_DEADLINE, self.receive(&mut inbound)).await;
-        let welcome = match first.unwrap_or_else(|_| Err(broken("no response to Hello"))) {
+        let welcome = match first.unwrap_or_else(|_| Err(protocol_error("no response to Hello"))) {
             Ok(Body::Welcome(welcome)) => welcome,
             Ok(Body::NotLeader(answer)) => return LinkEnd::NotLeader(answer),
             Ok(Body::Dismissed(dismissed)) => return LinkEnd::Dismissed(reason(dismissed)),
-            Ok(_) => return LinkEnd::Unreachable(broken("the first response is not a Welcome")),
+            Ok(_) => {
+                return LinkEnd::Unreachable(protocol_error("the first response is not a Welcome"));
+            }
             Err(fault) => return LinkEnd::Unreachable(fault),
         };
         if welcome.tls_only {
@@ -168,8 +170,10 @@ impl LeaderLink {
             keep_alive_interval: Duration::from_secs(1),
             ..ChannelOptions::default()
         };
-        let channel = channel(Arc::clone(&self.shared.env.net), address, options)
-            .map_err(|error| broken(&format!("\"{address}\" is not an address: {error}")))?;
+        let channel =
+            channel(Arc::clone(&self.shared.env.net), address, options).map_err(|error| {
+                protocol_error(&format!("\"{address}\" is not an address: {error}"))
+            })?;
         let mut client = WorkerLinkClient::new(channel)
             .max_decoding_message_size(MAX_MESSAGE_SIZE)
             .max_encoding_message_size(MAX_MESSAGE_SIZE);
@@ -177,7 +181,7 @@ impl LeaderLink {
         match tokio::time::timeout(SESSION_DEADLINE, opening).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(status_to_fault(&status, CallKind::Repeatable)),
-            Err(_) => Err(broken("no response")),
+            Err(_) => Err(protocol_error("no response")),
         }
     }
 
@@ -192,7 +196,7 @@ impl LeaderLink {
         loop {
             let received = tokio::select! {
                 biased;
-                () = cut.cancelled() => return LinkEnd::Lost(broken("the stream was abandoned")),
+                () = cut.cancelled() => return LinkEnd::Lost(protocol_error("the stream was abandoned")),
                 received = self.receive(inbound) => received,
             };
             let body = match received {
@@ -224,7 +228,7 @@ impl LeaderLink {
                 // Skip a message from a newer leader, which must not rely on older workers
                 // understanding it.
                 Ok(Some(v1::LeaderMessage { body: None, .. })) => {}
-                Ok(None) => return Err(broken("the coordinator ended the stream")),
+                Ok(None) => return Err(protocol_error("the coordinator ended the stream")),
                 Err(status) => return Err(status_to_fault(&status, CallKind::Repeatable)),
             }
         }
@@ -246,6 +250,6 @@ fn is_refusal(fault: &Fault) -> bool {
     )
 }
 
-fn broken(what: &str) -> Fault {
+fn protocol_error(what: &str) -> Fault {
     Fault::unavailable(what)
 }

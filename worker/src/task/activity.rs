@@ -70,7 +70,7 @@ impl Activity {
 
     pub(crate) fn to_wire(&self, lease: Lease) -> v1::TaskActivity {
         let now = self.clock.monotonic();
-        let (step, changes) = self.steps.look();
+        let (step, changes) = self.steps.read_progress();
         let mut state = self.state.lock();
         if state.changes != changes {
             state.changes = changes;

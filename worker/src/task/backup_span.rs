@@ -64,17 +64,17 @@ where
     let mut objects_put = 0;
     loop {
         let part = context
-            .read(reading, SOURCE_SCAN_DEADLINE, reader.ask(limit))
+            .read(reading, SOURCE_SCAN_DEADLINE, reader.process(limit))
             .await?;
         let (rows, read, last) = (part.rows.len() as u64, part.read, part.last);
         let mut objects = Vec::new();
         if rows > 0 {
             let name = DataName::new(context.lease().task, context.lease().epoch, objects_put);
             objects_put = next_sequence(objects_put)?;
-            let packing = packer.ask(part.rows);
+            let packing = packer.process(part.rows);
             let packed = context.read("packing", STORE_DEADLINE, packing).await?;
             let doing = format!("uploading {name}");
-            let uploading = uploader.ask((name, packed));
+            let uploading = uploader.process((name, packed));
             objects.push(context.write(&doing, STORE_DEADLINE, uploading).await?);
         }
         let written = objects.iter().map(|object| object.length).sum();

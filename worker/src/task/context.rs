@@ -189,7 +189,7 @@ impl TaskContext {
     ) -> Result<(), Halt> {
         self.activity
             .doing("waiting for a checkpoint to be committed");
-        match reporter.ask(body).await? {
+        match reporter.process(body).await? {
             Ack::Accepted => Ok(()),
             Ack::Refused(_) => Err(Halt::Dropped),
         }

@@ -47,14 +47,14 @@ pub(super) async fn run(
         let (to, last) = loop {
             let piece_limit = limit.saturating_sub(progress.written.0).min(LOAD_PIECE);
             let piece = context
-                .read(&reading, SOURCE_SCAN_DEADLINE, reader.ask(piece_limit))
+                .read(&reading, SOURCE_SCAN_DEADLINE, reader.process(piece_limit))
                 .await?;
             note(context, piece.read, ByteCount(piece.logical));
             progress.read += ByteCount(piece.read);
             progress.written += ByteCount(piece.logical);
             progress.rows += RowCount(piece.rows.len() as u64);
             if !piece.rows.is_empty() {
-                let writing = loader.ask(piece.rows);
+                let writing = loader.process(piece.rows);
                 context
                     .write(&loading, SOURCE_SCAN_DEADLINE, writing)
                     .await?;

@@ -96,7 +96,7 @@ impl<S: Stage> StageHandle<S> {
     ///
     /// # Errors
     /// The stage's own error, or `Unavailable` if it panicked.
-    pub(crate) async fn ask(&self, input: S::Input) -> Result<S::Output, Fault> {
+    pub(crate) async fn process(&self, input: S::Input) -> Result<S::Output, Fault> {
         match self.address.send(Ask(input)).await {
             Ok(outcome) => outcome,
             Err(MailboxError::Closed | MailboxError::Timeout) => Err(gone(S::NAME)),
@@ -148,7 +148,7 @@ mod tests {
         local(async {
             let log = Rc::default();
             let stage = StageHandle::start(Steps(Rc::clone(&log)), &TaskTracker::new());
-            let (slow, fast) = tokio::join!(stage.ask(5), stage.ask(1));
+            let (slow, fast) = tokio::join!(stage.process(5), stage.process(1));
             assert_eq!((slow, fast), (Ok(10), Ok(2)));
             assert_eq!(*log.borrow(), [5, 1005, 1, 1001]);
         });
@@ -161,7 +161,7 @@ mod tests {
             let alive = TaskTracker::new();
             let stage = StageHandle::start(Steps(Rc::clone(&log)), &alive);
             tokio::select! {
-                _ = stage.ask(10_000) => panic!("too fast"),
+                _ = stage.process(10_000) => panic!("too fast"),
                 () = tokio::time::sleep(Duration::from_millis(5)) => {}
             }
             drop(stage);
@@ -178,10 +178,10 @@ mod tests {
         local(async {
             let alive = TaskTracker::new();
             let stage = StageHandle::start(Steps(Rc::default()), &alive);
-            let fault = stage.ask(13).await.expect_err("a panic");
+            let fault = stage.process(13).await.expect_err("a panic");
             assert!(fault.is_retryable());
             assert!(fault.message.contains("stepper"), "{fault}");
-            assert!(stage.ask(1).await.is_err());
+            assert!(stage.process(1).await.is_err());
             drop(stage);
             alive.close();
             alive.wait().await;

@@ -234,13 +234,13 @@ async fn check(
         }
         let (read, rows, found) = match &mode {
             CheckMode::Whole(checker) => {
-                let asking = checker.ask(group);
+                let asking = checker.process(group);
                 context.read(&doing, STORE_DEADLINE, asking).await?
             }
             CheckMode::Listed(presence) => {
                 let mut report = VerifyReport::default();
                 presence.check(&group, &mut report);
-                told(&report)
+                summarise(&report)
             }
         };
         note(context, read.0, ByteCount(0));
@@ -280,7 +280,7 @@ impl CheckMode<'_> {
 }
 
 /// Returns the bytes and rows that were read, and the damaged objects.
-fn told(report: &VerifyReport) -> (ByteCount, RowCount, Findings) {
+fn summarise(report: &VerifyReport) -> (ByteCount, RowCount, Findings) {
     (report.bytes, RowCount(report.rows), report.findings())
 }
 
@@ -359,7 +359,7 @@ impl Stage for Checker {
                 .await?;
             self.activity.read(entry.object.length.0);
         }
-        Ok(told(&report))
+        Ok(summarise(&report))
     }
 }
 

@@ -104,7 +104,7 @@ fn a_full_store_is_a_reason_that_passes() {
 }
 
 #[test]
-fn who_is_away_is_told_apart() {
+fn an_error_names_the_party_that_is_unreachable() {
     local(async {
         let (_leader, world, mut present) = connected().await;
         let relation = fill(&world.source, 1, "t", 100);

@@ -50,7 +50,7 @@ fn holds_move_and_end_on_request() {
 }
 
 #[test]
-fn members_are_looked_at_on_request() {
+fn members_are_checked_on_request() {
     local(async {
         let (_leader, world, mut present) = connected().await;
         fill_log(&world);
@@ -91,7 +91,7 @@ fn members_are_looked_at_on_request() {
 }
 
 #[test]
-fn holds_are_looked_after_on_request() {
+fn holds_are_checked_on_request() {
     local(async {
         let (_leader, world, mut present) = connected().await;
         fill_log(&world);
@@ -122,7 +122,7 @@ fn holds_are_looked_after_on_request() {
 }
 
 #[test]
-fn so_many_members_are_looked_at_at_once() {
+fn concurrent_member_checks_are_limited() {
     local(async {
         let (_leader, world, mut present) = connected().await;
         world.log.permits.forget_permits(usize::MAX);

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::cluster::{SOURCE, backup_request, source_request, succeeded};
 use super::data::{MIB, fill, value};
-use super::{broken, scratch};
+use super::{local_error, scratch};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::local_cluster::LocalCluster;
@@ -44,7 +44,7 @@ pub(super) async fn run(
     cluster.stop().await;
     directory
         .close()
-        .map_err(|error| broken("remove the data", &error))?;
+        .map_err(|error| local_error("remove the data", &error))?;
     let view = measured?;
     context.output.result(&view, || view.text());
     Ok(Exit::Ok)
@@ -134,7 +134,7 @@ async fn copy_seconds(context: &Context, length: u64, directory: &Path) -> Resul
             Ok(seconds)
         })
         .await
-        .map_err(|error: std::io::Error| broken("copy a file", &error))
+        .map_err(|error: std::io::Error| local_error("copy a file", &error))
 }
 
 fn restore_request(collection: &str) -> v1::SubmitRestoreRequest {

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-use super::broken;
+use super::local_error;
 
 /// The number of spans per plan batch, the same as for real workers.
 const SPANS_PER_BATCH: u32 = 512;
@@ -64,7 +64,7 @@ impl FakeWorkerContext {
         collection: PathBuf,
     ) -> Result<Self, Fault> {
         let tally = RefCell::new(ReportTimings {
-            latency: Histogram::new(3).map_err(|error| broken("count", &error))?,
+            latency: Histogram::new(3).map_err(|error| local_error("count", &error))?,
             first: None,
             last: Duration::ZERO,
         });
@@ -105,7 +105,7 @@ pub(super) async fn serve(
         ..ChannelOptions::default()
     };
     let channel = channel(Arc::clone(&fakes.env.net), &leader, options)
-        .map_err(|error| broken("reach the leader", &error))?;
+        .map_err(|error| local_error("reach the leader", &error))?;
     let (up, mut queue) = mpsc::channel(OUTBOX);
     let hello = v1::Hello {
         worker: name,
@@ -211,9 +211,9 @@ impl FakeWorker {
                         .join(spec.path.to_string())
                         .join("data");
                     std::fs::create_dir_all(&data)
-                        .map_err(|error| broken("make the data directory", &error))?;
+                        .map_err(|error| local_error("make the data directory", &error))?;
                     std::fs::File::create(data.join(object_name(grant.job)))
-                        .map_err(|error| broken("make an object", &error))?;
+                        .map_err(|error| local_error("make an object", &error))?;
                 }
                 self.plan(lease, 0).await;
                 Ok(())

@@ -9,9 +9,9 @@ use serde::Serialize;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::broken;
 use super::cluster::{BenchCluster, SOURCE};
 use super::data::{MIB, fill};
+use super::local_error;
 use super::process::Process;
 use crate::context::Context;
 use crate::exit::Exit;
@@ -106,7 +106,7 @@ pub(super) async fn run(
 
 impl KillsBench<'_> {
     async fn measure(&mut self) -> Result<KillsView, Fault> {
-        let mut idle = Histogram::<u64>::new(3).map_err(|error| broken("count", &error))?;
+        let mut idle = Histogram::<u64>::new(3).map_err(|error| local_error("count", &error))?;
         let (mut leader_redone, mut max_redone, mut all_redone) = (0, 0, 0);
         for round in 0..self.plan.rounds {
             let (gap, redone) = self.kill_leader().await?;
@@ -206,7 +206,7 @@ impl KillsBench<'_> {
 
 /// Returns the longest gap between new objects that ended after `instant`.
 fn longest_gap(data: &Path, instant: Duration) -> Result<Duration, Fault> {
-    let unreadable = |error| broken("read the objects' times", &error as &std::io::Error);
+    let unreadable = |error| local_error("read the objects' times", &error as &std::io::Error);
     let mut times = Vec::new();
     for file in std::fs::read_dir(data).map_err(unreadable)? {
         let modified = file.and_then(|file| file.metadata()?.modified());

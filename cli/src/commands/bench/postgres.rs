@@ -26,7 +26,7 @@ use self::report::{Machine, Measurements, PostgresView};
 use self::server::Server;
 use self::small::DatabaseShape;
 use super::data::MIB;
-use super::{broken, scratch};
+use super::{local_error, scratch};
 use crate::args::RawAddress;
 use crate::context::Context;
 use crate::exit::Exit;
@@ -94,7 +94,7 @@ async fn with_bench<T>(
         measured = Box::pin(measuring(&bench)) => measured,
     };
     let cleaned = bench.server.clean().await;
-    (directory.close()).map_err(|error| broken("remove the data", &error))?;
+    (directory.close()).map_err(|error| local_error("remove the data", &error))?;
     measured.and_then(|measured| cleaned.map(|()| measured))
 }
 
@@ -105,7 +105,7 @@ async fn measure(
 ) -> Result<PostgresView, Fault> {
     let note = |text: &str| context.output.note(text);
     let size = plan.size_mib * MIB;
-    let machine = Machine::look(bench).await?;
+    let machine = Machine::describe(bench).await?;
     note(&format!("writing about {} of rows", ByteCount(size)));
     bench.server.create("main").await?;
     data::fill(&bench.server, &bench.main, &bench.tables).await?;
@@ -159,7 +159,7 @@ async fn measure(
 fn removed(directory: &Path) -> Result<(), Fault> {
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(broken("remove the files of the last round", &error))
+            Err(local_error("remove the files of the last round", &error))
         }
         _ => Ok(()),
     }

@@ -3,7 +3,7 @@
 use holdfast_types::{ByteCount, Fault};
 use std::path::{Path, PathBuf};
 
-use super::broken;
+use super::local_error;
 use crate::demo::ChildNode;
 
 /// The listen address used until a process has reported its actual address.
@@ -87,7 +87,7 @@ impl Process {
 pub(super) fn usage(id: u32) -> Result<Usage, Fault> {
     let read = |file: &str| {
         std::fs::read_to_string(format!("/proc/{id}/{file}"))
-            .map_err(|error| broken("read the resource usage of a process", &error))
+            .map_err(|error| local_error("read the resource usage of a process", &error))
     };
     usage_of(&read("status")?, &read("stat")?).ok_or_else(|| {
         Fault::unsupported("this system does not report the resource usage of processes")

@@ -96,7 +96,7 @@ fn candidates<'a>(chains: impl IntoIterator<Item = &'a ChainContents>) -> Vec<Ca
 
 impl RestoreInvocation {
     /// Resolves everything that the command leaves unspecified.
-    pub(super) async fn decided(
+    pub(super) async fn resolve_choices(
         mut self,
         context: &Context,
         api: &dyn ControlApi,
@@ -151,7 +151,7 @@ impl RestoreInvocation {
             [] => None,
             [_] if is_whole => None,
             [only] => Some(only),
-            _ => self.ask(context, &candidates).await?,
+            _ => self.ask_for_database(context, &candidates).await?,
         };
         let Some(chosen) = chosen else {
             self.arguments.target.database = all;
@@ -187,7 +187,7 @@ impl RestoreInvocation {
 
     /// Asks the user which database to restore (`None` means all). If it cannot prompt, fails with
     /// the commands to type.
-    async fn ask<'a>(
+    async fn ask_for_database<'a>(
         &self,
         context: &Context,
         candidates: &'a [Candidate],
@@ -205,7 +205,7 @@ impl RestoreInvocation {
         if !context.output.can_ask() {
             return Err(Fault::invalid(what).hint(self.commands(candidates, has_all)));
         }
-        let asking = move || ask(&what, &names, has_all);
+        let asking = move || ask_for_database(&what, &names, has_all);
         let answer = context.env.blocking(asking).await?;
         Ok(answer.and_then(|at| candidates.get(at)))
     }
@@ -274,7 +274,7 @@ fn is_one_chain(candidates: &[Candidate]) -> bool {
 }
 
 /// Prompts until the answer is a database name or `all`.
-fn ask(what: &str, names: &[String], has_all: bool) -> Result<Option<usize>, Fault> {
+fn ask_for_database(what: &str, names: &[String], has_all: bool) -> Result<Option<usize>, Fault> {
     let all = if has_all { ", or all" } else { "" };
     loop {
         let question = format!("{what}\nWhich one do you want to restore{all}? ");

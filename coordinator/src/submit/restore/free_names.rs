@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
-use crate::worker_requests::member_checks::look_at_all;
+use crate::worker_requests::member_checks::check_members;
 
 /// The timeout for the members' responses. The requester is waiting.
 const FREE_NAME_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,7 +39,7 @@ pub(super) async fn free_names(
     if !spec.into_existing || !spec.kind.descriptor().has_schemas {
         return None;
     }
-    let Some(present) = core.current_term.present() else {
+    let Some(present) = core.current_term.handle() else {
         return Some(UNKNOWN.to_owned());
     };
     let endings = (0..=ENDINGS).map(|number| ending(spec.as_of, utc_offset, number));
@@ -125,7 +125,7 @@ async fn taken_endings(
         }
     }
     let mut taken = BTreeMap::new();
-    for member in look_at_all(core, term, spec.kind, questions).await? {
+    for member in check_members(core, term, spec.kind, questions).await? {
         if let Some(fault) = member.fault {
             return Err(wire_to_fault(fault));
         }

@@ -301,7 +301,7 @@ pub(super) fn map_members(
     Ok(mapped)
 }
 
-fn known(source: &SourceRecord) -> String {
+fn list_members(source: &SourceRecord) -> String {
     list(
         source
             .members
@@ -312,7 +312,7 @@ fn known(source: &SourceRecord) -> String {
 
 fn no_member(name: &MemberName, source: &SourceRecord) -> Fault {
     Fault::not_found(format!("source {} has no member {name}", source.name))
-        .hint(format!("its members are {}", known(source)))
+        .hint(format!("its members are {}", list_members(source)))
 }
 
 fn no_counterpart(
@@ -330,7 +330,7 @@ fn no_counterpart(
     .hint(format!(
         "the members of {} are {}; choose one with {member}=NAME, or register one named {member}",
         source.name,
-        known(source)
+        list_members(source)
     ))
 }
 

@@ -300,7 +300,7 @@ impl RestoreChain {
     }
 
     /// Lists the log for a request.
-    async fn ask(self, parsed: &RestoreRequest, request: PointRequest) -> Result<Self, Fault> {
+    async fn list_log(self, parsed: &RestoreRequest, request: PointRequest) -> Result<Self, Fault> {
         let runs = Box::pin(list_for(&self.store, &self.chain, parsed, &request)).await?;
         Ok(Self {
             request,
@@ -321,7 +321,7 @@ impl RestoreChain {
                 return Err(Fault::unsupported(message));
             }
         };
-        self.ask(parsed, request).await
+        self.list_log(parsed, request).await
     }
 
     /// Looks for the end of the chain's collected log, and notes what it is.
@@ -329,7 +329,7 @@ impl RestoreChain {
         if !parsed.reads_log {
             return Ok(self);
         }
-        let found = self.ask(parsed, PointRequest::Latest).await?;
+        let found = self.list_log(parsed, PointRequest::Latest).await?;
         let note = Some(match found.time_in_log() {
             Some(time) => format!("restoring as of {time}"),
             None => {

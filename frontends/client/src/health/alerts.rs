@@ -113,7 +113,7 @@ impl Health {
     }
 
     /// Reports the notification channels whose last attempt failed.
-    pub(super) fn channels(&self, found: &mut Problems) {
+    pub(super) fn check_channels(&self, found: &mut Problems) {
         let channels = self.status.notification_channels.iter();
         for channel in channels.filter(|it| !it.failing_since.is_empty()) {
             let name = &channel.name;

@@ -22,7 +22,7 @@ pub fn has_recovery_point(schedule: &v1::Schedule) -> bool {
 }
 
 /// Reports the objects that a job's log cannot restore, by the oldest gap.
-fn gaps(job: &v1::Job, found: &mut Problems) {
+fn check_gaps(job: &v1::Job, found: &mut Problems) {
     let all = (job.followed.iter()).flat_map(|it| it.gaps.iter().map(move |gap| (it, gap)));
     let Some((database, gap)) = all.min_by_key(|(_, gap)| time(&gap.restorable_until)) else {
         return;
@@ -79,7 +79,7 @@ impl Health {
     }
 
     /// Reports each source whose schedules promise a recovery point that no job keeps.
-    fn missing_followers(&self, jobs: &[v1::Job], found: &mut Problems) {
+    fn check_missing_followers(&self, jobs: &[v1::Job], found: &mut Problems) {
         let kind = JobKind::Follow.to_string();
         for source in &self.sources {
             let name = &source.name;
@@ -106,11 +106,11 @@ impl Health {
 
     /// Reports gaps, and each follow job that is missing or does not keep its recovery point. The
     /// slowest database decides.
-    pub(super) fn followers(&self, found: &mut Problems) {
+    pub(super) fn check_followers(&self, found: &mut Problems) {
         let Some(jobs) = &self.jobs else { return };
-        self.missing_followers(jobs, found);
+        self.check_missing_followers(jobs, found);
         for job in jobs.iter().filter(|job| job.finished.is_empty()) {
-            gaps(job, found);
+            check_gaps(job, found);
             let excess = |it: &v1::FollowedDatabase| it.lag_seconds - it.recovery_point_seconds;
             let slowest = (job.followed.iter()).max_by(|a, b| excess(a).total_cmp(&excess(b)));
             let Some(database) = slowest.filter(|it| excess(it) > TOLERANCE_SECONDS) else {
@@ -159,7 +159,7 @@ mod tests {
             ..Health::default()
         };
         let mut found = Problems::default();
-        health.followers(&mut found);
+        health.check_followers(&mut found);
         let keys = found.alerts.iter().map(|alert| alert.key.as_str());
         assert!(keys.eq(found.all.iter().map(|_| "log_lag/source/shop")));
         found.all.iter().map(|problem| problem.level).collect()
@@ -205,7 +205,7 @@ mod tests {
                 ..Health::default()
             };
             let mut found = Problems::default();
-            health.followers(&mut found);
+            health.check_followers(&mut found);
             Vec::from_iter(found.all.into_iter().map(|problem| problem.what))
         };
         let expected = "the collected log of source shop cannot restore s.old in database app \
@@ -267,7 +267,7 @@ mod tests {
                 ..Health::default()
             };
             let mut found = Problems::default();
-            health.followers(&mut found);
+            health.check_followers(&mut found);
             let what = &found.alerts[0].problem.what;
             assert!(
                 what.contains(&format!("s of {place} of")) && what.ends_with(ending),

@@ -20,7 +20,11 @@ pub(crate) fn redirect(browser: &Browser) -> Response {
     response
 }
 
-pub(crate) fn form(logins: &dyn Logins, browser: &Browser, error: Option<&Fault>) -> Response {
+pub(crate) fn render_form(
+    logins: &dyn Logins,
+    browser: &Browser,
+    error: Option<&Fault>,
+) -> Response {
     let params = &browser.params;
     let content = html! {
         @if let Some(error) = error { (ui::fault(error)) }
@@ -60,9 +64,9 @@ pub(crate) async fn log_in(logins: &dyn Logins, browser: &Browser) -> Response {
         // The cluster's hint is for the command line.
         Err(fault) if fault.code == ErrorCode::Unauthenticated => {
             let fault = Fault::new(fault.code, "the user, password or token is wrong");
-            form(logins, browser, Some(&fault))
+            render_form(logins, browser, Some(&fault))
         }
-        Err(fault) => form(logins, browser, Some(&fault)),
+        Err(fault) => render_form(logins, browser, Some(&fault)),
     }
 }
 

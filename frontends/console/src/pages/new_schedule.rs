@@ -34,7 +34,7 @@ const CADENCES: [&str; 6] = [
 ];
 
 /// Shows the form. A `POST` shows it again with a preview of its values, and changes nothing.
-pub(super) async fn form(cx: Context) -> Reply {
+pub(super) async fn show_form(cx: Context) -> Reply {
     render(&cx, None).await
 }
 

@@ -23,7 +23,7 @@ pub(super) fn hidden(name: &str, value: &str) -> Markup {
 }
 
 /// The form that restores `source`. `sources` are all that the caller sees.
-pub(crate) fn form(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
+pub(crate) fn render_form(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
     let name = source.name.as_str();
     if !cx.may(Role::Restorer, name) && !cx.may(Role::Operator, name) {
         let advice = html! { "Ask an admin for the role restorer or operator on " (name) "." };

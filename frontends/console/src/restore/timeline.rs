@@ -90,7 +90,7 @@ impl Period {
     }
 
     /// A bar from one time to another, if any of it is in the period.
-    fn bar(self, class: &str, from: Timestamp, to: Timestamp, title: &str) -> Markup {
+    fn render_bar(self, class: &str, from: Timestamp, to: Timestamp, title: &str) -> Markup {
         let width = self.percent(to) - self.percent(from);
         let height = if class == PARTIAL { 7 } else { 26 };
         html! {
@@ -239,15 +239,15 @@ fn row(
                         line.grid x1=(period.x(*time)) x2=(period.x(*time)) y1="0" y2="100%" {}
                     }
                     @for gap in &gaps {
-                        (period.bar(class_of(gap.reason), gap.from, gap.to, gap.reason.text()))
+                        (period.render_bar(class_of(gap.reason), gap.from, gap.to, gap.reason.text()))
                     }
                     @for (from, to) in &history {
-                        (period.bar("history", *from, *to, "Any instant can be restored"))
+                        (period.render_bar("history", *from, *to, "Any instant can be restored"))
                     }
                     @for (from, to, title) in partial_periods(track.object_gaps()) {
-                        (period.bar(PARTIAL, from, to, &title))
+                        (period.render_bar(PARTIAL, from, to, &title))
                     }
-                    (period.bar(open_class, end, cx.now, open_title))
+                    (period.render_bar(open_class, end, cx.now, open_title))
                     @for time in &ends {
                         line.layer x1=(period.x(*time)) x2=(period.x(*time)) y1="22" y2="36" {}
                     }

@@ -29,7 +29,7 @@ pub(crate) fn state(source: &SourceStatus) -> Markup {
 }
 
 /// Names the backed-up parts, unless the whole source is backed up.
-pub(crate) fn parts(source: &SourceStatus) -> Markup {
+pub(crate) fn render_parts(source: &SourceStatus) -> Markup {
     html! { @if !source.parts.is_empty() { span.parts { "only " (some_of(&source.parts)) } } }
 }
 

@@ -20,7 +20,7 @@ fn wrong_type(number: u16, what: &str) -> SqlError {
 
 impl Execution<'_> {
     fn parameter(&self, number: u16) -> Result<Value, SqlError> {
-        constant(&self.known(), &Expr::Placeholder(number))
+        constant(&self.eval_context(), &Expr::Placeholder(number))
     }
 
     pub(super) fn text(&self, text: &Str) -> Result<String, SqlError> {
@@ -173,7 +173,7 @@ impl Execution<'_> {
     /// Converts a time in any supported form to the cluster's format. `what` names the enclosing
     /// clause.
     fn position(&self, what: &str, expr: &Expr) -> Result<String, SqlError> {
-        let known = self.known();
+        let known = self.eval_context();
         // A decimal has more digits than our numeric types can hold.
         if let Expr::Number(number) = expr {
             return as_of_text(what, number, &known);
@@ -208,7 +208,7 @@ impl Execution<'_> {
 
     /// Evaluates a count or an id.
     pub(super) fn number(&self, expr: &Expr, what: &str) -> Result<u64, SqlError> {
-        let number = to_int(constant(&self.known(), expr)?)?;
+        let number = to_int(constant(&self.eval_context(), expr)?)?;
         u64::try_from(number).map_err(|_| {
             SqlError::new(
                 state::INVALID_PARAMETER_VALUE,

@@ -182,7 +182,7 @@ impl Execution<'_> {
             return Ok(validation(&shown, rows));
         }
         if options.has("check_files") && !shown.problems.is_empty() {
-            return Err(broken(&shown));
+            return Err(chain_error(&shown));
         }
         for problem in &shown.problems {
             self.notice(problem.as_str(), None).await;
@@ -254,7 +254,7 @@ pub(super) fn time(text: &str) -> Value {
     time_of(text).map_or(Value::Null, Value::Time)
 }
 
-fn broken(shown: &v1::ShowBackupResponse) -> SqlError {
+fn chain_error(shown: &v1::ShowBackupResponse) -> SqlError {
     let problems = &shown.problems;
     let error = SqlError::new(
         state::DATA_CORRUPTED,

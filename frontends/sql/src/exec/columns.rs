@@ -427,7 +427,7 @@ pub(super) fn columns_of_query(
 ) -> Result<Vec<Column>, SqlError> {
     match query {
         Query::Values(rows) => {
-            let known = session.known(holdfast_types::Timestamp::default(), &[]);
+            let known = session.eval_context(holdfast_types::Timestamp::default(), &[]);
             crate::query::columns_of_values(&known, rows)
         }
         Query::Select(select) => {

@@ -54,7 +54,7 @@ impl Execution<'_> {
         let (collection, more_collections) = self.stores(&expire.collection)?;
         let age = expire.older_than.as_ref();
         let age = age.map(|age| self.text(age)).transpose()?;
-        let known = self.known();
+        let known = self.eval_context();
         let older_than = known
             .zone
             .older_than(age.as_deref().unwrap_or_default(), known.now);

@@ -28,7 +28,7 @@ impl Execution<'_> {
 
     async fn query_with(&self, query: &Query, with: &NamedResults) -> Result<Rows, SqlError> {
         let select = match query {
-            Query::Values(rows) => return values(&self.known(), rows),
+            Query::Values(rows) => return values(&self.eval_context(), rows),
             Query::Select(select) => select,
         };
         let mut with = with.clone();
@@ -41,7 +41,7 @@ impl Execution<'_> {
             Some(from) => Some(Box::pin(self.rows(&from.rows, &with)).await?),
             None => None,
         };
-        evaluate(&self.known(), select, from)
+        evaluate(&self.eval_context(), select, from)
     }
 
     async fn rows(&self, rows: &RowSource, with: &NamedResults) -> Result<Rows, SqlError> {

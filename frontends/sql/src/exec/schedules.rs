@@ -98,7 +98,7 @@ impl Execution<'_> {
 
     /// Converts a time in any supported form, or a delay such as `1h`, to the cluster's format.
     fn first_run(&self, text: &str) -> Result<String, SqlError> {
-        let known = self.known();
+        let known = self.eval_context();
         let time = known.zone.first_run(text, known.now);
         Ok(time.map_err(|fault| fault.context("first_run"))?)
     }

@@ -222,7 +222,11 @@ impl SqlSession {
     }
 
     /// Returns the context for evaluating this session's expressions.
-    pub(crate) fn known<'a>(&'a self, now: Timestamp, parameters: &'a [Value]) -> EvalContext<'a> {
+    pub(crate) fn eval_context<'a>(
+        &'a self,
+        now: Timestamp,
+        parameters: &'a [Value],
+    ) -> EvalContext<'a> {
         EvalContext {
             parameters,
             now,

@@ -220,7 +220,8 @@ impl Execution<'_> {
     /// PostgreSQL's.
     pub(super) fn layer_end(&self, verify: &Verify) -> Result<Option<String>, SqlError> {
         let layer = verify.layer.as_ref();
-        let layer = layer.map(|layer| as_of_text("LAYER", &self.text(layer)?, &self.known()));
+        let layer =
+            layer.map(|layer| as_of_text("LAYER", &self.text(layer)?, &self.eval_context()));
         layer.transpose()
     }
 

@@ -104,7 +104,7 @@ impl Certificate {
         })
     }
 
-    fn known(&self) -> parking_lot::MutexGuard<'_, CachedIdentity> {
+    fn lock_identity(&self) -> parking_lot::MutexGuard<'_, CachedIdentity> {
         self.known.lock()
     }
 
@@ -112,7 +112,7 @@ impl Certificate {
     pub(super) async fn identity(&self) -> Identity {
         let now = self.env.clock.monotonic();
         let before = {
-            let mut known = self.known();
+            let mut known = self.lock_identity();
             let age = known.looked.map(|looked| now.saturating_sub(looked));
             if age.is_some_and(|age| age < RECHECK_INTERVAL) {
                 return known.identity.clone();
@@ -124,7 +124,7 @@ impl Certificate {
             Ok((_, None)) => before.identity,
             Ok((mark, Some(identity))) => {
                 tracing::info!(file = %self.files.certificate, "SQL certificate reloaded");
-                let mut known = self.known();
+                let mut known = self.lock_identity();
                 known.mark = mark;
                 known.identity = identity.clone();
                 identity
@@ -279,7 +279,7 @@ mod tests {
         let known = read_from(Some(&certificate), Some(&key)).await;
         let known = known.expect("usable");
         let first = known.identity().await.end_point;
-        let age = || known.known().looked = None;
+        let age = || known.lock_identity().looked = None;
         let put = |path: &str, text: &str| {
             known
                 .env

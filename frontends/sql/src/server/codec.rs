@@ -54,7 +54,7 @@ pub(super) struct Codec {
     pub(super) is_admitted: bool,
 }
 
-fn broken(message: &str) -> WireError {
+fn protocol_error(message: &str) -> WireError {
     WireError::Broken(SqlError::new(state::PROTOCOL_VIOLATION, message))
 }
 
@@ -78,7 +78,7 @@ impl Decoder for Codec {
         };
         let length = usize::try_from(header.get_i32()).unwrap_or(usize::MAX);
         if length < shortest {
-            return Err(broken("invalid message length"));
+            return Err(protocol_error("invalid message length"));
         }
         if length > longest {
             let error = SqlError::new(
@@ -116,14 +116,14 @@ fn read(mut message: BytesMut, is_started: bool) -> Result<PgWireFrontendMessage
         }
         // Newer protocol versions have longer keys, but this server never issues those.
         if CancelRequest::is_cancel_request_packet(&message) && message.len() != 16 {
-            return Err(broken("invalid length of cancel request packet"));
+            return Err(protocol_error("invalid length of cancel request packet"));
         }
     }
     let decoding = AssertUnwindSafe(|| PgWireFrontendMessage::decode(&mut message, &context));
     match catch_unwind(decoding) {
         Ok(Ok(Some(message))) => Ok(message),
-        Ok(Ok(None)) | Err(_) => Err(broken("invalid message format")),
-        Ok(Err(error)) => Err(broken(&error.to_string())),
+        Ok(Ok(None)) | Err(_) => Err(protocol_error("invalid message format")),
+        Ok(Err(error)) => Err(protocol_error(&error.to_string())),
     }
 }
 

@@ -118,7 +118,7 @@ async fn proof(
         if !is_private {
             return Err(unencrypted(shared, "logins with a token").await.into());
         }
-        ask(wire, Authentication::CleartextPassword).await?;
+        send_request(wire, Authentication::CleartextPassword).await?;
         let body = answer(wire).await?;
         let token = String::from_utf8_lossy(body.strip_suffix(b"\0").unwrap_or(&body));
         return Ok((
@@ -160,7 +160,7 @@ async fn scram(
     if end_point.is_some() {
         mechanisms.insert(0, BOUND.to_owned());
     }
-    ask(wire, Authentication::SASL(mechanisms.clone())).await?;
+    send_request(wire, Authentication::SASL(mechanisms.clone())).await?;
     let (mechanism, message) = first(answer(wire).await?)?;
     if !mechanisms.contains(&mechanism) {
         return Err(SqlError::new(
@@ -182,7 +182,7 @@ async fn scram(
     let finished = match begun {
         Ok(exchange) => {
             let server_first = Bytes::copy_from_slice(exchange.server_first().as_bytes());
-            ask(wire, Authentication::SASLContinue(server_first)).await?;
+            send_request(wire, Authentication::SASLContinue(server_first)).await?;
             exchange.finish(&answer(wire).await?)
         }
         Err(error) => Err(error),
@@ -194,7 +194,7 @@ async fn scram(
     }
 }
 
-async fn ask(wire: &mut Wire, question: Authentication) -> Result<(), LoginError> {
+async fn send_request(wire: &mut Wire, question: Authentication) -> Result<(), LoginError> {
     let message = PgWireBackendMessage::Authentication(question);
     wire.feed(message).await?;
     Ok(wire.flush().await?)

@@ -120,7 +120,7 @@ mod tests {
     fn values_are_read_in_both_formats() {
         let mut session = SqlSession::new("ann", "bank");
         session.start_with("timezone", "Europe/Berlin");
-        let known = session.known(Timestamp::default(), &[]);
+        let known = session.eval_context(Timestamp::default(), &[]);
         let bytes = |bytes: &[u8]| Some(Bytes::copy_from_slice(bytes));
         for (type_id, is_binary, raw, expected) in [
             (oid::INT8, true, &7i64.to_be_bytes()[..], Value::Int(7)),

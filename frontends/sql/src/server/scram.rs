@@ -42,7 +42,7 @@ pub(super) struct Exchange {
     channel: String,
 }
 
-fn broken(detail: &str) -> ScramError {
+fn protocol_error(detail: &str) -> ScramError {
     ScramError::Broken(
         SqlError::new(state::PROTOCOL_VIOLATION, "malformed SCRAM message").detail(detail),
     )
@@ -50,7 +50,7 @@ fn broken(detail: &str) -> ScramError {
 
 /// Returns the value of an attribute `a=value`.
 fn value(attribute: Option<&str>, name: char) -> Result<&str, ScramError> {
-    let missing = || broken(&format!("attribute \"{name}\" is missing"));
+    let missing = || protocol_error(&format!("attribute \"{name}\" is missing"));
     let rest = attribute.and_then(|text| text.strip_prefix(name));
     rest.and_then(|text| text.strip_prefix('='))
         .ok_or_else(missing)
@@ -59,7 +59,7 @@ fn value(attribute: Option<&str>, name: char) -> Result<&str, ScramError> {
 fn text(message: &[u8]) -> Result<&str, ScramError> {
     match std::str::from_utf8(message) {
         Ok(text) if !text.contains('\0') => Ok(text),
-        _ => Err(broken("it is not valid text")),
+        _ => Err(protocol_error("it is not valid text")),
     }
 }
 
@@ -78,7 +78,7 @@ impl Exchange {
         let mut parts = message.splitn(3, ',');
         let (flag, identity, client_first) = match (parts.next(), parts.next(), parts.next()) {
             (Some(flag), Some(identity), Some(rest)) => (flag, identity, rest),
-            _ => return Err(broken("it has no header")),
+            _ => return Err(protocol_error("it has no header")),
         };
         let mut channel = format!("{flag},{identity},").into_bytes();
         match (mechanism, flag, end_point) {
@@ -94,7 +94,11 @@ impl Exchange {
                     .detail("the client supports channel binding and assumes that the server does not, but the server does"),
                 ));
             }
-            _ => return Err(broken("the channel binding does not match the mechanism")),
+            _ => {
+                return Err(protocol_error(
+                    "the channel binding does not match the mechanism",
+                ));
+            }
         }
         if !identity.is_empty() {
             return Err(ScramError::Broken(SqlError::unsupported(
@@ -113,7 +117,7 @@ impl Exchange {
         let is_legal = (1..=MAX_NONCE).contains(&client_nonce.len())
             && client_nonce.bytes().all(|byte| byte.is_ascii_graphic());
         if !is_legal {
-            return Err(broken("the nonce is invalid"));
+            return Err(protocol_error("the nonce is invalid"));
         }
         let nonce = format!("{client_nonce}{nonce}");
         let server_first = format!(
@@ -140,19 +144,19 @@ impl Exchange {
         let message = text(message)?;
         let (bare, proof) = message
             .rsplit_once(",p=")
-            .ok_or_else(|| broken("it has no proof"))?;
+            .ok_or_else(|| protocol_error("it has no proof"))?;
         let mut attributes = bare.split(',');
         if value(attributes.next(), 'c')? != self.channel {
-            return Err(broken("the channel binding does not match"));
+            return Err(protocol_error("the channel binding does not match"));
         }
         if value(attributes.next(), 'r')? != self.nonce {
-            return Err(broken("the nonce does not match"));
+            return Err(protocol_error("the nonce does not match"));
         }
         let proof: [u8; 32] = STANDARD
             .decode(proof)
             .ok()
             .and_then(|proof| proof.try_into().ok())
-            .ok_or_else(|| broken("the proof is invalid"))?;
+            .ok_or_else(|| protocol_error("the proof is invalid"))?;
         let auth_message = format!("{},{},{bare}", self.client_first, self.server_first);
         let verifier = &self.credential.verifier;
         let signature = sign(&verifier.stored_key, &auth_message);

@@ -272,7 +272,7 @@ impl ClientConnection {
             return Err(too_many("portals").into());
         }
         let prepared = message.statement_name.as_deref().unwrap_or_default();
-        let known = self.session.known(self.shared.env.clock.now(), &[]);
+        let known = self.session.eval_context(self.shared.env.clock.now(), &[]);
         let portal = self.statement(prepared)?.bind(message, &known)?;
         let columns = self.columns(portal.statement.as_ref())?;
         portal

@@ -46,7 +46,7 @@ pub(crate) fn parse(sql: &str) -> Result<Vec<Statement>, SqlError> {
         }
         statements.push(parser.statement()?);
         if parser.peek() != &TokenKind::End && !parser.symbol(";") {
-            return Err(parser.unexpected());
+            return Err(parser.syntax_error());
         }
     }
 }
@@ -121,7 +121,7 @@ impl<'a> Parser<'a> {
                 () => match parser.session_statement()? {
                     Some(statement) => Ok(statement),
                     None if parser.starts_query() => parser.query().map(Statement::Query),
-                    None => Err(parser.unexpected()),
+                    None => Err(parser.syntax_error()),
                 },
             }?;
             debug_assert!(parser.at > start, "a statement has a token");
@@ -181,7 +181,7 @@ impl<'a> Parser<'a> {
     fn expect(&mut self, words: &str) -> ParseResult<()> {
         for word in words.split(' ') {
             if !self.word(word) {
-                return Err(self.unexpected());
+                return Err(self.syntax_error());
             }
         }
         Ok(())
@@ -211,7 +211,7 @@ impl<'a> Parser<'a> {
             return Ok(());
         }
         self.expecting(&format!("\"{symbol}\""));
-        Err(self.unexpected())
+        Err(self.syntax_error())
     }
 
     /// Parses a name that is not a reserved word.
@@ -229,7 +229,7 @@ impl<'a> Parser<'a> {
             }
             _ => {
                 self.expecting(what);
-                Err(self.unexpected())
+                Err(self.syntax_error())
             }
         }
     }
@@ -260,7 +260,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Describes the current token for an error message.
-    fn shown(&self) -> String {
+    fn describe_token(&self) -> String {
         let token = self.token(0);
         match &token.kind {
             TokenKind::End => "end of input".to_owned(),
@@ -271,12 +271,12 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns a syntax error for the current token.
-    fn unexpected(&self) -> SqlError {
+    fn syntax_error(&self) -> SqlError {
         let at = match self.peek() {
             TokenKind::End => "at",
             _ => "at or near",
         };
-        let error = SqlError::syntax(format!("syntax error {at} {}", self.shown()));
+        let error = SqlError::syntax(format!("syntax error {at} {}", self.describe_token()));
         let mut listed: Vec<&str> = self.expected.iter().map(String::as_str).collect();
         let meant = match self.peek() {
             TokenKind::Word(word) => {

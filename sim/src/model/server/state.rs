@@ -1,7 +1,7 @@
 //! A model server's state: its log, its tables, and the commits that are logged but not yet
 //! visible.
 
-use holdfast_postgres::server::layout::{FileNode, Lsn, Oid};
+use holdfast_postgres::server::layout::{FileNode, Oid, WalPosition};
 use holdfast_types::{HoldId, Timestamp};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -35,7 +35,7 @@ pub(super) struct ServerState {
     pub(super) present: Arc<ModelRows>,
     /// Commits that are logged but not yet visible, and when each becomes visible.
     invisible: Vec<(Duration, LogRecord)>,
-    pub(super) end: Lsn,
+    pub(super) end: WalPosition,
     /// The earliest time of the next commit. Hosts take turns within a tick, so a writer's time may
     /// be behind one that a reader has seen.
     earliest_commit: Timestamp,
@@ -73,7 +73,7 @@ impl ServerState {
             log: Vec::new(),
             present: Arc::new(tables.iter().map(empty).collect()),
             invisible: Vec::new(),
-            end: Lsn(RECORD),
+            end: WalPosition(RECORD),
             earliest_commit: Timestamp::default(),
             next_xid: 1_000,
             next_attnum: COLUMNS as i16 + 1,
@@ -124,7 +124,7 @@ impl ServerState {
     }
 
     /// Returns the added columns after all commits before `end`.
-    pub(super) fn columns_at(&self, end: Lsn) -> Columns {
+    pub(super) fn columns_at(&self, end: WalPosition) -> Columns {
         let mut columns = Columns::new();
         let before = self.log.iter().filter(|logged| logged.commit < end);
         for write in before.flat_map(|logged| &logged.writes) {

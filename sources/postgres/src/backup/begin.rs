@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::failover::{fork_after, note_former_primary};
 use super::omissions;
-use super::omissions::{Gaps, blocking};
+use super::omissions::{OmittedObjects, blocking};
 use super::plan::LogPlan;
 use super::spans::{RelationSize, cut, keep_largest, parts_per_span, with_spans};
 use super::stamps::{self, DatabaseStamps};
@@ -27,7 +27,7 @@ use crate::schema::system_catalog;
 use crate::schema::system_catalog::{Database, databases, half_dropped};
 use crate::server::dsn::Dsn;
 use crate::server::identifier::quote;
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::replication::{ReplicationSession, SystemIdentity};
 use crate::server::session::{Purpose, Session};
 use crate::server::throttle;
@@ -235,7 +235,7 @@ async fn run_preflight(
     // A finding about the server affects all its databases.
     omissions::refuse(blocking(&report.findings))?;
     if backup.parent.is_empty() {
-        present(backup, &report)?;
+        check_tables_exist(backup, &report)?;
     }
     notes::preflight(backup, &report);
     Ok(report)
@@ -284,7 +284,7 @@ fn plan_snapshots(
     for database in chosen {
         let read = covered(backup, database, report);
         let layouts = || read.iter().map(|relation| &relation.layout);
-        let Some(named) = named_tables::named(backup, database, layouts()) else {
+        let Some(named) = named_tables::list_markers(backup, database, layouts()) else {
             continue;
         };
         relations.extend(named);
@@ -299,7 +299,7 @@ fn plan_snapshots(
 
 /// Checks that each named table exists and that each schema pattern matches a table, to catch
 /// misspellings. An empty database is not an error.
-fn present(backup: &LoggedBackup, report: &preflight::Report) -> Result<(), Fault> {
+fn check_tables_exist(backup: &LoggedBackup, report: &preflight::Report) -> Result<(), Fault> {
     let names = match &backup.target {
         Target::Tables(names) if !backup.partial => names,
         _ => return Ok(()),
@@ -408,16 +408,18 @@ async fn start(
     let names = member.hold_names(backup.hold, database.oid)?;
     let mut seen = covered(backup, database, report);
     let layouts = seen.iter().map(|relation| &relation.layout);
-    let Some(mut relations) = named_tables::named(backup, database, layouts) else {
+    let Some(mut relations) = named_tables::list_markers(backup, database, layouts) else {
         return Ok(Vec::new());
     };
     let dsn = member.dsn.with_database(&database.name);
     let session = member.pooled(&database.name, Purpose::Control).await?;
-    let gaps = Gaps::find(&session, backup, &database.name).await?;
+    let omitted = OmittedObjects::find(&session, backup, &database.name).await?;
     // pg_dump runs last, so check now that it supports the exclusions, before any rows are read.
     let major = session.info().major();
-    member.dump_tool_for(major, &gaps.dump_exclusions()).await?;
-    seen.retain(|relation| !gaps.has(relation.layout.oid));
+    member
+        .dump_tool_for(major, &omitted.dump_exclusions())
+        .await?;
+    seen.retain(|relation| !omitted.has(relation.layout.oid));
     if !backup.keeps_hold && with_spans(&seen, member.limits.small_relation).is_empty() {
         // Everything is read at the end and no incremental follows, so neither changes nor a hold
         // are needed.
@@ -430,7 +432,10 @@ async fn start(
     member.unplaced.remove(backup.hold);
     let found = hold::state(&session, &names.slot).await?;
     let found = match found.filter(|slot| is_ready(slot, &database.name)) {
-        Some(slot) => Some((look(&session, backup, &database.name, &names).await?, slot)),
+        Some(slot) => Some((
+            read_relations(&session, backup, &database.name, &names).await?,
+            slot,
+        )),
         None => None,
     };
     let (seen, stamps, start) = match found {
@@ -440,7 +445,7 @@ async fn start(
             let deadline = member.limits.hold_deadline;
             let reporter =
                 WaitReporter::new(Arc::clone(&member.env.clock), &backup.notes, &backup.steps);
-            hold::wait_for_writers(&session, deadline, &|waiting| reporter.tell(waiting)).await?;
+            hold::wait_for_writers(&session, deadline, &|waiting| reporter.report(waiting)).await?;
             (seen, stamps, slot.confirmed)
         }
         _ => place(member, backup, &session, &dsn, &names, seen).await?,
@@ -497,7 +502,7 @@ async fn start(
 fn is_ready(slot: &SlotState, database: &str) -> bool {
     slot.database.as_deref() == Some(database)
         && slot.plugin.as_deref() == Some("pgoutput")
-        && slot.confirmed > Lsn::ZERO
+        && slot.confirmed > WalPosition::ZERO
         && slot.invalidated.is_none()
         && slot.wal_status != WalStatus::Lost
 }
@@ -511,7 +516,7 @@ async fn place(
     dsn: &Dsn,
     names: &HoldNames,
     mut seen: Vec<RelationSize>,
-) -> Result<(Vec<RelationSize>, DatabaseStamps, Lsn), Fault> {
+) -> Result<(Vec<RelationSize>, DatabaseStamps, WalPosition), Fault> {
     hold::release(session, names).await?;
     let published = |seen: &[RelationSize]| -> Vec<Layout> {
         let spanned = with_spans(seen, member.limits.small_relation);
@@ -523,17 +528,17 @@ async fn place(
     if !with_spans(&seen, member.limits.small_relation).is_empty() {
         hold::publish(session, &names.publication, &published(&seen))
             .await
-            .map_err(moving)?;
+            .map_err(make_retryable)?;
         // This runs after publishing and before the slot is created, so the state is valid from the
         // slot's start.
-        (seen, stamps) = look(session, backup, &dsn.database, names).await?;
+        (seen, stamps) = read_relations(session, backup, &dsn.database, names).await?;
     }
     let deadline = member.limits.hold_deadline;
     let reporter = WaitReporter::new(Arc::clone(&member.env.clock), &backup.notes, &backup.steps);
-    let show = |waiting: &HoldWait| reporter.tell(waiting);
+    let show = |waiting: &HoldWait| reporter.report(waiting);
     let placed = hold::place(&member.env, dsn, names, &published(&seen), deadline, &show)
         .await
-        .map_err(moving)?;
+        .map_err(make_retryable)?;
     for relation in stamps.relations.values_mut() {
         relation.is_recent = false;
     }
@@ -544,7 +549,7 @@ async fn place(
 }
 
 /// Makes the error retryable if a relation was dropped or renamed while it was being published.
-fn moving(fault: Fault) -> Fault {
+fn make_retryable(fault: Fault) -> Fault {
     match fault.code {
         ErrorCode::NotFound | ErrorCode::AlreadyExists => Fault {
             code: ErrorCode::Unavailable,
@@ -555,7 +560,7 @@ fn moving(fault: Fault) -> Fault {
 }
 
 /// Reads the covered relations that are not left out, with their stamps, under one snapshot.
-async fn look(
+async fn read_relations(
     session: &Session,
     backup: &LoggedBackup,
     database: &str,
@@ -569,7 +574,7 @@ async fn look(
     session.execute("COMMIT").await?;
     let covered = covered_relations(&backup.target, database, &BTreeSet::new(), &facts);
     facts.retain(|facts| covered.contains(&facts.layout.oid));
-    let gaps = Gaps::find(session, backup, database).await?;
-    let left = (facts.into_iter()).filter(|facts| !gaps.has(facts.layout.oid));
+    let omitted = OmittedObjects::find(session, backup, database).await?;
+    let left = (facts.into_iter()).filter(|facts| !omitted.has(facts.layout.oid));
     Ok((left.map(RelationSize::from).collect(), stamps))
 }

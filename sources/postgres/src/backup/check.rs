@@ -96,7 +96,7 @@ fn finding(finding: &preflight::Finding) -> CheckFinding {
             Severity::Blocks => CheckLevel::Blocks,
         },
         what: finding.message.clone(),
-        remedy: finding.mend.clone(),
+        remedy: finding.remedy.clone(),
     }
 }
 

@@ -12,7 +12,7 @@ use super::PostgresMember;
 use crate::layer::catalog::DatabaseCatalog;
 use crate::log::hold;
 use crate::log::hold::PREFIX;
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 use crate::server::replication::{ReplicationSession, SystemIdentity};
 
 /// The point at which a server left the timeline of a chain's newest layer.
@@ -21,7 +21,7 @@ pub(super) struct Fork {
     /// The layer's timeline.
     pub(crate) timeline: u32,
     /// The exclusive end of the shared WAL.
-    pub(crate) at: Lsn,
+    pub(crate) at: WalPosition,
 }
 
 /// Checks that a server's history includes a layer. Returns the fork if it was promoted since.
@@ -49,7 +49,7 @@ pub(super) async fn fork_after(
     let then = SystemIdentity {
         system_id: parent.system_id,
         timeline: parent.timeline,
-        flushed: Lsn::ZERO,
+        flushed: WalPosition::ZERO,
     };
     hold::verify(None, &parent.facts.name, parent.end, &then, now).map(|()| None)
 }
@@ -65,7 +65,7 @@ pub(super) fn note_former_primary(backup: &LoggedBackup) {
 
 /// Finds the fork from `timeline`, which must not precede `end`. Each line of a history file has an
 /// ancestor timeline and the position at which it was left.
-fn find_fork(history: &str, timeline: u32, end: Lsn) -> Result<Fork, Fault> {
+fn find_fork(history: &str, timeline: u32, end: WalPosition) -> Result<Fork, Fault> {
     let entry = |line: &str| {
         let mut fields = line.split_whitespace();
         Some(Fork {
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn a_layer_must_end_by_the_fork_of_an_ancestor() {
         let at = |timeline, end| {
-            let fork = find_fork(HISTORY, timeline, Lsn(end));
+            let fork = find_fork(HISTORY, timeline, WalPosition(end));
             fork.map(|fork| fork.at.0).map_err(|fault| fault.code)
         };
         assert_eq!(at(1, 0x300_0000), Ok(0x300_0000));

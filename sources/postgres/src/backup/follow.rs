@@ -25,7 +25,7 @@ use crate::layer::gaps::{BaseState, GapReport};
 use crate::log::changes::wait_until_flushed;
 use crate::log::hold;
 use crate::log::snapshot::log_end;
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 use crate::server::session::Session;
 use feed::{Feed, RoundSummary};
 use observer::Observer;
@@ -48,7 +48,7 @@ struct Follower {
     observer: Observer,
     writers: OpenWriters,
     /// The end of the previous round.
-    position: Lsn,
+    position: WalPosition,
     /// The gaps, until the description or the base changes.
     gaps: Option<GapReport>,
 }
@@ -74,7 +74,7 @@ pub(crate) async fn start(
     let names = member.hold_names(request.hold, database)?;
     let session = member.control(&base.catalog.facts.name).await?;
     check_database(&session, database).await?;
-    let position = Lsn(request.start);
+    let position = WalPosition(request.start);
     let opening = Feed::open(member, &session, &base.catalog, names.clone(), position);
     let feed = Box::pin(opening).await?;
     Ok(Box::new(Follower {
@@ -112,7 +112,7 @@ struct ReadEnd {
     now: Timestamp,
     is_behind: bool,
     /// The position before which all commits are visible.
-    visible_before: Lsn,
+    visible_before: WalPosition,
 }
 
 impl Follower {
@@ -214,6 +214,6 @@ impl LogFollower for Follower {
     }
 
     async fn confirm(&mut self, end: u64) -> Result<(), Fault> {
-        self.feed.confirm(&self.session, Lsn(end)).await
+        self.feed.confirm(&self.session, WalPosition(end)).await
     }
 }

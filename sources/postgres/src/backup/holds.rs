@@ -10,7 +10,7 @@ use super::{PostgresMember, any_database};
 use crate::layer::catalog::end_after;
 use crate::log::hold;
 use crate::schema::system_catalog::{Database, databases};
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 use crate::server::session::{Purpose, Session, is_permanent_read_error};
 
 const IS_WAL_SENDER: &str = "SELECT FROM pg_catalog.pg_stat_replication WHERE pid = $1";
@@ -39,9 +39,9 @@ impl UnplacedHolds {
 
 /// Returns the position that the slot must not have passed, for a window that begins at `start`.
 /// With a collected log there is none, and reading the window detects any gap.
-pub(super) fn needed_from(backup: &LoggedBackup, start: Lsn) -> Lsn {
+pub(super) fn needed_from(backup: &LoggedBackup, start: WalPosition) -> WalPosition {
     match backup.log {
-        Some(_) => Lsn(u64::MAX),
+        Some(_) => WalPosition(u64::MAX),
         None => start,
     }
 }

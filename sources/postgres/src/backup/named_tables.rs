@@ -9,7 +9,7 @@ use crate::schema::system_catalog::Database;
 use crate::server::layout::{Layout, Oid};
 
 /// Builds a marker relation, which has no spans and no definition.
-fn told(id: RelationId, name: TableName) -> LoggedRelation {
+fn build_marker(id: RelationId, name: TableName) -> LoggedRelation {
     LoggedRelation {
         relation: Relation {
             id,
@@ -26,7 +26,7 @@ fn told(id: RelationId, name: TableName) -> LoggedRelation {
 /// Returns a marker relation for each target name that matches a table in `database`. A marker has
 /// no spans or definition, and only shows that the name exists. Returns `None` if nothing matches,
 /// in which case the database is not part of the backup.
-pub(crate) fn named<'a>(
+pub(crate) fn list_markers<'a>(
     backup: &LoggedBackup,
     database: &Database,
     layouts: impl Iterator<Item = &'a Layout>,
@@ -52,7 +52,7 @@ pub(crate) fn named<'a>(
         }
     }
     let relations = found.into_iter();
-    let relations = relations.map(|(oid, name)| told(relation_id(database.oid, oid), name));
+    let relations = relations.map(|(oid, name)| build_marker(relation_id(database.oid, oid), name));
     let relations: Vec<LoggedRelation> = relations.collect();
     (is_whole || !relations.is_empty()).then_some(relations)
 }

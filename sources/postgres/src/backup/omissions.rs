@@ -24,7 +24,7 @@ use crate::server::session::Session;
 
 /// The objects that are currently omitted from one database.
 #[derive(Debug, Default)]
-pub(super) struct Gaps {
+pub(super) struct OmittedObjects {
     pub(crate) left_out: Omissions,
     relations: BTreeSet<Oid>,
     /// The omitted relations that match an exclusion.
@@ -92,7 +92,7 @@ WHERE d.deptype = 'n' AND (
         UNION ALL SELECT t.typarray FROM pg_catalog.pg_type t WHERE t.typrelid = ANY ($1)))
 ORDER BY 1, 2";
 
-impl Gaps {
+impl OmittedObjects {
     /// Determines the omitted objects of the session's database.
     pub(crate) async fn find(
         session: &Session,
@@ -102,7 +102,7 @@ impl Gaps {
         let exclude = &backup.job_options.exclude;
         let patterns = exclude.read()?;
         let has_patterns = !patterns.schemas.is_empty() || !patterns.tables.is_empty();
-        let mut gaps = Self {
+        let mut omitted = Self {
             left_out: Omissions {
                 exclude: exclude.clone(),
                 ..Omissions::default()
@@ -110,26 +110,26 @@ impl Gaps {
             ..Self::default()
         };
         if session.info().superuser && !has_patterns {
-            return Ok(gaps);
+            return Ok(omitted);
         }
         let target = with_partitions(session, &backup.target, database).await?;
         let target = TargetIndex::of(&target);
         for candidate in candidates(session, database, &patterns, has_patterns).await? {
             let table = format!("{}.{}", candidate.schema, candidate.name);
             if !candidate.findings.is_empty() && covers(&target, database, &table) {
-                gaps.findings.extend(candidate.findings);
-                gaps.left_out.unread_ids.push((candidate.oid, table));
+                omitted.findings.extend(candidate.findings);
+                omitted.left_out.unread_ids.push((candidate.oid, table));
             }
-            gaps.relations.insert(candidate.oid);
+            omitted.relations.insert(candidate.oid);
             if candidate.is_excluded {
-                gaps.excluded.insert(candidate.oid);
+                omitted.excluded.insert(candidate.oid);
             }
-            gaps.names.push((candidate.schema, candidate.name));
+            omitted.names.push((candidate.schema, candidate.name));
         }
-        gaps.add_descendants(session, &target, database).await?;
-        gaps.schemas = excluded_schemas(session, database, &patterns).await?;
-        gaps.complete(session).await?;
-        Ok(gaps)
+        omitted.add_descendants(session, &target, database).await?;
+        omitted.schemas = excluded_schemas(session, database, &patterns).await?;
+        omitted.complete(session).await?;
+        Ok(omitted)
     }
 
     /// Also omits relations that turned out to be unreadable, each with a reason and a remedy.
@@ -234,14 +234,14 @@ impl Gaps {
     ///
     /// # Errors
     /// The first problem, if the job is strict.
-    pub(crate) fn tell(&self, notes: &Notes, database: &str) -> Result<(), Fault> {
+    pub(crate) fn report(&self, notes: &Notes, database: &str) -> Result<(), Fault> {
         for finding in &self.findings {
             let about = finding.about.escape_debug();
             let what = format!(
                 "database {database}: {about} is not in the backup: {}",
                 finding.message
             );
-            notes.problem(what, finding.mend.as_deref())?;
+            notes.problem(what, finding.remedy.as_deref())?;
         }
         Ok(())
     }
@@ -274,11 +274,11 @@ pub(super) fn report_unknown_sequences(
             why.unwrap_or("the role may not read it")
         );
         let sequence = qualified(schema, name);
-        let mend = match why {
+        let remedy = match why {
             None => format!("GRANT SELECT ON SEQUENCE {sequence} TO {};", quote(role)),
             Some(_) => format!("DROP SEQUENCE {sequence}; -- and recreate it"),
         };
-        notes.problem(what, Some(&mend))?;
+        notes.problem(what, Some(&remedy))?;
     }
     Ok(())
 }
@@ -356,8 +356,8 @@ pub(crate) fn refuse<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> Res
     };
     let message = format!("{}: {}{more}", first.about, first.message);
     let fault = Fault::precondition(message);
-    Err(match &first.mend {
-        Some(mend) => fault.hint(mend.clone()),
+    Err(match &first.remedy {
+        Some(remedy) => fault.hint(remedy.clone()),
         None => fault,
     })
 }
@@ -393,10 +393,13 @@ pub(super) fn keep_readable(
     }
     refuse_tables(backup, report)?;
     for database in &chosen {
-        if let Some(Finding { message, mend, .. }) = obstacle(database) {
+        if let Some(Finding {
+            message, remedy, ..
+        }) = obstacle(database)
+        {
             let name = database.name.escape_debug();
             let what = format!("database {name} is not in the backup: {message}");
-            backup.notes.problem(what, mend.as_deref())?;
+            backup.notes.problem(what, remedy.as_deref())?;
         }
     }
     Ok(chosen.into_iter().partition(is_readable))

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::layer::catalog::{PublicationMark, RelationStamp, from_json, split_relation_id};
 use crate::log::hold::HoldNames;
 use crate::log::pages::PageRange;
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 
 /// The plan for a database, stored as the definition of its settling relation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ pub(super) struct LogPlan {
     /// The publication's identity at the start.
     pub(crate) publication: PublicationMark,
     /// The inclusive start of the window.
-    pub(crate) start: Lsn,
+    pub(crate) start: WalPosition,
     /// Whether `start` is the end of the database's parent layer.
     pub(crate) continues: bool,
     /// Set if the server was promoted after the parent layer.

@@ -88,18 +88,18 @@ pub(crate) async fn check_with(
     // This runs alone, because it counts the open sessions.
     let connections = server::connections(session, request).await?;
     let of_server = async {
-        let shared = pooler::look(env, dsn, session, reuse).await?;
+        let shared = pooler::check_pooler(env, dsn, session, reuse).await?;
         if !shared.is_empty() {
             // Further queries could reach any backend.
             return Ok((shared, None));
         }
-        let mut findings = server::look(session, databases.len()).await?;
+        let mut findings = server::check_server(session, databases.len()).await?;
         let identity = server::try_replication(env, dsn, &mut findings).await;
         Ok((findings, identity))
     };
     let mut checks = Vec::new();
     for database in databases {
-        checks.push(database::look(env, dsn, database, request, reuse));
+        checks.push(database::check_database(env, dsn, database, request, reuse));
     }
     let checks = stream::iter(checks)
         .buffered(CONCURRENT_DATABASE_CHECKS)

@@ -4,6 +4,7 @@
 //! If the final snapshot is lost, or an operation removes rows from it, settling is repeated under
 //! a newer one. No catalog file refers to the objects of an earlier attempt.
 
+mod attempt;
 mod changes;
 mod checks;
 mod collected_log;
@@ -19,38 +20,35 @@ mod whole_tables;
 mod window;
 mod yielding_dump;
 
-use futures::{FutureExt, try_join};
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
-use holdfast_types::{ByteCount, ErrorCode, Fault, Relation, TargetIndex};
+use holdfast_types::{ErrorCode, Fault, Relation, TargetIndex};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::omissions::{Gaps, report_unknown_sequences};
+use super::omissions::OmittedObjects;
 use super::plan::{DatabasePlan, LogPlan, database_plan};
 use super::unreadable_objects::UnreadRelation;
 use super::{PostgresMember, any_database, stamps, unreadable_objects};
-use crate::backup::notes;
 use crate::layer::catalog::{Content, DatabaseCatalog, HoldState, RelationEntry, table_name};
 use crate::layer::omissions::Omissions;
 use crate::layer::scratch_dirs::ScratchDir;
-use crate::log::changes::wait_until_flushed;
 use crate::log::hold;
-use crate::log::hold::{HoldWait, WaitReporter};
+use crate::log::hold::WaitReporter;
 use crate::log::snapshot::{HeldSnapshot, log_end};
 use crate::schema::coverage::covered_relations;
 use crate::schema::system_catalog::RelationFacts;
 use crate::server::dsn::Dsn;
-use crate::server::layout::{Handling, Layout, Lsn, Oid, WholeReason};
+use crate::server::layout::{Handling, Layout, Oid, WalPosition, WholeReason};
 use crate::server::session::{Purpose, Session, is_permanent_read_error};
 use crate::server::throttle;
+use attempt::settle_once;
 use changes::{ChangeCollector, WindowChanges};
 use collected_log::Reach;
 use final_snapshot::DatabaseSnapshot;
 pub(crate) use final_snapshot::clock;
-use schema::SnapshotSchema;
-use small_tables::{SmallCopies, SmallRelation};
+use small_tables::SmallRelation;
 use window::Window;
 
 /// The number of final snapshots to try before backing off, because the application keeps
@@ -74,7 +72,7 @@ struct SettleContext<'a> {
     given_up: OnceLock<Fault>,
     /// The small relations that were truncated, rewritten or renamed after an earlier attempt's
     /// snapshot.
-    restless: Mutex<BTreeMap<Oid, SmallRelation>>,
+    changing: Mutex<BTreeMap<Oid, SmallRelation>>,
     /// The relations that cannot be read under the current snapshot.
     unread: Mutex<BTreeMap<Oid, UnreadRelation>>,
     /// The approximate page at which reading each relation failed before. Reading starts there.
@@ -133,7 +131,7 @@ async fn settle_database(
         window,
         scratch: member.scratch_dirs.take().await?,
         given_up: OnceLock::new(),
-        restless: Mutex::default(),
+        changing: Mutex::default(),
         unread: Mutex::default(),
     };
     settling.check().await?;
@@ -145,7 +143,7 @@ async fn settle_database(
     let (mut tries, mut missed) = (0, None);
     loop {
         tries += 1;
-        let fault = match Box::pin(settling.attempt(layer_writer)).await {
+        let fault = match Box::pin(settle_once(&settling, layer_writer)).await {
             Ok(settled) => {
                 backup.steps.clear();
                 // The hold is released next, over a session in this database.
@@ -206,8 +204,8 @@ impl SettleContext<'_> {
         }
     }
 
-    fn restless(&self) -> MutexGuard<'_, BTreeMap<Oid, SmallRelation>> {
-        self.restless.lock()
+    fn lock_changing(&self) -> MutexGuard<'_, BTreeMap<Oid, SmallRelation>> {
+        self.changing.lock()
     }
 
     /// Publishes the relations created since the hold was placed, so that the next window has their
@@ -221,12 +219,12 @@ impl SettleContext<'_> {
             return Ok(());
         }
         let facts = crate::schema::system_catalog::read_measuring(&self.session, |_| false).await?;
-        let gaps = self.gaps().await?;
+        let omitted = self.find_omitted().await?;
         let covered = self.covered(&facts);
         let layouts: Vec<Layout> = facts
             .into_iter()
             .map(|facts| facts.layout)
-            .filter(|layout| covered.contains(&layout.oid) && !gaps.has(layout.oid))
+            .filter(|layout| covered.contains(&layout.oid) && !omitted.has(layout.oid))
             .collect();
         let published = hold::publish(&self.session, &log.names.publication, &layouts).await;
         if hold::may_miss_new_tables(self.session.info().version) {
@@ -260,7 +258,8 @@ impl SettleContext<'_> {
         let (notes, steps) = (&self.backup.notes, &self.backup.steps);
         let reporter = WaitReporter::new(Arc::clone(&self.member.env.clock), notes, steps);
         let deadline = self.member.limits.hold_deadline;
-        hold::wait_for_writers(&self.session, deadline, &|waiting| reporter.tell(waiting)).await?;
+        hold::wait_for_writers(&self.session, deadline, &|waiting| reporter.report(waiting))
+            .await?;
         match hold::refresh_decoding(&self.session, &log.names.publication).await {
             // Its table was dropped meanwhile.
             Err(fault) if fault.code == ErrorCode::NotFound => Err(Fault {
@@ -299,157 +298,13 @@ impl SettleContext<'_> {
     }
 
     /// Determines the currently omitted objects.
-    async fn gaps(&self) -> Result<Gaps, Fault> {
-        Gaps::find(&self.session, self.backup, &self.plan.name).await
-    }
-
-    /// Settles under one snapshot.
-    async fn attempt(&self, layer_writer: &mut dyn LayerWriter) -> Result<SettledDatabase, Fault> {
-        let mut gathered = match &self.plan.log {
-            Some(log) => Some(self.up_to_now(log, layer_writer).await?),
-            None => None,
-        };
-        let (env, dsn) = (&self.member.env, &self.dsn);
-        let asked_at = clock(&self.session).await?;
-        let is_exact = self.plan.log.is_some() || self.plan.is_exact;
-        let mut held = if is_exact {
-            let (notes, steps) = (&self.backup.notes, &self.backup.steps);
-            steps.begin("taking the final snapshot", 0, 0);
-            let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
-            let show = |waiting: &HoldWait| reporter.tell(waiting);
-            let deadline = self.member.limits.hold_deadline;
-            HeldSnapshot::exact_showing(env, dsn, deadline, &show).await?
-        } else {
-            HeldSnapshot::plain(env, dsn).await?
-        };
-        if let Some(system_id) = held.system_id() {
-            self.check_server(system_id)?;
-        }
-        let taken_at = clock(&self.session).await?;
-        let mut small = SmallCopies::default();
-        // Relations that changed after an earlier snapshot may keep doing so. Read them immediately
-        // after taking this one.
-        let restless = self.restless().values().cloned().collect();
-        small
-            .copy(self, &held, restless, &mut *layer_writer)
-            .await?;
-        // Ensure that everything visible in the snapshot survives a crash.
-        wait_until_flushed(&self.session, held.lsn()).await?;
-        self.backup.steps.begin("the schema", 0, 0);
-        let mut gaps = self.gaps().await?;
-        let defined = Box::pin(SnapshotSchema::compare(self, &held, &gaps)).shared();
-        // Wrap the result, so that a failed dump does not cancel a write midway. That would leave
-        // the layer writer unusable.
-        let dumping = async {
-            let defined = defined.clone().await?;
-            let archive = defined.archive(self, &held, &gaps).await?;
-            Ok::<_, Fault>((archive, defined.digest))
-        };
-        let dumping = dumping.map(Ok::<_, Fault>);
-        // These steps are independent, so run them concurrently to release the final snapshot
-        // sooner.
-        let reading = async {
-            let gathering = async {
-                match (&self.plan.log, &mut gathered) {
-                    (Some(log), Some(gathered)) => {
-                        self.gather(
-                            log,
-                            gathered,
-                            held.lsn(),
-                            Reach::Complete,
-                            &mut *layer_writer,
-                        )
-                        .await
-                    }
-                    _ => Ok(()),
-                }
-            };
-            let looking = Box::pin(DatabaseSnapshot::take(self, &held, &gaps, defined.clone()));
-            let looking = async { Ok::<_, Fault>(looking.await) };
-            let (view, ()) = try_join!(looking, gathering)?;
-            let view = view?;
-            small.check(self, &held, &view).await?;
-            // Whether the planned relations need a copy is only known once their changes are.
-            let new = small.left(self, &view, |layout| {
-                !self.window.planned.contains_key(&layout.oid)
-            });
-            small.copy(self, &held, new, &mut *layer_writer).await?;
-            small.check(self, &held, &view).await?;
-            Ok::<_, Fault>(view)
-        };
-        let (mut view, schema) = try_join!(reading, dumping)?;
-        drop(defined);
-        let (schema, schema_digest) = schema?;
-        held.keep(env, dsn).await?;
-        late_ddl::check_names(held.session()?, &self.session).await?;
-        let schema = layer_writer.catalog(schema).await?;
-        let changes = match (&self.plan.log, gathered.take()) {
-            (Some(log), Some(gathered)) => {
-                let gathered = changes::end(env, gathered, layer_writer).await?;
-                Some(self.resolve(log, gathered, &view, &held).await?)
-            }
-            _ => None,
-        };
-        held.keep(env, dsn).await?;
-        gaps.tell(&self.backup.notes, &self.plan.name)?;
-        Box::pin(self.report_unseen(&view, &gaps)).await?;
-        report_unknown_sequences(
-            &self.backup.notes,
-            self.plan.name.as_str(),
-            self.session.info().user.as_str(),
-            &view.sequences,
-        )?;
-        if let Some(changes) = &changes {
-            view.measure(&self.session, &changes.replaced).await?;
-            // Text may hold names, and only the individual copies check those again.
-            let replaced = small.left(self, &view, |layout| {
-                changes.replaced.contains(&layout.oid) && !layout.has_text_columns()
-            });
-            small.copy(self, &held, replaced, layer_writer).await?;
-            small.check(self, &held, &view).await?;
-        }
-        let mut catalog = self.catalog(&held, &view, schema, changes.as_ref());
-        catalog.schema_digest = schema_digest;
-        catalog.left_out.clone_from(&gaps.left_out);
-        let latest = changes.as_ref().map(|changes| changes.rest.latest);
-        catalog.ended_at = latest.map_or(asked_at, |latest| latest.max(asked_at));
-        catalog.definitions = view.definitions.take();
-        if let Some(definitions) = &mut catalog.definitions {
-            definitions.taken_at = taken_at;
-        }
-        let mut read = small.bytes;
-        small.enter(&mut catalog);
-        read += whole_tables::copy_all(self, &view, &mut held, &mut catalog, layer_writer).await?;
-        self.leave_out_unread(&held, &mut gaps, &mut catalog, layer_writer)
-            .await?;
-        view.relations.retain(|layout| !gaps.has(layout.oid));
-        objects::globals(&view, &mut catalog, layer_writer).await?;
-        if !matches!(self.backup.target, holdfast_types::Target::Tables(_)) {
-            held.keep(env, dsn).await?;
-            self.backup.steps.begin("large objects", 0, 0);
-            read += objects::large_objects(self, &held, &mut catalog, layer_writer).await?;
-        }
-        drop(held);
-        if let Some(changes) = changes {
-            notes::replaced(
-                self.backup,
-                &self.plan.name,
-                &view.relations,
-                &changes.replaced,
-            );
-            self.backup
-                .steps
-                .begin("writing the rows that changed", 0, 0);
-            read += changes::write(self, changes, &mut catalog, layer_writer).await?;
-        }
-        layer_writer.catalog(catalog.encode()?).await?;
-        layer_writer.advance(None, ByteCount(read)).await?;
-        Ok(self.settled(&catalog))
+    async fn find_omitted(&self) -> Result<OmittedObjects, Fault> {
+        OmittedObjects::find(&self.session, self.backup, &self.plan.name).await
     }
 
     /// Reads most of the window before the final snapshot is taken, so that the snapshot is held
     /// only briefly.
-    async fn up_to_now(
+    async fn collect_changes_so_far(
         &self,
         log: &LogPlan,
         layer_writer: &mut dyn LayerWriter,
@@ -464,16 +319,16 @@ impl SettleContext<'_> {
         )
         .await?;
         let now = log_end(&self.session).await?;
-        self.gather(log, &mut gathered, now, Reach::Available, layer_writer)
+        self.collect_changes(log, &mut gathered, now, Reach::Available, layer_writer)
             .await?;
         Ok(gathered)
     }
 
-    async fn gather(
+    async fn collect_changes(
         &self,
         log: &LogPlan,
         gathered: &mut ChangeCollector,
-        upto: Lsn,
+        upto: WalPosition,
         reach: Reach,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
@@ -490,7 +345,7 @@ impl SettleContext<'_> {
             .collect();
         if let Some(collected) = self.backup.log.as_deref() {
             let (logs, end) = ((log, collected), (upto, reach));
-            return Box::pin(self.gather_followed(logs, &layouts, gathered, end, layer_writer))
+            return Box::pin(self.collect_from_log(logs, &layouts, gathered, end, layer_writer))
                 .await;
         }
         let session = self.member.data(&self.plan.name).await?;
@@ -510,7 +365,7 @@ impl SettleContext<'_> {
 
     /// Builds the catalog before the full copies are made, so those have no objects yet. The caller
     /// sets the end time.
-    fn catalog(
+    fn draft_catalog(
         &self,
         held: &HeldSnapshot,
         view: &DatabaseSnapshot,
@@ -542,7 +397,7 @@ impl SettleContext<'_> {
                 rows: None,
                 sum: None,
                 changes: None,
-                comes_along: !self.window.by_number.contains(&layout.oid)
+                is_only_a_partition: !self.window.by_number.contains(&layout.oid)
                     && !target.covers(&table_name(&self.plan.name, &layout)),
                 layout,
             }

@@ -11,7 +11,7 @@ use crate::backup::preflight::RelationReport;
 use crate::layer::catalog::{relation_id, table_name, to_json};
 use crate::log::pages;
 use crate::schema::system_catalog::{Database, RelationFacts};
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 
 /// The maximum number of parts per span, which is about 1 GiB of heap.
 const MAX_PARTS_PER_SPAN: usize = 16;
@@ -103,7 +103,7 @@ pub(crate) fn cut(
     facts: &RelationSize,
     stamps: &DatabaseStamps,
     (page_bytes, per_span): (u64, usize),
-    start: Lsn,
+    start: WalPosition,
 ) -> Result<LoggedRelation, Fault> {
     let layout = facts.layout.clone();
     let seen = stamps.relations.get(&layout.oid);

@@ -115,7 +115,7 @@ pub(crate) fn finding(database: &str, layout: &Layout, fault: Fault) -> Finding 
     let message = fault.message.strip_prefix(&format!("{about}: "));
     let message = message.unwrap_or(&fault.message).to_owned();
     let is_damaged = |state: &str| state.starts_with("XX") || state.starts_with("58");
-    let mend = if sql_state(&fault).is_some_and(is_damaged) {
+    let remedy = if sql_state(&fault).is_some_and(is_damaged) {
         Some(format!(
             "REINDEX TABLE {}; or, if its rows are damaged, recover it from an earlier backup with `holdfast restore --table {database}.{about} --as-of TIME`",
             qualified(&layout.schema, &layout.name)
@@ -124,7 +124,7 @@ pub(crate) fn finding(database: &str, layout: &Layout, fault: Fault) -> Finding 
         fault.hint
     };
     Finding {
-        mend,
+        remedy,
         ..Finding::new(Severity::Blocks, about, message)
     }
 }

@@ -22,7 +22,7 @@ use crate::schema::definition_marks::DefinitionState;
 use crate::schema::expressions::{Expression, join_paths};
 use crate::schema::globals::DatabaseFacts;
 use crate::schema::{PG_CLASS, application_path};
-use crate::server::layout::{DefinitionReason, Handling, Layout, Lsn, Oid};
+use crate::server::layout::{DefinitionReason, Handling, Layout, Oid, WalPosition};
 pub(crate) use json::{from_json, to_json};
 
 /// The newest version, in which relations may share objects.
@@ -52,10 +52,10 @@ pub struct DatabaseCatalog {
     pub hold: Option<HoldState>,
     /// The inclusive start of the change window: the hold's start LSN, or the parent's
     /// [`Self::end`].
-    pub start: Lsn,
+    pub start: WalPosition,
     /// The exclusive end of the window: the final snapshot's LSN. In snapshot mode, this is only an
     /// upper bound.
-    pub end: Lsn,
+    pub end: WalPosition,
     /// The end time, by the server's clock. The layer has everything committed until then and, for
     /// relations with changes, nothing later.
     ///
@@ -161,8 +161,9 @@ pub struct RelationEntry {
     pub changes: Option<HeldRows>,
     /// Whether the relation is only covered as a partition of a covered table. If so, it leaves the
     /// chain when it is detached. All other relations stay, even if they are renamed.
+    #[serde(rename = "comes_along")]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub comes_along: bool,
+    pub is_only_a_partition: bool,
 }
 
 impl RelationEntry {
@@ -250,9 +251,9 @@ pub struct CommitTimes {
     /// The object's name.
     pub object: String,
     /// The LSN of the first commit in the object.
-    pub first: Lsn,
+    pub first: WalPosition,
     /// The LSN of the last commit in the object.
-    pub last: Lsn,
+    pub last: WalPosition,
     /// The latest commit time in the object. Times do not follow commit order.
     pub latest: Timestamp,
 }
@@ -477,7 +478,7 @@ pub fn split_relation_id(id: RelationId) -> (Oid, Oid) {
 /// Returns the last position before an exclusive end. A commit record exactly at `end` belongs to
 /// the next window.
 #[must_use]
-pub fn last_before(end: Lsn) -> Position {
+pub fn last_before(end: WalPosition) -> Position {
     Position::Lsn(holdfast_types::Lsn {
         lsn: end.0.saturating_sub(1),
         ordinal: u32::MAX,
@@ -488,10 +489,10 @@ pub fn last_before(end: Lsn) -> Position {
 ///
 /// # Errors
 /// [`ErrorCode::InvalidArgument`](holdfast_types::ErrorCode::InvalidArgument) if the position belongs to another kind of source.
-pub fn end_after(position: Position) -> Result<Lsn, Fault> {
+pub fn end_after(position: Position) -> Result<WalPosition, Fault> {
     match position {
-        Position::Lsn(at) if at.ordinal == u32::MAX => Ok(Lsn(at.lsn.saturating_add(1))),
-        Position::Lsn(at) => Ok(Lsn(at.lsn)),
+        Position::Lsn(at) if at.ordinal == u32::MAX => Ok(WalPosition(at.lsn.saturating_add(1))),
+        Position::Lsn(at) => Ok(WalPosition(at.lsn)),
         other => Err(Fault::invalid(format!(
             "{other} is not a PostgreSQL position"
         ))),

@@ -9,7 +9,7 @@ use crate::layer::catalog::{PublicationMark, RelationStamp, from_json};
 use crate::schema::MaterializedView;
 use crate::schema::definition_marks::{DefinitionMark, ObjectKey};
 use crate::schema::globals::Globals;
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 
 /// The newest version of a description.
 pub(crate) const VERSION: u32 = 1;
@@ -65,7 +65,7 @@ pub(crate) struct Details {
     /// committed nothing since that layer.
     pub(crate) snapshot: String,
     /// The snapshot includes every commit before this position. It may precede the segment's end.
-    pub(crate) visible_before: Lsn,
+    pub(crate) visible_before: WalPosition,
     /// The sequences whose values differ from [`Description::sequences`]. `None` means that the
     /// value could not be read, or that the sequence may have been set back during the segment.
     pub(crate) sequences: BTreeMap<Oid, Option<SequenceState>>,
@@ -134,7 +134,7 @@ mod tests {
         let details: Details = from_json(details.as_bytes()).expect("details");
         assert_eq!(description.schema.relations[&Oid(16400)].name, "orders");
         assert_eq!(description.databases[&Oid(16384)], "shop");
-        assert_eq!(details.visible_before, Lsn(32));
+        assert_eq!(details.visible_before, WalPosition(32));
         let until = Timestamp::from_micros(1_700_000_000_000_000);
         assert_eq!(details.dropped[&Oid(16430)].until, until);
         let values = [(Oid(16398), (12, true)), (Oid(16420), (1, false))];

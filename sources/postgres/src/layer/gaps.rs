@@ -54,7 +54,7 @@ impl Gap {
 ///
 /// # Errors
 /// `Corrupted` if the layer has no evidence of its definitions, or is from another server.
-pub(crate) fn gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, Fault> {
+pub(crate) fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, Fault> {
     let (Some(then), Some(hold)) = (&base.definitions, &base.hold) else {
         return Err(broken("the log follows a layer that cannot be followed"));
     };
@@ -275,7 +275,7 @@ impl GapReport {
             _ => true,
         };
         let mut all: Vec<(bool, String, String)> = Vec::new();
-        for gap in gaps(catalog, now)?.into_iter().filter(matters) {
+        for gap in find_gaps(catalog, now)?.into_iter().filter(matters) {
             let name = gap
                 .name(now)
                 .unwrap_or_else(|| gap.key.describe().to_owned());

@@ -15,7 +15,7 @@ use holdfast_types::{Fault, KeyRange, Position};
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{Entry, Op, Version};
 use crate::log::key::Key;
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::tuple::Tuple;
 
 /// The key of a row in a row object.
@@ -170,7 +170,7 @@ fn version(row: &Row, layout: &Layout) -> Result<Version, Fault> {
         relation,
         key: Key::parse(row.key.slice(4..), layout.key.len())?,
         position: ChangePosition {
-            commit: Lsn(at.lsn),
+            commit: WalPosition(at.lsn),
             ordinal: u64::from(at.ordinal),
         },
     })

@@ -13,7 +13,7 @@ use holdfast_types::{Fault, Position};
 use super::catalog::last_before;
 use super::rows::relation_range;
 use crate::server::copy::rows_of;
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 
 /// The size of one batch of rows, in bytes.
 const BLOCK: usize = 1 << 20;
@@ -33,7 +33,7 @@ pub(crate) struct SharedWriter {
 impl SharedWriter {
     /// Creates a writer for rows as of `end`. Its objects have about `part_size` bytes and follow
     /// those in `names`.
-    pub(crate) fn new(end: Lsn, part_size: u64, names: Vec<String>) -> Self {
+    pub(crate) fn new(end: WalPosition, part_size: u64, names: Vec<String>) -> Self {
         Self {
             part_size,
             position: last_before(end),

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use crate::log::changes::wait_until_flushed;
 use crate::log::snapshot::log_end;
 use crate::server::identifier::Spelling;
-use crate::server::layout::{FileNode, Layout, Lsn};
+use crate::server::layout::{FileNode, Layout, WalPosition};
 use crate::server::search_path::{AS_PLANNED, HAS_EXPRESSIONS, widen_path};
 use crate::server::session::{CopyOut, Session, name_holders};
 use crate::server::tuple::take;
@@ -117,7 +117,7 @@ pub struct PartRead {
     session: Session,
     /// If the read has its own transaction, the end of the WAL just after its snapshot was taken.
     /// Everything visible precedes it.
-    log_end: Option<Lsn>,
+    log_end: Option<WalPosition>,
 }
 
 impl PartRead {

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use crate::log::hold::{HoldWait, create_slot};
 use crate::server::dsn::Dsn;
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 use crate::server::replication::ReplicationSession;
 use crate::server::session::{Purpose, Session, sql_state};
 
@@ -26,7 +26,7 @@ const HOLDERS: usize = 2;
 /// A snapshot that can be imported as long as this value lives.
 #[derive(Debug)]
 pub struct HeldSnapshot {
-    lsn: Lsn,
+    lsn: WalPosition,
     /// The server of an exact snapshot.
     system_id: Option<u64>,
     holders: Vec<Holder>,
@@ -96,13 +96,13 @@ impl HeldSnapshot {
             .execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
             .await?;
         let mut held = Self {
-            lsn: Lsn::ZERO,
+            lsn: WalPosition::ZERO,
             system_id: None,
             holders: Vec::with_capacity(HOLDERS),
         };
         held.add(first).await?;
         held.lsn = match log_end(&second).await {
-            Err(fault) if !fault.is_retryable() => Lsn::ZERO,
+            Err(fault) if !fault.is_retryable() => WalPosition::ZERO,
             other => other?,
         };
         import(&second, held.id()?).await?;
@@ -123,7 +123,7 @@ impl HeldSnapshot {
 
     /// Returns the snapshot's LSN, exclusive. For a plain snapshot, this is only an upper bound.
     #[must_use]
-    pub fn lsn(&self) -> Lsn {
+    pub fn lsn(&self) -> WalPosition {
         self.lsn
     }
 
@@ -218,7 +218,7 @@ pub async fn import(session: &Session, snapshot: &str) -> Result<(), Fault> {
 ///
 /// # Errors
 /// The query fails.
-pub async fn log_end(session: &Session) -> Result<Lsn, Fault> {
+pub async fn log_end(session: &Session) -> Result<WalPosition, Fault> {
     let row = session
         .query_one(
             "SELECT (CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn()
@@ -230,7 +230,7 @@ pub async fn log_end(session: &Session) -> Result<Lsn, Fault> {
 }
 
 /// Parses an LSN that the server returned.
-pub(crate) fn parse_lsn(text: Option<&str>) -> Result<Lsn, Fault> {
+pub(crate) fn parse_lsn(text: Option<&str>) -> Result<WalPosition, Fault> {
     text.and_then(|text| text.parse().ok())
         .ok_or_else(|| Fault::internal("the server returned no WAL position"))
 }

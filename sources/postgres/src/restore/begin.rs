@@ -92,7 +92,7 @@ impl Restorer {
                         }
                         other => other?,
                     }
-                    skipped = absent_tables::look(&new, selected, &reporter).await?;
+                    skipped = absent_tables::find_absent(&new, selected, &reporter).await?;
                     skipped.extend(postpone_generated(&new, selected).await?);
                 }
                 (Contents::Tables(both), maintenance) => {

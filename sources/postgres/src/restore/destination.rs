@@ -21,7 +21,7 @@ pub(super) mod work_database;
 use crate::server::dsn::Dsn;
 use crate::server::identifier::literal;
 use crate::server::session::{Purpose, Session};
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_env::Env;
 use holdfast_types::Fault;
 
@@ -142,7 +142,7 @@ impl Target {
             "SELECT FROM pg_catalog.pg_database WHERE datname = {}",
             literal(name)
         );
-        Ok(!ask(session, "cannot list databases", &sql)
+        Ok(!query_rows(session, "cannot list databases", &sql)
             .await?
             .is_empty())
     }

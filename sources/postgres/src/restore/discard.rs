@@ -7,7 +7,7 @@ use crate::restore::{REPLACED, mark_in};
 use crate::schema::HIDDEN;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 
 const CONTEXT: &str = "cannot discard a restore";
 
@@ -23,7 +23,7 @@ impl Restorer {
         let hidden = format!(
             "SELECT datname FROM pg_catalog.pg_database WHERE starts_with(datname::text, {prefix})"
         );
-        let hidden = ask(&maintenance, CONTEXT, &hidden).await?;
+        let hidden = query_rows(&maintenance, CONTEXT, &hidden).await?;
         let hidden: Vec<String> = hidden.iter().map(|row| row.text(0)).collect();
         if hidden.iter().any(|name| mark_in(name).is_some()) {
             // A restore test creates only scratch databases. Drop as many as possible.
@@ -48,7 +48,7 @@ impl Restorer {
         // have created anything in the others.
         let databases = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND NOT datistemplate \
              AND has_database_privilege(oid, 'CONNECT') ORDER BY 1";
-        for row in ask(&maintenance, CONTEXT, databases).await? {
+        for row in query_rows(&maintenance, CONTEXT, databases).await? {
             self.discard_schemas(&row.text(0), &prefix).await?;
         }
         Ok(())
@@ -64,7 +64,7 @@ impl Restorer {
         let schemas = format!(
             "SELECT nspname FROM pg_catalog.pg_namespace WHERE starts_with(nspname::text, {prefix}) ORDER BY 1"
         );
-        let schemas = ask(&session, CONTEXT, &schemas).await?;
+        let schemas = query_rows(&session, CONTEXT, &schemas).await?;
         if schemas.is_empty() {
             return Ok(());
         }
@@ -96,7 +96,7 @@ async fn drop_tables(session: &Session, schemas: &[String]) -> Result<(), Fault>
         schemas.join(", ")
     );
     loop {
-        let tables = ask(session, CONTEXT, &some).await?;
+        let tables = query_rows(session, CONTEXT, &some).await?;
         if tables.is_empty() {
             return Ok(());
         }

@@ -153,7 +153,7 @@ impl Restorer {
         if restore.options.reads_rows() {
             let destination = Destination::New(new.clone());
             sum = self
-                .settle_rows(restore, database, &destination, &session, layer_reader)
+                .complete_rows(restore, database, &destination, &session, layer_reader)
                 .boxed()
                 .await?;
             if is_whole {
@@ -184,7 +184,7 @@ impl Restorer {
                 values.retain(|value| made.contains(&value.oid));
             }
             if !absent(new.marks(), &session).await?.is_empty() {
-                values = present(&session, values).await?;
+                values = keep_existing(&session, values).await?;
             }
             for refused in sequences::restore(&session, &values).await? {
                 reporter.problem(&refused, None)?;
@@ -226,7 +226,7 @@ impl Restorer {
         if restore.options.reads_rows() {
             let destination = Destination::Existing(tables.clone());
             sum = self
-                .settle_rows(restore, database, &destination, &session, layer_reader)
+                .complete_rows(restore, database, &destination, &session, layer_reader)
                 .boxed()
                 .await?;
         }
@@ -244,7 +244,7 @@ impl Restorer {
 
     /// Loads the parts that were postponed, or that a server crash took from unlogged tables. Then
     /// compares the loaded sums with the backup's, and the target's contents with the sums.
-    async fn settle_rows(
+    async fn complete_rows(
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
@@ -384,7 +384,7 @@ async fn check_no_crash(session: Session) -> Result<(), Fault> {
 }
 
 /// Keeps the values whose sequences exist. Those of a missing extension or table may not.
-async fn present(
+async fn keep_existing(
     session: &Session,
     values: Vec<SequenceValue>,
 ) -> Result<Vec<SequenceValue>, Fault> {

@@ -186,7 +186,7 @@ impl Restorer {
     ) -> Result<(), Fault> {
         let parts = (range, on_rejection);
         let loaded = self.load_parts(restore, database, relation, parts, layer_reader, progress);
-        self.put_checks_off(
+        self.defer_checks(
             restore,
             database,
             Some(relation.layout.oid),
@@ -198,7 +198,7 @@ impl Restorer {
 
     /// If a check constraint rejected a row, defers all checks and returns a retryable error.
     /// `table` is `None` for groups of small tables.
-    pub(super) async fn put_checks_off(
+    pub(super) async fn defer_checks(
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
@@ -211,7 +211,7 @@ impl Restorer {
                 let destination = self.destination(restore, database).await?;
                 let table = table.map_or(0, |oid| oid.0);
                 let load = format!("{table}/{:x}", range.start);
-                Err(if destination.put_checks_off(&load).await? {
+                Err(if destination.defer_checks(&load).await? {
                     Fault::unavailable(format!(
                         "retrying without check constraints: {}",
                         fault.message
@@ -261,7 +261,9 @@ impl Restorer {
                 continue;
             }
             let done = loader.base(number, layer, object, changed.as_ref()).await?;
-            loader.tell(progress, bound(0, number + 1), done).await?;
+            loader
+                .report_progress(progress, bound(0, number + 1), done)
+                .await?;
         }
         if let Some(changed) = changed
             && covered.changed.0 < covered.changed.1
@@ -315,7 +317,7 @@ pub(super) async fn parts_of(
 }
 
 impl PartLoader<'_> {
-    async fn tell(
+    async fn report_progress(
         &self,
         progress: &mut dyn LoadProgress,
         upto: Bytes,
@@ -424,7 +426,8 @@ impl PartLoader<'_> {
                 let outcome = self.part(&part, rows.boxed(), &sum).await?;
                 let read = lock(&sum).bytes.0;
                 let done = loaded(outcome, read, &sum);
-                self.tell(progress, bound(1, number + 1), done).await?;
+                self.report_progress(progress, bound(1, number + 1), done)
+                    .await?;
             }
             // Skip the rows that were loaded earlier or precede the range.
             while self.batch(&parts, &sum).await?.rows > 0 {}

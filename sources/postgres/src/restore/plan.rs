@@ -36,7 +36,7 @@ use crate::server::session::Session;
 
 pub use database::RestoredDatabase;
 pub use finding::{Finding, Level};
-pub(crate) use finding::{MISSING_ROLE, listed, overrule};
+pub(crate) use finding::{MISSING_ROLE, join_names, merge_findings};
 pub(crate) use globals::plan_globals;
 pub use missing_roles::spare_missing_roles;
 pub(crate) use rights::statements;
@@ -161,7 +161,7 @@ impl Restorer {
                 Err(fault) => return Err(fault),
             };
             let twins = twins(selected, &mut taken);
-            overrule(&mut findings, twins);
+            merge_findings(&mut findings, twins);
             findings.extend(short_lived_partitions::findings(selected)?);
             plan.add(Some(&selected.name), findings);
         }
@@ -212,15 +212,15 @@ impl Restorer {
             let why = "a restored table depends on it";
             let help = "restore that table too, skip foreign keys to it with skip_missing_foreign_keys, or restore its sequences without it with skip_missing_sequence_owners";
             let others = others.map(|entry| Finding::blocks(entry.display_name(), why, help));
-            overrule(&mut findings, others);
+            merge_findings(&mut findings, others);
         }
-        overrule(&mut findings, definitions.differences.iter().cloned());
-        overrule(&mut findings, selected.without.findings());
-        overrule(&mut findings, lone_parents(selected, definitions));
-        overrule(&mut findings, lone_children(selected, definitions));
-        overrule(&mut findings, subscriptions(definitions));
+        merge_findings(&mut findings, definitions.differences.iter().cloned());
+        merge_findings(&mut findings, selected.without.findings());
+        merge_findings(&mut findings, lone_parents(selected, definitions));
+        merge_findings(&mut findings, lone_children(selected, definitions));
+        merge_findings(&mut findings, subscriptions(definitions));
         let patterns = patterns::findings(restore, selected, definitions)?;
-        overrule(&mut findings, patterns);
+        merge_findings(&mut findings, patterns);
         Ok((contents, findings))
     }
 }
@@ -371,7 +371,7 @@ async fn of_large_objects(
         BTreeSet::new()
     };
     owners.retain(|owner| !target.roles.contains(owner));
-    let owners = listed(&owners);
+    let owners = join_names(&owners);
     Ok(Some(if owners.is_empty() {
         Finding::restored(object)
     } else if restore.options.skip_missing_roles {

@@ -59,21 +59,21 @@ impl RestoreProgress for RestoreReporter {
         self.notes.add(format!("database {database}: {text}"));
     }
 
-    fn problem(&self, what: &str, mend: Option<&str>) -> Result<(), Fault> {
+    fn problem(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault> {
         if !lock(&self.problems).insert(what.to_owned()) {
             return Ok(());
         }
         let database = self.database.escape_debug();
         self.notes
-            .problem(format!("database {database}: {what}"), mend)
+            .problem(format!("database {database}: {what}"), remedy)
     }
 
-    fn difference(&self, what: &str, mend: Option<&str>) -> Result<(), Fault> {
+    fn difference(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault> {
         if !lock(&self.problems).insert(what.to_owned()) {
             return Ok(());
         }
         let database = self.database.escape_debug();
         self.notes
-            .difference(format!("database {database}: {what}"), mend)
+            .difference(format!("database {database}: {what}"), remedy)
     }
 }

@@ -28,7 +28,7 @@ use crate::layer::catalog::RelationEntry;
 use crate::layer::lineage::{Lineage, read_all};
 use crate::layer::scratch_dirs::ScratchDirs;
 use crate::restore::{StagedTable, TableRestore};
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 
 pub(crate) use crate::layer::lineage::{Base, BaseObject, LayerCatalog, broken};
 
@@ -58,7 +58,7 @@ pub(crate) struct SelectedDatabase {
     /// The database's layers, oldest first.
     pub(crate) layers: Vec<LayerCatalog>,
     /// The commits before this LSN are restored. `None` restores all.
-    pub(crate) upto: Option<Lsn>,
+    pub(crate) upto: Option<WalPosition>,
     /// The changes of the last layer, if that stands for the collected log.
     pub(crate) log: Option<LoggedState>,
     /// The database's name on the target.
@@ -132,7 +132,7 @@ impl SelectedDatabase {
     }
 
     /// Returns the restore point if it lies inside the layer at `place`.
-    pub(crate) fn history_of(&self, place: usize) -> Option<Lsn> {
+    pub(crate) fn history_of(&self, place: usize) -> Option<WalPosition> {
         self.upto.filter(|_| place + 1 == self.layers.len())
     }
 

@@ -35,11 +35,15 @@ pub(crate) fn covered(
         }
     }
     let parent_of = |oid: &Oid| partitions.get(oid).copied();
-    let comes_along = |partition: &&Oid| {
+    let is_only_a_partition = |partition: &&Oid| {
         let mut parents = std::iter::successors(parent_of(partition), parent_of);
         parents.any(|parent| covered.contains(&parent))
     };
-    let along: Vec<Oid> = partitions.keys().filter(comes_along).copied().collect();
+    let along: Vec<Oid> = partitions
+        .keys()
+        .filter(is_only_a_partition)
+        .copied()
+        .collect();
     covered.extend(along);
     covered
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use crate::server::identifier::quote;
 use crate::server::layout::Oid;
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 
 /// An object with an expression that uses non-built-in operators or functions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,14 +138,14 @@ pub async fn capture(session: &Session) -> Result<Vec<Expression>, Fault> {
     const WHAT: &str = "cannot list the objects that expressions use";
     // Planning the whole statement takes much longer than this check.
     let any = format!("SELECT 1 {DEPENDENCIES} LIMIT 1");
-    if ask(session, WHAT, &any).await?.is_empty() {
+    if query_rows(session, WHAT, &any).await?.is_empty() {
         return Ok(Vec::new());
     }
     let columns = format!(
         "d.classid::pg_catalog.oid, d.objid, t.home_class::pg_catalog.oid, t.home, u.uses, u.schemas, {OWNERS_PATH}"
     );
     let sql = statement(session.info().major(), &columns, "");
-    let rows = ask(session, WHAT, &sql).await?;
+    let rows = query_rows(session, WHAT, &sql).await?;
     let expression = |row: &crate::server::text_row::TextRow| {
         Ok(Expression {
             catalog: row.oid(0)?,
@@ -194,7 +194,7 @@ pub(crate) async fn uses_in_current_transaction(
 
 async fn all_uses(session: &Session, sql: &str) -> Result<BTreeSet<String>, Fault> {
     let mut uses = BTreeSet::new();
-    for row in ask(session, "cannot read the dependencies of an object", sql).await? {
+    for row in query_rows(session, "cannot read the dependencies of an object", sql).await? {
         uses.extend(row.list(0)?);
     }
     Ok(uses)

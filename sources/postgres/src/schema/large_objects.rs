@@ -4,7 +4,7 @@
 use crate::schema::globals::Grant;
 use crate::server::layout::Oid;
 use crate::server::session::{Session, fault as session_fault};
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use holdfast_types::Fault;
@@ -64,7 +64,7 @@ pub async fn list(session: &Session, after: Oid, limit: u32) -> Result<Vec<Large
          FROM pg_catalog.pg_largeobject_metadata WHERE oid > {after} ORDER BY oid LIMIT {limit}"
     );
     let mut objects = Vec::new();
-    for row in ask(session, "cannot list large objects", &sql).await? {
+    for row in query_rows(session, "cannot list large objects", &sql).await? {
         let oid = row.oid(0)?;
         let grants = if row.flag(2) {
             Some(rights(session, oid).await?)
@@ -86,7 +86,7 @@ async fn rights(session: &Session, oid: Oid) -> Result<Vec<Grant>, Fault> {
         "SELECT CASE x.grantee WHEN 0 THEN NULL ELSE pg_get_userbyid(x.grantee) END, x.privilege_type, x.is_grantable \
          FROM pg_catalog.pg_largeobject_metadata AS m, aclexplode(m.lomacl) AS x WHERE m.oid = {oid} ORDER BY 1, 2, 3"
     );
-    let rows = ask(session, "cannot read privileges on large objects", &sql).await?;
+    let rows = query_rows(session, "cannot read privileges on large objects", &sql).await?;
     Ok(rows
         .into_iter()
         .map(|row| Grant {
@@ -103,7 +103,7 @@ async fn rights(session: &Session, oid: Oid) -> Result<Vec<Grant>, Fault> {
 /// # Errors
 /// The query fails.
 pub async fn can_read_pages(session: &Session) -> Result<bool, Fault> {
-    let rows = ask(
+    let rows = query_rows(
         session,
         "cannot read privileges",
         "SELECT has_table_privilege('pg_catalog.pg_largeobject', 'SELECT')",

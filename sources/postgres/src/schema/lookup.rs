@@ -112,7 +112,7 @@ impl Lookups {
     ) -> Self {
         let has_operators =
             |entry: &Entry| entry.kind() == Kind::Extension || entry.label == "OPERATOR";
-        let (objects, running) = known(archive, expressions.unwrap_or_default());
+        let (objects, running) = assign_expressions(archive, expressions.unwrap_or_default());
         Self {
             application: application_path(facts),
             objects: expressions.map(|_| objects),
@@ -187,7 +187,7 @@ fn runs_functions(entry: &Entry) -> bool {
 
 /// Assigns each expression to its own entry, or to the table, view, type or function that contains
 /// it. Also returns, for each such container, the search path under which all its functions run.
-fn known(
+fn assign_expressions(
     archive: &Archive,
     expressions: &[Expression],
 ) -> (BTreeMap<EntryId, ExpressionUses>, BTreeMap<EntryId, String>) {

@@ -4,7 +4,7 @@ use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 
 /// A materialised view at the source.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ impl MaterializedView {
     /// # Errors
     /// The query fails.
     pub async fn capture(session: &Session) -> Result<Vec<Self>, Fault> {
-        let rows = ask(
+        let rows = query_rows(
             session,
             "cannot list materialized views",
             "SELECT n.nspname, c.relname, c.relispopulated FROM pg_catalog.pg_class AS c \

@@ -72,7 +72,7 @@ pub struct Step {
     /// Whether the object receives rows, or is needed by one that does.
     pub holds_rows: bool,
     /// The SQL for creating the object manually, if it differs from the statements.
-    pub mend: Option<String>,
+    pub remedy: Option<String>,
     /// The fallback for objects that can be assigned only to a superuser: create the object, then
     /// set its owner directly.
     pub ownership: Option<Ownership>,
@@ -81,8 +81,8 @@ pub struct Step {
 impl Step {
     /// Returns the SQL for creating the object manually, on one line.
     #[must_use]
-    pub fn mend(&self) -> String {
-        let sql = self.mend.as_deref().unwrap_or(&self.sql);
+    pub fn manual_sql(&self) -> String {
+        let sql = self.remedy.as_deref().unwrap_or(&self.sql);
         let lines = sql.lines().filter(|line| !line.starts_with("SET LOCAL "));
         let lines: Vec<&str> = lines.map(str::trim).filter(|it| !it.is_empty()).collect();
         let line = lines.join(" ");
@@ -286,7 +286,7 @@ fn index(entry: &Entry, tables: &BTreeMap<EntryId, &Entry>, options: &PlanOption
             constraint,
         }) => IndexStep {
             step: Step {
-                mend: Some(whole.sql.clone()),
+                remedy: Some(whole.sql.clone()),
                 ..step(entry, options, "/index", &format!("{index};"))
             },
             table: Some(table),
@@ -327,8 +327,8 @@ fn ordered(entry: &Entry, options: &PlanOptions) -> OrderedStep {
 }
 
 /// Returns the SQL for creating an entry manually, on one line.
-pub(crate) fn mend(entry: &Entry, options: &PlanOptions) -> String {
-    step(entry, options, "", &entry.definition).mend()
+pub(crate) fn manual_sql(entry: &Entry, options: &PlanOptions) -> String {
+    step(entry, options, "", &entry.definition).manual_sql()
 }
 
 /// Builds the step for an entry: the settings that pg_restore would apply, the definition and the
@@ -382,7 +382,7 @@ fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> S
         sql: text::as_sent(sql),
         lookup: options.lookups.lookup(entry, definition),
         holds_rows: false,
-        mend: may_hold_passwords.then(|| SEE_BACKUP.to_owned()),
+        remedy: may_hold_passwords.then(|| SEE_BACKUP.to_owned()),
         ownership,
     }
 }
@@ -422,20 +422,20 @@ mod tests {
 
     #[test]
     fn statements_that_may_hold_a_password_are_not_shown() {
-        let mend = |sql: &str| {
+        let manual_sql = |sql: &str| {
             let sql = sql.to_owned();
             let step = Step {
                 sql,
                 ..Step::default()
             };
-            step.mend()
+            step.manual_sql()
         };
         assert_eq!(
-            mend("CREATE VIEW v AS\n SELECT 1;"),
+            manual_sql("CREATE VIEW v AS\n SELECT 1;"),
             "CREATE VIEW v AS SELECT 1;"
         );
         let remote = "CREATE VIEW v AS SELECT dblink('host=a Password=b');";
-        assert_eq!(mend(remote), SEE_BACKUP);
+        assert_eq!(manual_sql(remote), SEE_BACKUP);
     }
 
     #[test]

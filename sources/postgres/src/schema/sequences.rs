@@ -4,7 +4,7 @@
 use crate::server::identifier::{literal, qualified, quote};
 use crate::server::layout::Oid;
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 
@@ -116,7 +116,7 @@ ORDER BY c.oid";
 /// # Errors
 /// Any server error.
 pub async fn list(session: &Session) -> Result<Vec<SequenceFacts>, Fault> {
-    let rows = ask(session, "cannot list sequences", SEQUENCES).await?;
+    let rows = query_rows(session, "cannot list sequences", SEQUENCES).await?;
     let facts = |row: &crate::server::text_row::TextRow| {
         let value = SequenceValue {
             oid: row.oid(0)?,
@@ -188,7 +188,7 @@ async fn read(session: &Session, sequences: &mut [SequenceValue]) -> Result<(), 
             )
         })
         .collect();
-    for row in ask(session, "cannot read sequences", &sql.join(" UNION ALL ")).await? {
+    for row in query_rows(session, "cannot read sequences", &sql.join(" UNION ALL ")).await? {
         if let Some(sequence) = sequences.get_mut(row.number::<usize>(0)?) {
             sequence.last_value = row.number(1)?;
             sequence.is_called = row.flag(2);

@@ -17,9 +17,9 @@ use std::str::FromStr;
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 #[serde(transparent)]
-pub struct Lsn(pub u64);
+pub struct WalPosition(pub u64);
 
-impl Lsn {
+impl WalPosition {
     /// The position before all others. PostgreSQL calls it "invalid".
     pub const ZERO: Self = Self(0);
 
@@ -36,7 +36,7 @@ impl Lsn {
     }
 }
 
-impl fmt::Display for Lsn {
+impl fmt::Display for WalPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:X}/{:X}", self.0 >> 32, self.0 & 0xFFFF_FFFF)
     }
@@ -54,7 +54,7 @@ impl fmt::Display for ParseLsnError {
 
 impl std::error::Error for ParseLsnError {}
 
-impl FromStr for Lsn {
+impl FromStr for WalPosition {
     type Err = ParseLsnError;
 
     fn from_str(text: &str) -> Result<Self, ParseLsnError> {
@@ -302,7 +302,7 @@ mod tests {
     proptest! {
         #[test]
         fn positions_print_so_that_they_can_be_read_back(position: u64) {
-            prop_assert_eq!(Lsn(position).to_string().parse(), Ok(Lsn(position)));
+            prop_assert_eq!(WalPosition(position).to_string().parse(), Ok(WalPosition(position)));
         }
     }
 
@@ -320,8 +320,8 @@ mod tests {
             "100000000/0",
             "0/100000000",
         ] {
-            assert_eq!(text.parse::<Lsn>(), Err(ParseLsnError), "{text}");
+            assert_eq!(text.parse::<WalPosition>(), Err(ParseLsnError), "{text}");
         }
-        assert_eq!("16/B374D848".parse(), Ok(Lsn(0x16_B374_D848)));
+        assert_eq!("16/B374D848".parse(), Ok(WalPosition(0x16_B374_D848)));
     }
 }

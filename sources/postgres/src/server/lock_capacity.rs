@@ -3,7 +3,7 @@
 use holdfast_types::{ErrorCode, Fault};
 
 use crate::server::session::{Session, sql_state};
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 
 /// The SQLSTATE for exhausted memory, which usually means the lock table.
 const OUT_OF_MEMORY: &str = "53200";
@@ -29,7 +29,7 @@ impl LockCapacity {
         const SETTINGS: &str = "SELECT pg_catalog.current_setting('max_locks_per_transaction')::int8,
             (SELECT pg_catalog.sum(pg_catalog.current_setting(name)::int8)::int8 FROM pg_catalog.unnest(ARRAY['max_connections',
                 'max_prepared_transactions', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders']) AS name)";
-        let rows = ask(session, "cannot read the size of the lock table", SETTINGS).await?;
+        let rows = query_rows(session, "cannot read the size of the lock table", SETTINGS).await?;
         let number = |column| rows.first().map_or(Ok(0), |row| row.number::<i64>(column));
         let (locks, transactions) = (number(0)?, number(1)?);
         Ok(Self {
@@ -39,7 +39,7 @@ impl LockCapacity {
     }
 
     /// Returns the statement that raises the capacity to `locks`, plus a margin for other sessions.
-    pub(crate) fn mend(&self, locks: i64) -> String {
+    pub(crate) fn raise_statement(&self, locks: i64) -> String {
         let needed = (locks / self.transactions.max(1)).saturating_mul(5) / 4 + 1;
         format!("ALTER SYSTEM SET {SETTING} = {needed}; -- and restart the server")
     }
@@ -53,7 +53,7 @@ impl LockCapacity {
         let locks = own.max(self.locks).saturating_mul(2);
         let what =
             "all tables are locked at once, and the server's lock table is too small for that";
-        let fault = fault.context(what).hint(self.mend(locks));
+        let fault = fault.context(what).hint(self.raise_statement(locks));
         if own.saturating_mul(2) > self.locks {
             Fault {
                 code: ErrorCode::FailedPrecondition,

@@ -10,7 +10,7 @@ pub use decode::decode;
 use bytes::Bytes;
 use std::fmt;
 
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 
 /// One message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum Message {
     /// A transaction begins.
     Begin {
         /// The LSN of the commit record.
-        commit: Lsn,
+        commit: WalPosition,
         /// The commit time by the server's clock, in microseconds since 2000-01-01T00:00:00Z.
         time: i64,
         /// The low 32 bits of the top-level transaction's id.
@@ -27,16 +27,16 @@ pub enum Message {
     /// A transaction ends.
     Commit {
         /// The LSN of the commit record.
-        commit: Lsn,
+        commit: WalPosition,
         /// The LSN at which the commit record ends.
-        end: Lsn,
+        end: WalPosition,
         /// The commit time, as in `Begin`.
         time: i64,
     },
     /// The transaction was replayed from a replication origin.
     Origin {
         /// The LSN of the commit record at the origin.
-        commit: Lsn,
+        commit: WalPosition,
         /// The origin's name on this server.
         name: Bytes,
     },
@@ -89,7 +89,7 @@ pub enum Message {
         /// Whether the message is part of its transaction.
         transactional: bool,
         /// The message's LSN.
-        lsn: Lsn,
+        lsn: WalPosition,
         /// The prefix that identifies the kind of message.
         prefix: Bytes,
         /// The message's content.

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::server::dsn::Dsn;
 use crate::server::identifier::quote;
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 pub use stream::{LogStream, StreamEvent};
 use wire::{BackendKey, Wire};
 
@@ -35,7 +35,7 @@ pub struct SystemIdentity {
     /// The timeline, which changes with every promotion.
     pub timeline: u32,
     /// The end of the flushed WAL.
-    pub flushed: Lsn,
+    pub flushed: WalPosition,
 }
 
 /// A newly created slot, with the snapshot of its consistent point.
@@ -43,7 +43,7 @@ pub struct SystemIdentity {
 pub struct CreatedSlot {
     /// The slot yields the transactions that commit at or after this LSN. The snapshot contains all
     /// others.
-    pub consistent_point: Lsn,
+    pub consistent_point: WalPosition,
     /// The exported snapshot. It can be imported until the connection runs another command or
     /// closes.
     pub snapshot: String,

@@ -129,7 +129,7 @@ impl Session {
             info: ServerInfo::default(),
             escapes_literals: false,
         };
-        session.info = server_info::ask(&session)
+        session.info = server_info::read_server_info(&session)
             .await
             .map_err(|fault| fault.context(dsn))?;
         pinned_settings::pin(&mut session, purpose)

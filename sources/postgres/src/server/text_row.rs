@@ -65,7 +65,7 @@ impl TextRow {
 ///
 /// # Errors
 /// Any server error, prefixed with `context`.
-pub(crate) async fn ask(
+pub(crate) async fn query_rows(
     session: &Session,
     context: &str,
     sql: &str,
@@ -73,10 +73,10 @@ pub(crate) async fn ask(
     ask_within(STATEMENT_DEADLINE, session, context, sql).await
 }
 
-/// Like [`ask`], for a query that may take longer.
+/// Like [`query_rows`], for a query that may take longer.
 ///
 /// # Errors
-/// As [`ask`].
+/// As [`query_rows`].
 pub(crate) async fn ask_within(
     deadline: Duration,
     session: &Session,

@@ -128,7 +128,7 @@ const LOCAL: [ParameterSpec; 1] = [plain(name::LOCALITY)];
 /// The minimum similarity at which a known name is suggested for a misspelt one.
 const NEAR: f64 = 0.75;
 
-fn known(scheme: Scheme) -> &'static [ParameterSpec] {
+fn parameters_of(scheme: Scheme) -> &'static [ParameterSpec] {
     match scheme {
         Scheme::S3 => &S3,
         Scheme::Google => &GOOGLE,
@@ -158,7 +158,10 @@ impl Parameters {
                 name::MODEL_LOCALITY => name::LOCALITY,
                 other => other,
             };
-            let Some(known) = known(scheme).iter().find(|known| known.name == spelled) else {
+            let Some(known) = parameters_of(scheme)
+                .iter()
+                .find(|known| known.name == spelled)
+            else {
                 return Err(unknown(scheme, &given));
             };
             let value = if known.has_plus {
@@ -338,7 +341,7 @@ impl fmt::Debug for Parameters {
 }
 
 fn is(scheme: Scheme, name: &str, what: impl Fn(&ParameterSpec) -> bool) -> bool {
-    known(scheme)
+    parameters_of(scheme)
         .iter()
         .any(|known| known.name == name && what(known))
 }
@@ -348,7 +351,7 @@ pub(crate) fn invalid(message: String) -> Fault {
 }
 
 fn unknown(scheme: Scheme, given: &str) -> Fault {
-    let names = known(scheme).iter().map(|known| known.name);
+    let names = parameters_of(scheme).iter().map(|known| known.name);
     let nearness = |name: &str| strsim::jaro_winkler(&given.to_uppercase(), name);
     let nearest = names
         .clone()

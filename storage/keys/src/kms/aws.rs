@@ -218,7 +218,7 @@ impl Aws {
             sign(&mut request, &credential, "kms", &self.key.region)?;
             Ok(request)
         };
-        self.kms_client.ask(&label, &AWS_KMS, make).await
+        self.kms_client.send_request(&label, &AWS_KMS, make).await
     }
 }
 

@@ -14,7 +14,7 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 use super::error_tables::{AZURE_LOGIN, AZURE_MACHINE, AZURE_VAULT, ErrorClass};
-use super::exchange::{KmsClient, KmsEnvironment, form, refused, request};
+use super::exchange::{KmsClient, KmsEnvironment, encode_form, refused, request};
 use super::parameters::{Parameters, invalid};
 use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
@@ -185,7 +185,7 @@ impl Azure {
                 let headers = [("metadata", "true")];
                 let make = || request(Method::GET, &uri, &headers, String::new());
                 self.login_client
-                    .ask(
+                    .send_request(
                         "the identity of the coordinator's machine",
                         &AZURE_MACHINE,
                         make,
@@ -199,7 +199,7 @@ impl Azure {
             } => {
                 let uri = format!("{}/{tenant}/oauth2/v2.0/token", self.key.login_address);
                 let scope = format!("{resource}/.default");
-                let body = form(&[
+                let body = encode_form(&[
                     ("grant_type", "client_credentials"),
                     ("client_id", client),
                     ("client_secret", secret.expose()),
@@ -207,7 +207,9 @@ impl Azure {
                 ]);
                 let headers = [("content-type", "application/x-www-form-urlencoded")];
                 let make = || request(Method::POST, &uri, &headers, body.as_str().to_owned());
-                self.login_client.ask(&label, &AZURE_LOGIN, make).await?
+                self.login_client
+                    .send_request(&label, &AZURE_LOGIN, make)
+                    .await?
             }
         };
         if !response.is_success() {
@@ -234,7 +236,9 @@ impl Azure {
             ];
             request(Method::POST, &uri, &headers, body.as_str().to_owned())
         };
-        self.kms_client.ask(&key.label(), &AZURE_VAULT, make).await
+        self.kms_client
+            .send_request(&key.label(), &AZURE_VAULT, make)
+            .await
     }
 
     fn value(&self, response: &KmsResponse) -> Result<Zeroizing<Vec<u8>>, Fault> {

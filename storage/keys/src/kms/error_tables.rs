@@ -58,7 +58,7 @@ pub(super) const AWS_KMS: ErrorTable = ErrorTable {
 
 /// AWS STS: XML with a `Code`.
 pub(super) const AWS_STS: ErrorTable = ErrorTable {
-    code: KmsResponse::words,
+    code: KmsResponse::describe,
     rows: &[
         (400, "<Code>Throttling", ErrorClass::Busy),
         (400, "<Code>IDPCommunicationError", ErrorClass::Busy),
@@ -107,7 +107,7 @@ pub(super) const AZURE_MACHINE: ErrorTable = ErrorTable {
 /// Vault and OpenBao: messages that vary between versions, and custom statuses. 412 means that a
 /// node has not yet seen a recent write; 472 and 473 mean a standby node.
 pub(super) const VAULT: ErrorTable = ErrorTable {
-    code: KmsResponse::words,
+    code: KmsResponse::describe,
     rows: &[
         (400, "authentication failed", ErrorClass::NotMine),
         (400, "invalid ciphertext", ErrorClass::NotMine),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_http_says_holds_for_all() {
+    fn http_statuses_mean_the_same_for_every_service() {
         for answers in [
             &AWS_KMS,
             &AWS_STS,

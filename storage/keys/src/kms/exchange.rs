@@ -121,7 +121,7 @@ impl fmt::Debug for KmsClient {
 impl KmsClient {
     /// Sends a request, and retries if there is no response or a transient error. Calls `request`
     /// for each attempt.
-    pub(super) async fn ask(
+    pub(super) async fn send_request(
         &self,
         who: &str,
         error_table: &ErrorTable,
@@ -139,7 +139,7 @@ impl KmsClient {
                 Ok(answer) if error_table.meaning(&answer) != ErrorClass::Busy => {
                     return Ok(answer);
                 }
-                Ok(answer) => format!("it responded with {} {}", answer.status, answer.words()),
+                Ok(answer) => format!("it responded with {} {}", answer.status, answer.describe()),
                 Err(error) => match policy_error(&*error) {
                     Some(fault) => return Err(fault.context(who)),
                     None => chain(&*error),
@@ -229,13 +229,13 @@ pub(super) fn refused(
     Fault::precondition(format!(
         "{who} refused to {what}: {} {}",
         answer.status,
-        answer.words()
+        answer.describe()
     ))
     .hint(hint)
 }
 
 /// Encodes a form body, in a string that is zeroed on drop.
-pub(crate) fn form(fields: &[(&str, &str)]) -> Zeroizing<String> {
+pub(crate) fn encode_form(fields: &[(&str, &str)]) -> Zeroizing<String> {
     let mut form = Serializer::new(String::new());
     form.extend_pairs(fields);
     Zeroizing::new(form.finish())

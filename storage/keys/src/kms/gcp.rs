@@ -194,7 +194,9 @@ impl Gcp {
             ];
             request(Method::POST, &uri, &headers, body.as_str().to_owned())
         };
-        self.kms_client.ask(&self.label(), &GOOGLE_KMS, make).await
+        self.kms_client
+            .send_request(&self.label(), &GOOGLE_KMS, make)
+            .await
     }
 }
 

@@ -36,7 +36,7 @@ impl KmsResponse {
     }
 
     /// Returns the body as one truncated line, for error messages.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let text = String::from_utf8_lossy(&self.body);
         let kms_client: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
         kms_client

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::aws_signature::sign;
 use super::error_tables::AWS_STS;
-use super::exchange::{KmsClient, form, refused, request};
+use super::exchange::{KmsClient, encode_form, refused, request};
 use super::parameters::invalid;
 
 /// The duration of a session, in seconds: the shortest that AWS allows.
@@ -28,7 +28,7 @@ pub(super) async fn assume(
     credential: &AwsCredential,
     role: &AwsRole,
 ) -> Result<Arc<AwsCredential>, Fault> {
-    let body = form(&role.request_fields(SESSION));
+    let body = encode_form(&role.request_fields(SESSION));
     let who = format!("AWS STS for {}", role.arn);
     let make = || {
         let headers = [("content-type", "application/x-www-form-urlencoded")];
@@ -41,7 +41,7 @@ pub(super) async fn assume(
         sign(&mut request, credential, "sts", region)?;
         Ok(request)
     };
-    let answer = kms_client.ask(&who, &AWS_STS, make).await?;
+    let answer = kms_client.send_request(&who, &AWS_STS, make).await?;
     if !answer.is_success() {
         return Err(refused(&who, "assume a role", &AWS_STS, &answer));
     }

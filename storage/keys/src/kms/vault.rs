@@ -266,7 +266,9 @@ impl Vault {
             let address = self.key.address(path);
             request(Method::POST, &address, &headers, body.as_str().to_owned())
         };
-        self.kms_client.ask(&self.key.label(), &VAULT, make).await
+        self.kms_client
+            .send_request(&self.key.label(), &VAULT, make)
+            .await
     }
 
     async fn call(&self, action: &str, body: &serde_json::Value) -> Result<KmsResponse, Fault> {

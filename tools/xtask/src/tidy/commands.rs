@@ -157,12 +157,12 @@ impl Oracle {
         let path = &self.path;
         self.helps
             .entry(command.to_vec())
-            .or_insert_with(|| ask(path, command))
+            .or_insert_with(|| read_help(path, command))
             .clone()
     }
 }
 
-fn ask(path: &Path, command: &[String]) -> Option<String> {
+fn read_help(path: &Path, command: &[String]) -> Option<String> {
     let output = Command::new(path)
         .args(command)
         .arg("--help")

@@ -18,14 +18,14 @@ pub(crate) async fn definitions(
     member: u32,
 ) -> Result<Bytes, Fault> {
     let layer_reader = open_without_job(shared, spec, member).await?;
-    Ok(listed(
+    Ok(encode_definitions(
         source.definitions(&layer_reader).await?,
         CHECK_BYTES,
     ))
 }
 
 /// Encodes as many leading definitions as fit into about `max_bytes` bytes.
-fn listed(objects: Vec<ObjectDefinition>, max_bytes: usize) -> Bytes {
+fn encode_definitions(objects: Vec<ObjectDefinition>, max_bytes: usize) -> Bytes {
     let count = objects.len();
     let mut remaining = max_bytes;
     let fits = |object: &ObjectDefinition| {
@@ -55,9 +55,9 @@ mod tests {
         let read = |bytes: &Bytes| -> Definitions {
             holdfast_proto::from_json(bytes, "definitions").expect("legible")
         };
-        let all = read(&listed(objects.clone(), 1 << 20));
+        let all = read(&encode_definitions(objects.clone(), 1 << 20));
         assert_eq!((all.objects.len(), all.left_out), (50, 0));
-        let short = listed(objects, 3000);
+        let short = encode_definitions(objects, 3000);
         assert!(short.len() < 3100, "{} bytes", short.len());
         let short = read(&short);
         assert_eq!(short.objects.len() as u64 + short.left_out, 50);

@@ -207,7 +207,10 @@ impl LayerReader for JobLayerReader {
             let layer_member = layer_reader
                 .layers
                 .layer_member(layer, &layer_reader.member)?;
-            let objects = layer_reader.layers.named(layer_member, &names).await?;
+            let objects = layer_reader
+                .layers
+                .find_objects(layer_member, &names)
+                .await?;
             let (layers, path) = (&layer_reader.layers, layer_reader.path(layer));
             let merge = ObjectMerge::open(
                 layers,

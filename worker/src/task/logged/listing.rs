@@ -147,7 +147,7 @@ impl JobLayers {
     }
 
     /// Returns the named objects, in the order of `names`.
-    pub(super) async fn named(
+    pub(super) async fn find_objects(
         &self,
         layer_member: LayerMember,
         names: &[String],
@@ -170,7 +170,7 @@ impl JobLayers {
         layer_member: LayerMember,
         name: &str,
     ) -> Result<ObjectRef, Fault> {
-        let found = self.named(layer_member, &[name.to_owned()]).await?;
+        let found = self.find_objects(layer_member, &[name.to_owned()]).await?;
         found.into_iter().next().ok_or_else(|| not_listed(name))
     }
 

@@ -16,7 +16,7 @@ const NOTE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_NOTE_BYTES: usize = 600;
 
 /// Reports the notes added since the last call. No other report of the task may be in flight.
-pub(super) async fn tell(context: &TaskContext, notes: &Notes) -> Result<(), Halt> {
+pub(super) async fn send_notes(context: &TaskContext, notes: &Notes) -> Result<(), Halt> {
     let noted = notes.take_all();
     if noted.is_empty() {
         return Ok(());
@@ -52,15 +52,15 @@ pub(super) async fn noting<T>(
     let mut work = pin!(work);
     loop {
         match tokio::time::timeout(NOTE_POLL_INTERVAL, &mut work).await {
-            Ok(Ok(done)) => return tell(context, notes).await.map(|()| done),
+            Ok(Ok(done)) => return send_notes(context, notes).await.map(|()| done),
             Ok(Err(Halt::Failed(fault))) => {
-                tell(context, notes).await?;
+                send_notes(context, notes).await?;
                 return Err(Halt::Failed(fault));
             }
             Ok(Err(halt)) => return Err(halt),
             Err(_) if notes.is_empty() => {}
             Err(_) => {
-                tell(context, notes).await?;
+                send_notes(context, notes).await?;
                 context.activity.doing(doing);
             }
         }

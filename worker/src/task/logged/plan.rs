@@ -50,11 +50,14 @@ pub(super) async fn run(context: &TaskContext, spec: &BackupSpec, member: u32) -
     }
     // With several members, one may have none of the targets.
     if settling.is_empty() && !(backup.partial && others.is_empty()) {
-        return Err(broken(&name.to_string(), "has no database to finish"));
+        return Err(contract_error(
+            &name.to_string(),
+            "has no database to finish",
+        ));
     }
     for planned in &settling {
         if !planned.relation.name.is_database() {
-            return Err(broken(
+            return Err(contract_error(
                 &name.to_string(),
                 "finishes a relation that is not a database",
             ));
@@ -66,7 +69,7 @@ pub(super) async fn run(context: &TaskContext, spec: &BackupSpec, member: u32) -
     batches.finish().await
 }
 
-fn broken(member: &str, what: &str) -> Halt {
+fn contract_error(member: &str, what: &str) -> Halt {
     Halt::Failed(Fault::internal(format!(
         "the plan of member {member} {what}"
     )))

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 
 use super::misused;
-use super::notes::tell;
+use super::notes::send_notes;
 use crate::task::backup_span::note;
 use crate::task::context::TaskContext;
 use crate::task::frontier::{Frontier, SpanProgress};
@@ -36,7 +36,7 @@ impl SpanFailure {
     /// return, or if the gate is closed.
     pub(super) fn enter(&self, is_busy: bool, context: &TaskContext) -> Result<(), Fault> {
         if let Some(halt) = &*self.lock() {
-            return Err(told(halt));
+            return Err(halt_error(halt));
         }
         let admission = if is_busy {
             Err(misused("continued after abandoning a call"))
@@ -48,7 +48,7 @@ impl SpanFailure {
 
     /// Records why the span cannot continue, and returns the error for the source.
     pub(super) fn halted(&self, halt: Halt) -> Fault {
-        told(self.lock().get_or_insert(halt))
+        halt_error(self.lock().get_or_insert(halt))
     }
 }
 
@@ -141,7 +141,7 @@ impl Checkpoints {
             }
             self.rest.start = bound;
         }
-        if let Err(halt) = tell(&self.context, &self.notes).await {
+        if let Err(halt) = send_notes(&self.context, &self.notes).await {
             return Err(self.halted(halt));
         }
         let body = self.frontier.checkpoint(to, progress);
@@ -156,7 +156,7 @@ impl Checkpoints {
 
     /// Reports some of the relations that the span found. The rest go with the last checkpoint. Use
     /// it only inside a call.
-    pub(super) async fn held(&mut self, relations: Vec<Relation>) -> Result<(), Fault> {
+    pub(super) async fn report_relations(&mut self, relations: Vec<Relation>) -> Result<(), Fault> {
         let body = LeaseReportBody::Held { relations };
         let told = self.context.report(&self.reporter, body).await;
         told.map_err(|halt| self.halted(halt))
@@ -179,7 +179,7 @@ impl Checkpoints {
 }
 
 /// Converts a halt into the error that the source sees.
-fn told(halt: &Halt) -> Fault {
+fn halt_error(halt: &Halt) -> Fault {
     match halt {
         Halt::Failed(fault) => fault.clone(),
         Halt::Stopped | Halt::Dropped => {

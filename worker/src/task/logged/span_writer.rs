@@ -106,7 +106,9 @@ impl SpanWriter {
             batch.push(relation);
             if bytes >= HELD_BYTES {
                 bytes = 0;
-                self.checkpoints.held(std::mem::take(&mut batch)).await?;
+                self.checkpoints
+                    .report_relations(std::mem::take(&mut batch))
+                    .await?;
             }
         }
         progress.settled = Some(SettledDatabase {

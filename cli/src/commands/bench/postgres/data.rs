@@ -96,7 +96,7 @@ pub(super) async fn fill(
                 statements
             })
             .collect();
-        async move { server.ask(Some(database), &statements).await }
+        async move { server.run_sql(Some(database), &statements).await }
     });
     try_join_all(streams).await.map(drop)
 }
@@ -229,7 +229,7 @@ pub(super) async fn halves(
         let question = format!(
             "SELECT pg_relation_size('{name}') / current_setting('block_size')::bigint / 2"
         );
-        let middle = server.ask(Some(database), &[question]).await?;
+        let middle = server.run_sql(Some(database), &[question]).await?;
         let middle: u64 = middle.parse().map_err(|_| {
             Fault::internal(format!(
                 "psql returned an invalid page count for table {name}: {middle}"

@@ -122,7 +122,7 @@ pub(super) fn backup_program(
         format!("file://{}", bench.directory.join(collection).display()),
     );
     let state = state_directory(bench, collection).display().to_string();
-    let program = Program::own()?
+    let program = Program::of_holdfast()?
         .args(["backup", "--source", &url, "INTO", &into, "--json"])
         .args(["--database", database, "--state-dir", &state])
         .args(more);

@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::export::{backup, backup_program};
 use super::program::Program;
 use super::server::Server;
-use super::{Bench, broken, processor, size_of, with_bench};
+use super::{Bench, local_error, processor, size_of, with_bench};
 use crate::args::FollowBenchArgs;
 use crate::context::Context;
 use crate::exit::Exit;
@@ -110,7 +110,7 @@ async fn measure(
     server.sealed(filling).run().await?;
     // Without a key, the changes of this table would not be read.
     let key = "ALTER TABLE pgbench_history ADD id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY";
-    server.ask(Some(&database), &[key.to_owned()]).await?;
+    server.run_sql(Some(&database), &[key.to_owned()]).await?;
 
     let loading = Box::pin(load(bench, arguments, &database, protection));
     let mut figures = match protection {
@@ -120,7 +120,8 @@ async fn measure(
             loading.await?
         }
         Protection::ReceiveWal => {
-            std::fs::create_dir(&directory).map_err(|error| broken("make a directory", &error))?;
+            std::fs::create_dir(&directory)
+                .map_err(|error| local_error("make a directory", &error))?;
             let receiver = Program::new("pg_receivewal").args(["--synchronous", "-n", "-d", &url]);
             let receiver = server.sealed(receiver.args(["-D"]).args([&directory]));
             receiver
@@ -153,7 +154,7 @@ async fn wait_until(is_done: impl Fn() -> bool) -> Result<(), Fault> {
         }
     };
     let waited = tokio::time::timeout(PATIENCE, waiting).await;
-    waited.map_err(|error| broken("wait for the log", &error))
+    waited.map_err(|error| local_error("wait for the log", &error))
 }
 
 /// Runs the load once the log is being collected in `directory`, and measures that log.
@@ -191,9 +192,9 @@ async fn load(
 ) -> Result<LoadFigures, Fault> {
     let server = &bench.server;
     let number = async |sql: String| {
-        let answer = server.ask(Some(database), &[sql]).await?;
+        let answer = server.run_sql(Some(database), &[sql]).await?;
         let parsed = answer.parse::<u64>();
-        parsed.map_err(|error| broken("read a number from the server", &error))
+        parsed.map_err(|error| local_error("read a number from the server", &error))
     };
     let position = || number("SELECT pg_current_wal_lsn() - '0/0'".to_owned());
     let cpu = || bench.meter.postmaster.and_then(processor::of_server);

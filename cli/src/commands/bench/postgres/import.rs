@@ -34,7 +34,7 @@ pub(super) async fn rows(bench: &Bench<'_>) -> Result<Vec<Series>, Fault> {
         .iter()
         .flat_map(|table| table.without_keys())
         .collect();
-    bench.server.ask(Some(&bench.main), &statements).await?;
+    bench.server.run_sql(Some(&bench.main), &statements).await?;
     backup(bench, &bench.main, "bare", &[]).await?;
     let names = vec![
         "holdfast restore, tables without keys and indexes".to_owned(),
@@ -58,7 +58,7 @@ pub(super) async fn ours(
     removed(&state)?;
     let from = format!("file://{}", bench.directory.join(collection).display());
     let to = bench.server.address();
-    let program = Program::own()?
+    let program = Program::of_holdfast()?
         .args(["restore", "FROM", &from, "--to", to, "--json"])
         .args([
             "--database",
@@ -98,7 +98,7 @@ async fn raw(bench: &Bench<'_>) -> Result<Sample, Fault> {
         .iter()
         .map(|table| table.definition())
         .collect();
-    bench.server.ask(Some(&target), &definitions).await?;
+    bench.server.run_sql(Some(&target), &definitions).await?;
     let streams = (0..STREAMS as usize).map(|stream| {
         let copies = bench.tables.iter().map(|table| {
             let file = bench.directory.join(file_name(&table.name, stream));

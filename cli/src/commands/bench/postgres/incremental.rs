@@ -65,7 +65,7 @@ pub(super) async fn run(bench: &Bench<'_>, size: u64) -> Result<Chains, Fault> {
                 if !changes.is_empty() {
                     touch(bench, database, &changes).await?;
                     backup(bench, database, collection, &["--append"]).await?;
-                    bench.server.ask(Some(database), &changes).await?;
+                    bench.server.run_sql(Some(database), &changes).await?;
                 }
                 let sample = backup(bench, database, collection, &["--append"]).await?;
                 if database == small {
@@ -91,8 +91,12 @@ pub(super) async fn run(bench: &Bench<'_>, size: u64) -> Result<Chains, Fault> {
 async fn touch(bench: &Bench<'_>, database: &str, changes: &[String]) -> Result<(), Fault> {
     // Checkpoint now, so that none falls between the two runs. If the role may not do this, the
     // benchmark still works, but an occasional round is slower.
-    let _ = bench.server.ask(None, &["CHECKPOINT".to_owned()]).await;
-    bench.server.ask(Some(database), changes).await.map(drop)
+    let _ = bench.server.run_sql(None, &["CHECKPOINT".to_owned()]).await;
+    bench
+        .server
+        .run_sql(Some(database), changes)
+        .await
+        .map(drop)
 }
 
 impl Incremental {

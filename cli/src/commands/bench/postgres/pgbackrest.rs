@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use tempfile::TempDir;
 
-use super::super::{broken, scratch};
+use super::super::{local_error, scratch};
 use super::data::STREAMS;
 use super::figures::Sample;
 use super::program::Program;
@@ -46,7 +46,7 @@ impl PgBackRest {
         }
         let question = "SELECT concat_ws(E'\\n', current_setting('data_directory'), current_setting('port'), \
             split_part(current_setting('unix_socket_directories'), ',', 1), current_user)";
-        let Ok(answer) = server.ask(None, &[question.to_owned()]).await else {
+        let Ok(answer) = server.run_sql(None, &[question.to_owned()]).await else {
             return Ok(Err(
                 "the role may not read the server's data_directory setting".to_owned(),
             ));
@@ -65,7 +65,7 @@ impl PgBackRest {
         let directory = scratch(parent)?;
         if let Some((uid, gid)) = owner {
             chown(directory.path(), Some(uid), Some(gid))
-                .map_err(|error| broken("give a directory to the server's user", &error))?;
+                .map_err(|error| local_error("give a directory to the server's user", &error))?;
         }
         Ok(Ok(Self {
             data,

@@ -11,7 +11,7 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 use tokio::process::{Child, Command};
 
-use super::super::broken;
+use super::super::local_error;
 use super::figures::Sample;
 use super::processor;
 
@@ -51,8 +51,9 @@ impl Program {
     }
 
     /// Prepares to run this binary.
-    pub(super) fn own() -> Result<Self, Fault> {
-        let own = std::env::current_exe().map_err(|error| broken("find this binary", &error))?;
+    pub(super) fn of_holdfast() -> Result<Self, Fault> {
+        let own =
+            std::env::current_exe().map_err(|error| local_error("find this binary", &error))?;
         let mut program = Self::new(own);
         program.is_own = true;
         program
@@ -80,7 +81,8 @@ impl Program {
 
     /// Redirects the program's output to a file.
     pub(super) fn output_to(mut self, path: &Path) -> Result<Self, Fault> {
-        let file = std::fs::File::create(path).map_err(|error| broken("make a file", &error))?;
+        let file =
+            std::fs::File::create(path).map_err(|error| local_error("make a file", &error))?;
         self.command.stdout(file);
         Ok(self)
     }
@@ -121,14 +123,14 @@ impl Program {
             running.child.wait().await
         };
         let stopped = stopping.await;
-        stopped.map_err(|error| broken(&format!("stop {}", running.name), &error))?;
+        stopped.map_err(|error| local_error(&format!("stop {}", running.name), &error))?;
         done
     }
 
     fn start(mut self) -> Result<RunningProgram, Fault> {
         let child = self.command.spawn().map_err(|error| {
             let missing = error.kind() == std::io::ErrorKind::NotFound;
-            let fault = broken(&format!("start {}", self.name), &error);
+            let fault = local_error(&format!("start {}", self.name), &error);
             if missing {
                 fault.hint("it comes with PostgreSQL's client programs; put it on the PATH")
             } else {
@@ -153,7 +155,8 @@ struct RunningProgram {
 impl RunningProgram {
     async fn end(self) -> Result<Output, Fault> {
         let output = self.child.wait_with_output().await;
-        let output = output.map_err(|error| broken(&format!("wait for {}", self.name), &error))?;
+        let output =
+            output.map_err(|error| local_error(&format!("wait for {}", self.name), &error))?;
         if output.status.success() {
             return Ok(output);
         }

@@ -25,10 +25,10 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) async fn look(bench: &Bench<'_>) -> Result<Self, Fault> {
+    pub(super) async fn describe(bench: &Bench<'_>) -> Result<Self, Fault> {
         let version = "SHOW server_version".to_owned();
         Ok(Self {
-            server_version: bench.server.ask(None, &[version]).await?,
+            server_version: bench.server.run_sql(None, &[version]).await?,
             server_is_here: bench.meter.postmaster.is_some(),
             cores: std::thread::available_parallelism().map_or(0, usize::from),
             load_before: processor::load(),

@@ -53,7 +53,7 @@ impl Server {
     pub(super) async fn create(&self, what: &str) -> Result<String, Fault> {
         let name = self.scratch(what);
         let statement = format!("CREATE DATABASE {name} TEMPLATE template0");
-        self.ask(None, &[statement]).await?;
+        self.run_sql(None, &[statement]).await?;
         Ok(name)
     }
 
@@ -63,7 +63,7 @@ impl Server {
             "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = '{name}' AND NOT active"
         );
         let database = format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)");
-        self.ask(None, &[slots, database]).await?;
+        self.run_sql(None, &[slots, database]).await?;
         self.made.borrow_mut().remove(name);
         Ok(())
     }
@@ -82,7 +82,7 @@ impl Server {
     }
 
     /// Runs statements in `database`, or in the default database, and returns their rows.
-    pub(super) async fn ask(
+    pub(super) async fn run_sql(
         &self,
         database: Option<&str>,
         statements: &[String],
@@ -111,7 +111,7 @@ impl Server {
     pub(super) async fn postmaster(&self) -> Result<Option<u32>, Fault> {
         let processes = "SELECT pid FROM pg_stat_activity WHERE pid <> pg_backend_pid()".to_owned();
         for _ in 0..POSTMASTER_LOOKUP_ATTEMPTS {
-            let answer = self.ask(None, std::slice::from_ref(&processes)).await?;
+            let answer = self.run_sql(None, std::slice::from_ref(&processes)).await?;
             let sessions: Vec<u32> = answer
                 .lines()
                 .filter_map(|line| line.parse().ok())

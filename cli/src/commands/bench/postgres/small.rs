@@ -71,7 +71,7 @@ pub(super) async fn run(
 ) -> Result<SmallTablesResult, Fault> {
     let database = bench.server.create("small_tables").await?;
     let statements = [shape.filling(), "VACUUM (ANALYZE)".to_owned()];
-    bench.server.ask(Some(&database), &statements).await?;
+    bench.server.run_sql(Some(&database), &statements).await?;
     let tables = shape.tables;
     let names = vec![
         format!("holdfast backup, {tables} small tables"),

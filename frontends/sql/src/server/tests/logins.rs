@@ -122,7 +122,7 @@ async fn the_right_password_lets_a_user_in_and_no_other_does() {
 }
 
 #[tokio::test]
-async fn who_cannot_come_in_is_told_why() {
+async fn a_refused_login_gets_its_reason() {
     let options = SqlOptions::new("127.0.0.1:0", Access::default());
     let empty = Scene::start(options).await;
     let (code, message, hint) = refusal(log_in(&empty, &config("ann", Some("x"))).await);

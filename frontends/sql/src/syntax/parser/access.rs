@@ -59,7 +59,7 @@ impl Parser<'_> {
     fn role(&mut self) -> ParseResult<Role> {
         let mut roles = Role::ALL.into_iter();
         let found = roles.find(|role| self.word(role.as_str()));
-        found.ok_or_else(|| self.unexpected())
+        found.ok_or_else(|| self.syntax_error())
     }
 
     /// `ON SOURCE name`, `ON CLUSTER`, or nothing, which also means the cluster.

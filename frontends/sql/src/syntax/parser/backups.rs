@@ -204,7 +204,7 @@ impl Parser<'_> {
         if is_uri {
             return old_form(self);
         }
-        Err(self.unexpected())
+        Err(self.syntax_error())
     }
 
     pub(super) fn verify(&mut self) -> ParseResult<Statement> {
@@ -268,7 +268,7 @@ impl Parser<'_> {
             }
         }
         if older_than.is_none() && keep_fulls.is_none() {
-            return Err(self.unexpected());
+            return Err(self.syntax_error());
         }
         let is_dry_run = self.phrase("DRY", "RUN")?;
         let options = self.with_options(&options::EXPIRE)?;

@@ -135,7 +135,7 @@ impl Parser<'_> {
             });
         }
         if is_negated {
-            Err(self.unexpected())
+            Err(self.syntax_error())
         } else {
             Ok(left)
         }
@@ -268,7 +268,7 @@ impl Parser<'_> {
             TokenKind::Name(_) => return self.column_or_call(),
             _ => {
                 self.expecting("an expression");
-                return Err(self.unexpected());
+                return Err(self.syntax_error());
             }
         };
         self.advance();

@@ -158,7 +158,7 @@ impl Parser<'_> {
                 ))));
             }
         }
-        Err(self.unexpected())
+        Err(self.syntax_error())
     }
 }
 

@@ -19,7 +19,7 @@ impl Parser<'_> {
             TokenKind::Word(word) if !is_reserved(word) => Str::Literal(word.clone()),
             _ => {
                 self.expecting(what);
-                return Err(self.unexpected());
+                return Err(self.syntax_error());
             }
         };
         self.advance();
@@ -172,7 +172,7 @@ impl Parser<'_> {
 
     fn unknown_option(&self, table: &'static OptionTable) -> SqlError {
         let names: Vec<&str> = table.options.iter().map(|option| option.name).collect();
-        let error = SqlError::syntax(format!("syntax error at or near {}", self.shown()));
+        let error = SqlError::syntax(format!("syntax error at or near {}", self.describe_token()));
         let meant = match self.peek() {
             TokenKind::Word(word) => nearest(word, names.iter().copied()),
             _ => None,
@@ -239,7 +239,7 @@ impl Parser<'_> {
         let Some(truth) = truth else {
             self.expecting("TRUE");
             self.expecting("FALSE");
-            return Err(self.unexpected());
+            return Err(self.syntax_error());
         };
         self.advance();
         Ok(truth)

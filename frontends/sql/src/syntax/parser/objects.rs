@@ -37,7 +37,7 @@ impl Parser<'_> {
                     password,
                 }))
             }
-            () => Err(self.unexpected()),
+            () => Err(self.syntax_error()),
         }
     }
 
@@ -55,7 +55,7 @@ impl Parser<'_> {
         } else if is_optional && !has_with {
             Ok(None)
         } else {
-            Err(self.unexpected())
+            Err(self.syntax_error())
         }
     }
 
@@ -155,7 +155,7 @@ impl Parser<'_> {
                     password: self.password(false)?,
                 }))
             }
-            () => Err(self.unexpected()),
+            () => Err(self.syntax_error()),
         }
     }
 
@@ -191,7 +191,7 @@ impl Parser<'_> {
                 let force = self.word("FORCE");
                 Ok(Statement::DropHold { hold, force })
             }
-            () => Err(self.unexpected()),
+            () => Err(self.syntax_error()),
         }
     }
 

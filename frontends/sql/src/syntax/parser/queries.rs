@@ -40,7 +40,7 @@ impl Parser<'_> {
             if with.is_empty()
                 && let Some(values) = parser.unnest()?
             {
-                return Ok(named(values, parser.alias()?));
+                return Ok(rename_column(values, parser.alias()?));
             }
             let select = parser.select(with)?;
             Ok(Query::Select(Box::new(select)))
@@ -170,7 +170,7 @@ impl Parser<'_> {
             // The alias also names the single column.
             let alias = self.alias()?;
             return Ok(FromClause {
-                rows: RowSource::Query(named(values, alias.clone())),
+                rows: RowSource::Query(rename_column(values, alias.clone())),
                 alias,
             });
         } else {
@@ -231,7 +231,7 @@ impl Parser<'_> {
 }
 
 /// Renames the single column of `values`.
-fn named(values: Query, name: Option<String>) -> Query {
+fn rename_column(values: Query, name: Option<String>) -> Query {
     let Some(name) = name else { return values };
     let column = Expr::Column(ColumnName {
         table: None,

@@ -141,7 +141,7 @@ impl Parser<'_> {
             }
             _ => {
                 self.expecting("the id or the label of a schedule");
-                return Err(self.unexpected());
+                return Err(self.syntax_error());
             }
         })
     }
@@ -175,7 +175,7 @@ impl Parser<'_> {
                 options.given.extend(value.map(|value| (place, value)));
                 Ok(ScheduleCommand::With(options))
             }
-            () => Err(self.unexpected()),
+            () => Err(self.syntax_error()),
         }
     }
 
@@ -236,7 +236,7 @@ impl Parser<'_> {
     pub(super) fn execute_schedules(&mut self) -> ParseResult<Statement> {
         match self.control_schedules(ScheduleVerb::Execute)? {
             Some(statement) => Ok(statement),
-            None => Err(self.unexpected()),
+            None => Err(self.syntax_error()),
         }
     }
 }

@@ -138,7 +138,7 @@ impl Parser<'_> {
             TokenKind::Number(number) => format!("{sign}{number}"),
             _ => {
                 self.expecting("a value");
-                return Err(self.unexpected());
+                return Err(self.syntax_error());
             }
         };
         self.advance();
@@ -155,7 +155,7 @@ impl Parser<'_> {
             () => {
                 // A word that is not a variable, or is followed by more input, is a misspelt SHOW
                 // of something else.
-                let unexpected = self.unexpected();
+                let unexpected = self.syntax_error();
                 let variable = self.variable()?;
                 let ends = matches!(
                     self.peek(),

@@ -20,7 +20,7 @@ use crate::log::changes::{
 use crate::log::hold;
 use crate::log::hold::HoldNames;
 use crate::log::snapshot::log_end;
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 use crate::server::replication::{LogStream, ReplicationSession, StreamEvent, SystemIdentity};
 use crate::server::session::{Purpose, Session};
 
@@ -96,7 +96,7 @@ pub(super) struct RoundSummary {
 
 /// Passes the messages of a window to a sink.
 struct WindowWriter<'a> {
-    window: Range<Lsn>,
+    window: Range<WalPosition>,
     open: &'a BTreeSet<u32>,
     filter: &'a mut MessageFilter,
     sink: &'a mut dyn LogSink,
@@ -119,7 +119,7 @@ impl Feed {
         control: &Session,
         base: &DatabaseCatalog,
         names: HoldNames,
-        start: Lsn,
+        start: WalPosition,
     ) -> Result<Self, Fault> {
         // Connect one database at a time, so that each counts the WAL senders of the others.
         let _turn = member.connecting.lock().await;
@@ -182,7 +182,7 @@ impl Feed {
     pub(crate) async fn read(
         &mut self,
         control: &Session,
-        window: Range<Lsn>,
+        window: Range<WalPosition>,
         open: &BTreeSet<u32>,
         sink: &mut dyn LogSink,
         summary: &mut RoundSummary,
@@ -240,7 +240,11 @@ impl Feed {
     }
 
     /// Advances the slot.
-    pub(super) async fn confirm(&mut self, control: &Session, upto: Lsn) -> Result<(), Fault> {
+    pub(super) async fn confirm(
+        &mut self,
+        control: &Session,
+        upto: WalPosition,
+    ) -> Result<(), Fault> {
         match &mut self.transport {
             Transport::Stream { stream, .. } => stream.confirm(upto).await,
             Transport::Sql(_) => hold::advance(control, &self.names.slot, upto)
@@ -284,7 +288,12 @@ async fn matches_all(control: &Session) -> Result<bool, Fault> {
 
 /// Drops the slot of a server that has lost log that the chain has, for example because its disk
 /// was rolled back. Once new log fills those positions, nothing would reveal the two histories.
-async fn give_up(control: &Session, slot: &str, collected: Lsn, flushed: Lsn) -> Fault {
+async fn give_up(
+    control: &Session,
+    slot: &str,
+    collected: WalPosition,
+    flushed: WalPosition,
+) -> Fault {
     if let Err(fault) = hold::drop_slot(control, slot).await {
         return fault;
     }

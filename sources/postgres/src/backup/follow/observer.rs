@@ -22,7 +22,7 @@ use crate::schema::system_catalog;
 use crate::server::identifier::qualified;
 use crate::server::layout::Oid;
 use crate::server::session::{LOCK_TIMEOUT, Session};
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 
 /// The number of sequences that one statement reads.
 const SEQUENCE_BATCH: usize = 200;
@@ -347,7 +347,7 @@ async fn read_batch(
     let select = |name: &String| format!("SELECT tableoid, last_value, is_called FROM {name}");
     let selects: Vec<String> = names.iter().map(select).collect();
     let sql = selects.join(" UNION ALL ");
-    for row in ask(session, "cannot read sequences", &sql).await? {
+    for row in query_rows(session, "cannot read sequences", &sql).await? {
         values.insert(row.oid(0)?, (row.number(1)?, row.flag(2)));
     }
     Ok(())

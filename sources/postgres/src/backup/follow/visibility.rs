@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::log::hold;
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 use crate::server::session::Session;
 
 /// The wait for a logged commit to become visible, after which the round fails.
@@ -25,14 +25,14 @@ const VISIBLE_POLL: Duration = Duration::from_millis(10);
 #[derive(Debug, Default)]
 pub(super) struct OpenWriters {
     /// For each, a position that its commit record cannot precede.
-    earliest: BTreeMap<u32, Lsn>,
+    earliest: BTreeMap<u32, WalPosition>,
     /// The end of the server's WAL just before they were listed.
-    end: Lsn,
+    end: WalPosition,
 }
 
 impl OpenWriters {
     /// Records the transactions that were open after the server's WAL had reached `end`.
-    pub(super) fn update(&mut self, end: Lsn, open: &BTreeSet<u32>) {
+    pub(super) fn update(&mut self, end: WalPosition, open: &BTreeSet<u32>) {
         self.earliest.retain(|xid, _| open.contains(xid));
         for xid in open {
             // It had no id in the previous round.
@@ -42,7 +42,7 @@ impl OpenWriters {
     }
 
     /// Returns the position before which all commits are visible, if only `remaining` are open.
-    pub(crate) fn visible_before(&self, remaining: &BTreeSet<u32>) -> Lsn {
+    pub(crate) fn visible_before(&self, remaining: &BTreeSet<u32>) -> WalPosition {
         let bounds = remaining.iter().filter_map(|xid| self.earliest.get(xid));
         bounds.copied().min().unwrap_or(self.end)
     }
@@ -80,12 +80,12 @@ mod tests {
     #[test]
     fn an_open_transaction_may_have_committed_since_the_round_before_it_appeared() {
         let mut writers = OpenWriters::default();
-        writers.update(Lsn(10), &[1].into());
-        assert_eq!(writers.visible_before(&[1].into()), Lsn::ZERO);
-        writers.update(Lsn(20), &[2].into());
-        writers.update(Lsn(30), &[2, 3].into());
-        assert_eq!(writers.visible_before(&[2, 3].into()), Lsn(10));
-        assert_eq!(writers.visible_before(&[3].into()), Lsn(20));
-        assert_eq!(writers.visible_before(&BTreeSet::new()), Lsn(30));
+        writers.update(WalPosition(10), &[1].into());
+        assert_eq!(writers.visible_before(&[1].into()), WalPosition::ZERO);
+        writers.update(WalPosition(20), &[2].into());
+        writers.update(WalPosition(30), &[2, 3].into());
+        assert_eq!(writers.visible_before(&[2, 3].into()), WalPosition(10));
+        assert_eq!(writers.visible_before(&[3].into()), WalPosition(20));
+        assert_eq!(writers.visible_before(&BTreeSet::new()), WalPosition(30));
     }
 }

@@ -16,7 +16,7 @@ use crate::server::layout::Layout;
 use crate::server::lock_capacity::LockCapacity;
 use crate::server::session::{Purpose, Session};
 
-pub(super) async fn look(
+pub(super) async fn check_database(
     env: &Env,
     dsn: &Dsn,
     database: &Database,
@@ -34,14 +34,14 @@ pub(super) async fn look(
     if !database.allows_connections {
         report.findings.push(
             Finding::new(Severity::Blocks, about, "it accepts no connections")
-                .mend(format!("ALTER DATABASE {name} ALLOW_CONNECTIONS true;")),
+                .with_remedy(format!("ALTER DATABASE {name} ALLOW_CONNECTIONS true;")),
         );
         return Ok(report);
     }
     if !database.may_connect {
         report.findings.push(
             Finding::new(Severity::Blocks, about, "the role may not connect to it")
-                .mend(format!("GRANT CONNECT ON DATABASE {name} TO {role};")),
+                .with_remedy(format!("GRANT CONNECT ON DATABASE {name} TO {role};")),
         );
         return Ok(report);
     }
@@ -52,7 +52,7 @@ pub(super) async fn look(
                 about.clone(),
                 "the role may not create a publication in it",
             )
-            .mend(format!("GRANT CREATE ON DATABASE {name} TO {role};")),
+            .with_remedy(format!("GRANT CREATE ON DATABASE {name} TO {role};")),
         );
     }
     if database.encoding == "SQL_ASCII" {
@@ -72,7 +72,7 @@ pub(super) async fn look(
                 about,
                 "a name in its catalogs is not valid UTF-8",
             )
-            .mend("rename the object"),
+            .with_remedy("rename the object"),
         ),
         Err(fault) if fault.is_retryable() => return Err(fault),
         Err(fault) => report.findings.push(Finding::new(
@@ -121,7 +121,7 @@ async fn inside(
                 "large objects",
                 format!("{foreign} belong to other roles, and may not be readable"),
             )
-            .mend(format!(
+            .with_remedy(format!(
                 "ALTER ROLE {} SET lo_compat_privileges = on; -- as a superuser",
                 quote(&dsn.user)
             )),
@@ -133,7 +133,9 @@ async fn inside(
     let is_new = !request.continued.contains(&database.oid);
     let is_copied = |layout: &Layout| is_new || !layout.is_published();
     for facts in system_catalog::read_measuring(&session, is_copied).await? {
-        report.relations.push(relation::look(&session, facts));
+        report
+            .relations
+            .push(relation::check_relation(&session, facts));
     }
     sequences(&session, &request.target, report).await?;
     session.execute("COMMIT").await?;
@@ -149,8 +151,9 @@ async fn inside(
 async fn event_triggers(session: &Session, database: &str) -> Result<Option<Finding>, Fault> {
     Ok(try_publishing(session).await?.map(|fault| {
         let what = format!("an event trigger rejects publications: {}", fault.message);
-        Finding::new(Severity::NoLog, about_database(database), what)
-            .mend("make the trigger's function return at once if tg_tag LIKE '% PUBLICATION'")
+        Finding::new(Severity::NoLog, about_database(database), what).with_remedy(
+            "make the trigger's function return at once if tg_tag LIKE '% PUBLICATION'",
+        )
     }))
 }
 
@@ -174,7 +177,7 @@ async fn publications(session: &Session) -> Result<Vec<Finding>, Fault> {
         let name: String = row.get(0);
         let what = "it is orphaned: the replication slot that used it is gone";
         Finding::new(Severity::Note, format!("publication {name}"), what)
-            .mend(format!("DROP PUBLICATION {};", quote(&name)))
+            .with_remedy(format!("DROP PUBLICATION {};", quote(&name)))
     });
     Ok(findings.collect())
 }
@@ -206,7 +209,7 @@ async fn locks(
             capacity.locks
         ),
     );
-    Ok(Some(finding.mend(capacity.mend(tables))))
+    Ok(Some(finding.with_remedy(capacity.raise_statement(tables))))
 }
 
 /// Reports the unreadable sequences that are covered themselves or serve a covered table.

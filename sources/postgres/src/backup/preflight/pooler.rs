@@ -13,7 +13,7 @@ const ROUNDS: usize = 3;
 /// Detects a pooler that shares connections, where one backend serves two open sessions in turn.
 /// Settings, snapshots and locks would then move between sessions. A pid that differs from the one
 /// sent at login proves nothing, because providers' proxies replace it.
-pub(super) async fn look(
+pub(super) async fn check_pooler(
     env: &Env,
     dsn: &Dsn,
     first: &Session,
@@ -54,5 +54,5 @@ fn shared(how: &str) -> Finding {
         "connection",
         format!("it goes through a pooler that shares server connections: {how}"),
     )
-    .mend("connect to the server directly, or to the pooler's port for session pooling")
+    .with_remedy("connect to the server directly, or to the pooler's port for session pooling")
 }

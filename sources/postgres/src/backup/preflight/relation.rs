@@ -10,7 +10,7 @@ use crate::server::session::Session;
 /// about a minute per few GiB.
 const LARGE_BYTES: u64 = 1 << 30;
 
-pub(super) fn look(session: &Session, facts: RelationFacts) -> RelationReport {
+pub(super) fn check_relation(session: &Session, facts: RelationFacts) -> RelationReport {
     let mut findings = Vec::new();
     let role = &session.info().user;
     findings.extend(rights(&facts, role));
@@ -90,15 +90,15 @@ pub(crate) fn missing(
     let mut findings = Vec::new();
     if !may_use {
         let schema = quote(schema);
-        let mend = format!("GRANT USAGE ON SCHEMA {schema} TO {grantee}; {all}");
+        let remedy = format!("GRANT USAGE ON SCHEMA {schema} TO {grantee}; {all}");
         let what = "the role may not use its schema";
-        findings.push(Finding::new(Severity::Blocks, about.clone(), what).mend(mend));
+        findings.push(Finding::new(Severity::Blocks, about.clone(), what).with_remedy(remedy));
     }
     if !may_read {
         let name = qualified(schema, name);
-        let mend = format!("GRANT SELECT ON {kind} {name} TO {grantee}; {all}");
+        let remedy = format!("GRANT SELECT ON {kind} {name} TO {grantee}; {all}");
         let what = "the role may not read it";
-        findings.push(Finding::new(Severity::Blocks, about, what).mend(mend));
+        findings.push(Finding::new(Severity::Blocks, about, what).with_remedy(remedy));
     }
     findings
 }
@@ -106,8 +106,8 @@ pub(crate) fn missing(
 /// Builds the finding for a table whose rows are hidden by row-level security.
 pub(crate) fn hidden(schema: &str, name: &str, role: &str) -> Finding {
     let what = "row-level security hides rows from the role, so that a backup would miss them";
-    let mend = format!("ALTER ROLE {} BYPASSRLS;", quote(role));
-    Finding::new(Severity::Blocks, format!("{schema}.{name}"), what).mend(mend)
+    let remedy = format!("ALTER ROLE {} BYPASSRLS;", quote(role));
+    Finding::new(Severity::Blocks, format!("{schema}.{name}"), what).with_remedy(remedy)
 }
 
 fn columns(facts: &RelationFacts, findings: &mut Vec<Finding>) {
@@ -159,23 +159,23 @@ fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
     };
     match reason {
         WholeReason::NoKey => finding("it has no primary key")
-            .mend(format!("ALTER TABLE {table} ADD PRIMARY KEY (…);")),
-        WholeReason::DeferrableKey => finding(
-            "its primary key is deferrable, so keys can be duplicated temporarily",
-        )
-        .mend(format!(
-            "ALTER TABLE {table} DROP CONSTRAINT …, ADD PRIMARY KEY (…) NOT DEFERRABLE;"
-        )),
+            .with_remedy(format!("ALTER TABLE {table} ADD PRIMARY KEY (…);")),
+        WholeReason::DeferrableKey => {
+            finding("its primary key is deferrable, so keys can be duplicated temporarily")
+                .with_remedy(format!(
+                    "ALTER TABLE {table} DROP CONSTRAINT …, ADD PRIMARY KEY (…) NOT DEFERRABLE;"
+                ))
+        }
         WholeReason::IdentityFull => finding("its replica identity is FULL")
-            .mend(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;")),
+            .with_remedy(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;")),
         WholeReason::IdentityIndex => {
             finding("its replica identity is an index other than the primary key")
-                .mend(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;"))
+                .with_remedy(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;"))
         }
         WholeReason::IdentityNothing => finding("its replica identity is NOTHING")
-            .mend(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;")),
+            .with_remedy(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;")),
         WholeReason::Unlogged => {
-            finding("it is unlogged").mend(format!("ALTER TABLE {table} SET LOGGED;"))
+            finding("it is unlogged").with_remedy(format!("ALTER TABLE {table} SET LOGGED;"))
         }
         WholeReason::ExtensionConfiguration => finding("it is an extension's configuration table"),
         WholeReason::ColumnForm => finding(&format!(
@@ -187,7 +187,7 @@ fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
             }
         )),
         WholeReason::NotOwner => finding("the role does not own it and cannot publish it")
-            .mend(format!("GRANT {} TO {};", quote(&facts.owner), quote(role))),
+            .with_remedy(format!("GRANT {} TO {};", quote(&facts.owner), quote(role))),
         WholeReason::AccessMethod => finding("it is not stored in PostgreSQL's heap"),
         WholeReason::SnapshotMode => finding("snapshot mode"),
     }

@@ -46,7 +46,7 @@ pub struct Finding {
     /// A description of the finding and its consequence.
     pub message: String,
     /// The statement or step that fixes it.
-    pub mend: Option<String>,
+    pub remedy: Option<String>,
 }
 
 impl Finding {
@@ -59,12 +59,12 @@ impl Finding {
             severity,
             about: about.into(),
             message: message.into(),
-            mend: None,
+            remedy: None,
         }
     }
 
-    pub(super) fn mend(mut self, statement: impl Into<String>) -> Self {
-        self.mend = Some(statement.into());
+    pub(super) fn with_remedy(mut self, statement: impl Into<String>) -> Self {
+        self.remedy = Some(statement.into());
         self
     }
 }
@@ -78,8 +78,8 @@ impl fmt::Display for Finding {
             self.about,
             self.message
         )?;
-        match &self.mend {
-            Some(mend) => write!(f, "\n    fix: {mend}"),
+        match &self.remedy {
+            Some(remedy) => write!(f, "\n    fix: {remedy}"),
             None => Ok(()),
         }
     }

@@ -35,7 +35,10 @@ SELECT pg_catalog.current_setting('wal_level'),
 FROM pg_catalog.pg_roles r WHERE r.rolname = current_user";
 
 /// Checks the server. `databases` is the number of slots that a backup needs.
-pub(super) async fn look(session: &Session, databases: usize) -> Result<Vec<Finding>, Fault> {
+pub(super) async fn check_server(
+    session: &Session,
+    databases: usize,
+) -> Result<Vec<Finding>, Fault> {
     let provider = Provider::find(session).await?;
     let row = session.query_one(FACTS, &[]).await?;
     let mut findings = Vec::new();
@@ -58,7 +61,7 @@ pub(super) async fn look(session: &Session, databases: usize) -> Result<Vec<Find
                 "server",
                 "it is a standby, where publications cannot be created",
             )
-            .mend("register the primary for incrementals and history"),
+            .with_remedy("register the primary for incrementals and history"),
         );
     }
     log_level(&row, provider, &mut findings);
@@ -92,9 +95,9 @@ pub(super) async fn try_replication(
     match identifying.await {
         Ok(identity) => Some(identity),
         Err(fault) => {
-            let mend = "connect to the server directly: a pooler or proxy might not forward the replication protocol";
+            let remedy = "connect to the server directly: a pooler or proxy might not forward the replication protocol";
             let finding = Finding::new(Severity::NoLog, "replication connection", fault.message);
-            findings.push(finding.mend(mend));
+            findings.push(finding.with_remedy(remedy));
             None
         }
     }
@@ -106,8 +109,9 @@ fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
     let raised_by_itself: bool = row.get(9);
     if level != "logical" && !(level == "replica" && raised_by_itself) {
         let message = format!("it is {level}, so logical decoding is not available");
-        findings
-            .push(Finding::new(Severity::NoLog, "wal_level", message).mend(provider.logical_log()));
+        findings.push(
+            Finding::new(Severity::NoLog, "wal_level", message).with_remedy(provider.logical_log()),
+        );
     }
 }
 
@@ -116,7 +120,8 @@ fn replication_right(row: &Row, provider: Provider, role: &str, findings: &mut V
         let about = format!("role {role}");
         let message = "it may not create replication slots";
         findings.push(
-            Finding::new(Severity::NoLog, about, message).mend(provider.replication_right(role)),
+            Finding::new(Severity::NoLog, about, message)
+                .with_remedy(provider.replication_right(role)),
         );
     }
 }
@@ -132,7 +137,7 @@ fn room(row: &Row, provider: Provider, databases: usize, findings: &mut Vec<Find
             format!("{used} of {slots} slots are in use, and the backup needs {needed} more");
         findings.push(
             Finding::new(Severity::NoLog, "max_replication_slots", message)
-                .mend(provider.raise("max_replication_slots", used + needed)),
+                .with_remedy(provider.raise("max_replication_slots", used + needed)),
         );
     }
     let (senders, used): (i64, i64) = (row.get(4), row.get(5));
@@ -141,7 +146,7 @@ fn room(row: &Row, provider: Provider, databases: usize, findings: &mut Vec<Find
             format!("{used} of {senders} WAL senders are in use, and creating a slot needs one");
         findings.push(
             Finding::new(Severity::NoLog, "max_wal_senders", message)
-                .mend(provider.raise("max_wal_senders", used + 2)),
+                .with_remedy(provider.raise("max_wal_senders", used + 2)),
         );
     }
 }
@@ -183,7 +188,7 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
                 "max_slot_wal_keep_size",
                 format!("the server invalidates a slot that is {keep} MB behind, so a chain can break easily"),
             )
-            .mend("ALTER SYSTEM SET max_slot_wal_keep_size = '16GB'; SELECT pg_reload_conf();"),
+            .with_remedy("ALTER SYSTEM SET max_slot_wal_keep_size = '16GB'; SELECT pg_reload_conf();"),
         ),
         i64::MIN..0 => findings.push(Finding::new(
             Severity::Note,
@@ -200,7 +205,7 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
                 "idle_replication_slot_timeout",
                 format!("the server invalidates a slot that is idle for {idle} (in the setting's unit): backups must run more often than that"),
             )
-            .mend("ALTER SYSTEM SET idle_replication_slot_timeout = 0; SELECT pg_reload_conf();"),
+            .with_remedy("ALTER SYSTEM SET idle_replication_slot_timeout = 0; SELECT pg_reload_conf();"),
         );
     }
     let threshold: i64 = row.get(8);
@@ -211,7 +216,9 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
                 "old_snapshot_threshold",
                 "long reads can fail with \"snapshot too old\"",
             )
-            .mend("ALTER SYSTEM SET old_snapshot_threshold = -1; -- then restart the server"),
+            .with_remedy(
+                "ALTER SYSTEM SET old_snapshot_threshold = -1; -- then restart the server",
+            ),
         );
     }
 }
@@ -234,7 +241,7 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
             );
             let about = format!("prepared transaction {gid}");
             Finding::new(Severity::Warning, about, message)
-                .mend(format!("COMMIT PREPARED {0}; -- or: ROLLBACK PREPARED {0};", literal(&gid)))
+                .with_remedy(format!("COMMIT PREPARED {0}; -- or: ROLLBACK PREPARED {0};", literal(&gid)))
         })
         .collect();
     let writers = session
@@ -256,7 +263,7 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
             format!("transaction of process {pid}"),
             message,
         )
-        .mend(format!("SELECT pg_terminate_backend({pid});"))
+        .with_remedy(format!("SELECT pg_terminate_backend({pid});"))
     }));
     Ok(findings)
 }
@@ -275,22 +282,21 @@ async fn slot_hazards(session: &Session) -> Result<Vec<Finding>, Fault> {
     let mut findings = Vec::new();
     if has_patroni {
         let what = "it drops the replication slots that it does not know, which ends a chain";
-        let mend =
+        let remedy =
             "patronictl edit-config: add `ignore_slots: [{type: logical, plugin: pgoutput}]`";
-        findings.push(Finding::new(Severity::Note, "Patroni", what).mend(mend));
+        findings.push(Finding::new(Severity::Note, "Patroni", what).with_remedy(remedy));
     }
     if session.info().in_recovery {
         findings.extend(slots.iter().map(|slot| {
             let what = "it was left on this former primary, and retains WAL until it is dropped";
-            Finding::new(Severity::Warning, format!("replication slot {slot}"), what).mend(format!(
-                "SELECT pg_drop_replication_slot({});",
-                literal(slot)
-            ))
+            Finding::new(Severity::Warning, format!("replication slot {slot}"), what).with_remedy(
+                format!("SELECT pg_drop_replication_slot({});", literal(slot)),
+            )
         }));
     } else if !slots.is_empty() && session.info().major() >= UPGRADES_SLOTS {
         let what = "it stops at Holdfast's replication slots";
-        let mend = "before an upgrade, end the chains with `holdfast hold drop`; afterwards, take a full backup";
-        findings.push(Finding::new(Severity::Note, "pg_upgrade", what).mend(mend));
+        let remedy = "before an upgrade, end the chains with `holdfast hold drop`; afterwards, take a full backup";
+        findings.push(Finding::new(Severity::Note, "pg_upgrade", what).with_remedy(remedy));
     }
     Ok(findings)
 }
@@ -321,7 +327,7 @@ async fn idle_slots(session: &Session) -> Result<Vec<Finding>, Fault> {
                 kept >> 20
             );
             let drop = format!("SELECT pg_drop_replication_slot({});", literal(&slot));
-            let mend = if slot.starts_with(PREFIX) {
+            let remedy = if slot.starts_with(PREFIX) {
 format!(
                     "do not drop it while `holdfast hold list` shows its number on the cluster that created it; otherwise: {drop}"
                 )
@@ -333,7 +339,7 @@ format!("{drop} -- if nobody needs it")
                 format!("replication slot {slot}"),
                 message,
             )
-            .mend(mend)
+            .with_remedy(remedy)
         })
         .collect())
 }

@@ -22,7 +22,7 @@ use crate::log::changes::{
 use crate::log::fold::{Fold, History, KeepVersions, NetChanges, Sorter};
 use crate::log::hold::HoldNames;
 use crate::log::snapshot::{HeldSnapshot, import};
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::session::Session;
 
 /// The maximum number of events in one batch for the fold. `BATCH_BYTES` limits their size.
@@ -40,7 +40,7 @@ const TIMES_PER_OBJECT: usize = 1 << 19;
 pub(super) struct ChangeCollector {
     folds: Option<Folds>,
     /// The exclusive end of the changes collected so far.
-    upto: Lsn,
+    upto: WalPosition,
     steps: Steps,
     times: Option<Times>,
     unplanned: BTreeMap<Oid, UnplannedRelation>,
@@ -57,8 +57,8 @@ struct Folds {
 #[derive(Default)]
 struct Times {
     pending: BytesMut,
-    first: Lsn,
-    last: Lsn,
+    first: WalPosition,
+    last: WalPosition,
     latest: Timestamp,
     written: Vec<CommitTimes>,
 }
@@ -85,7 +85,7 @@ impl ChangeCollector {
     pub(super) async fn new(
         scratch: &ScratchDir,
         memory: usize,
-        start: Lsn,
+        start: WalPosition,
         history: bool,
         steps: Steps,
     ) -> Result<Self, Fault> {
@@ -119,7 +119,7 @@ impl ChangeCollector {
         session: &Session,
         names: &HoldNames,
         layouts: &[Arc<Layout>],
-        upto: Lsn,
+        upto: WalPosition,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         wait_until_flushed(session, upto).await?;
@@ -142,7 +142,7 @@ impl ChangeCollector {
     }
 
     /// Returns the exclusive end of the changes collected so far.
-    pub(super) fn upto(&self) -> Lsn {
+    pub(super) fn upto(&self) -> WalPosition {
         self.upto
     }
 
@@ -151,7 +151,7 @@ impl ChangeCollector {
         &mut self,
         env: &Env,
         stream: &mut ChangeStream,
-        window: Range<Lsn>,
+        window: Range<WalPosition>,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         self.take(env, stream, &window, layer_writer).await?;
@@ -168,7 +168,7 @@ impl ChangeCollector {
         &mut self,
         env: &Env,
         stream: &mut ChangeStream,
-        window: &Range<Lsn>,
+        window: &Range<WalPosition>,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         let mut batch = Vec::new();

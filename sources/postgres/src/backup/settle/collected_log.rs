@@ -16,7 +16,7 @@ use crate::backup::plan::LogPlan;
 use crate::layer::catalog::relation_id;
 use crate::log::changes::{CHUNK, ChangeStream, SlotMessages, WindowRequest, wait_until_flushed};
 use crate::log::hold;
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 
 /// The interval between checks for new segments.
 const POLL: Duration = Duration::from_millis(250);
@@ -36,12 +36,12 @@ pub(super) enum Reach {
 
 impl SettleContext<'_> {
     /// Collects the changes up to `upto`.
-    pub(super) async fn gather_followed(
+    pub(super) async fn collect_from_log(
         &self,
         (log, collected): (&LogPlan, &dyn LogReader),
         layouts: &[Arc<Layout>],
         gathered: &mut ChangeCollector,
-        (upto, reach): (Lsn, Reach),
+        (upto, reach): (WalPosition, Reach),
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         let (env, database) = (&self.member.env, relation_id(self.plan.database, Oid(0)));
@@ -62,7 +62,7 @@ impl SettleContext<'_> {
             // Read the slot first. Whatever it has released was in the collection before.
             let slot = hold::state(&self.session, &log.names.slot).await?;
             let segments = collected.segments(database, timeline, start.0).await?;
-            let end = segments.last().map_or(start, |last| Lsn(last.end));
+            let end = segments.last().map_or(start, |last| WalPosition(last.end));
             let mut window = start..end.min(limit);
             let layouts = layouts.to_vec();
             if !window.is_empty() {

@@ -10,7 +10,7 @@ use super::SettleContext;
 use super::schema::SnapshotSchema;
 use super::yielding_dump::dump_yielding;
 use crate::backup::notes;
-use crate::backup::omissions::Gaps;
+use crate::backup::omissions::OmittedObjects;
 use crate::backup::stamps;
 use crate::backup::stamps::DatabaseStamps;
 use crate::log::snapshot::{HeldSnapshot, import, moved_since};
@@ -61,7 +61,7 @@ impl DatabaseSnapshot {
     pub(super) async fn take<'a>(
         settling: &SettleContext<'_>,
         held: &HeldSnapshot,
-        gaps: &Gaps,
+        omitted: &OmittedObjects,
         schema: impl Future<Output = Result<SnapshotSchema<'a>, Fault>>,
     ) -> Result<Self, Fault> {
         let member = settling.member;
@@ -87,7 +87,7 @@ impl DatabaseSnapshot {
         notes::detached(settling.backup, &settling.plan.name, &detached);
         let relations: Vec<_> = relations
             .into_iter()
-            .filter(|facts| covered.contains(&facts.layout.oid) && !gaps.has(facts.layout.oid))
+            .filter(|facts| covered.contains(&facts.layout.oid) && !omitted.has(facts.layout.oid))
             .map(|facts| {
                 sizes.insert(facts.layout.oid, (facts.heap_bytes, facts.total_bytes));
                 Arc::new(facts.layout)
@@ -100,7 +100,7 @@ impl DatabaseSnapshot {
                 database: settling.plan.name.clone(),
                 table: facts.display_name(),
             };
-            let is_covered = target.covers(&own) && !gaps.has(facts.oid());
+            let is_covered = target.covers(&own) && !omitted.has(facts.oid());
             is_covered || facts.serves(|table| tables.contains(table))
         };
         let definitions = match &settling.plan.log {
@@ -108,7 +108,7 @@ impl DatabaseSnapshot {
                 taken_at: Timestamp::default(),
                 snapshot: definition_marks::snapshot(&session).await?,
                 objects: schema.marks(&session).await?,
-                excluded: gaps.excluded_keys(),
+                excluded: omitted.excluded_keys(),
             }),
             None => None,
         };
@@ -198,9 +198,9 @@ pub(super) async fn schema(
     settling: &SettleContext<'_>,
     held: &HeldSnapshot,
     major: u32,
-    gaps: &Gaps,
+    omitted: &OmittedObjects,
 ) -> Result<Bytes, Fault> {
-    let without = gaps.dump_exclusions();
+    let without = omitted.dump_exclusions();
     let tool = settling.member.dump_tool_for(major, &without).await?;
     let options = DumpOptions {
         snapshot: Some(held.id()?.to_owned()),

@@ -16,7 +16,7 @@ use crate::log::fold::{Entry, FoldedRows, LastTruncation, NetChanges, Op, Sorter
 use crate::log::key::Key;
 use crate::log::pages::{has_columns, holds_lock};
 use crate::server::identifier::Spelling;
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::search_path::set_path;
 use crate::server::session::{STATEMENT_DEADLINE, Session, fault, is_permanent_read_error};
 use crate::server::tuple::{Field, Tuple};
@@ -113,7 +113,7 @@ pub async fn fix_up(
     folded: NetChanges,
     replaced: &BTreeSet<Oid>,
     fixes: Sorter,
-    f: Lsn,
+    f: WalPosition,
 ) -> Result<(NetChanges, BTreeMap<Oid, Fault>), Fault> {
     let mut replaced = replaced.clone();
     let mut failed = BTreeMap::new();
@@ -269,7 +269,7 @@ async fn reread(
     prepared: &KeyQuery,
     keys: Vec<Key>,
     fixes: &mut Option<Sorter>,
-    f: Lsn,
+    f: WalPosition,
 ) -> Result<(), Fault> {
     let parts: Vec<_> = keys.iter().flat_map(Key::parts).map(BinaryValue).collect();
     let query = session.client().query_raw(&prepared.statement, parts);
@@ -313,11 +313,16 @@ async fn reread(
     )))
 }
 
-fn store(fixes: &mut Sorter, relation: Oid, rows: Vec<(Key, Tuple)>, f: Lsn) -> Result<(), Fault> {
+fn store(
+    fixes: &mut Sorter,
+    relation: Oid,
+    rows: Vec<(Key, Tuple)>,
+    f: WalPosition,
+) -> Result<(), Fault> {
     // This sorts after every commit before the final snapshot and before all others, so a later
     // fold can resume from here.
     let position = ChangePosition {
-        commit: Lsn(f.0.saturating_sub(1)),
+        commit: WalPosition(f.0.saturating_sub(1)),
         ordinal: u64::MAX,
     };
     for (key, row) in rows {

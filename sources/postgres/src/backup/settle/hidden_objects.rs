@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
-use crate::backup::omissions::Gaps;
+use crate::backup::omissions::OmittedObjects;
 use crate::layer::name_list::list;
 use crate::server::identifier::quote;
 use crate::server::layout::Oid;
@@ -43,14 +43,14 @@ impl SettleContext<'_> {
     pub(super) async fn report_unseen(
         &self,
         view: &DatabaseSnapshot,
-        gaps: &Gaps,
+        omitted: &OmittedObjects,
     ) -> Result<(), Fault> {
         let covered: Vec<u32> = view.relations.iter().map(|it| it.oid.0).collect();
         if !self.session.query(HAS_CITUS, &[]).await?.is_empty() {
             self.report_shards(&covered).await?;
         }
         match self.backup.target {
-            Target::Tables(_) => self.report_children(&covered, gaps).await,
+            Target::Tables(_) => self.report_children(&covered, omitted).await,
             _ if self.session.info().superuser => Ok(()),
             _ => self.report_hidden_definitions().await,
         }
@@ -77,12 +77,16 @@ impl SettleContext<'_> {
         )
     }
 
-    async fn report_children(&self, covered: &[u32], gaps: &Gaps) -> Result<(), Fault> {
+    async fn report_children(
+        &self,
+        covered: &[u32],
+        omitted: &OmittedObjects,
+    ) -> Result<(), Fault> {
         let known: BTreeSet<&u32> = covered.iter().collect();
         let mut children: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for row in self.session.query(CHILDREN, &[&covered]).await? {
             let child: u32 = row.get(0);
-            if !known.contains(&child) && !gaps.has(Oid(child)) {
+            if !known.contains(&child) && !omitted.has(Oid(child)) {
                 children.entry(row.get(1)).or_default().push(row.get(2));
             }
         }

@@ -176,8 +176,8 @@ fn report_unreadable_objects(
         let why = &fault.message;
         let what = format!("database {database}: large object {oid} is not in the backup: {why}");
         let remove = format!("SELECT lo_unlink({oid}); -- if nothing refers to it");
-        let mend = fault.hint.as_deref().unwrap_or(&remove);
-        settling.backup.notes.problem(what, Some(mend))?;
+        let remedy = fault.hint.as_deref().unwrap_or(&remove);
+        settling.backup.notes.problem(what, Some(remedy))?;
     }
     Ok(())
 }

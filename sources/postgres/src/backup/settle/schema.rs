@@ -16,7 +16,7 @@ use holdfast_types::{Digest, Fault};
 use std::collections::BTreeMap;
 
 use super::{SettleContext, final_snapshot};
-use crate::backup::omissions::Gaps;
+use crate::backup::omissions::OmittedObjects;
 use crate::layer::catalog::{DatabaseCatalog, to_json};
 use crate::log::snapshot::{HeldSnapshot, import};
 use crate::schema::definition_marks;
@@ -77,10 +77,10 @@ impl<'a> SnapshotSchema<'a> {
     pub(super) async fn compare(
         settling: &'a SettleContext<'_>,
         held: &HeldSnapshot,
-        gaps: &Gaps,
+        omitted: &OmittedObjects,
     ) -> Result<Self, Fault> {
         let digest = if settling.plan.log.is_some() && settling.backup.keeps_hold {
-            Box::pin(digest(settling, held, gaps)).await?
+            Box::pin(digest(settling, held, omitted)).await?
         } else {
             None
         };
@@ -94,7 +94,7 @@ impl<'a> SnapshotSchema<'a> {
         &self,
         settling: &SettleContext<'_>,
         held: &HeldSnapshot,
-        gaps: &Gaps,
+        omitted: &OmittedObjects,
     ) -> Result<Bytes, Fault> {
         if let (Some(same), Some(layer)) = (self.same, &settling.backup.parent_layer) {
             match layer.blob(0, &same.object).await {
@@ -102,7 +102,7 @@ impl<'a> SnapshotSchema<'a> {
                 Err(fault) => tracing::warn!(%fault, "cannot read the parent layer's schema"),
             }
         }
-        final_snapshot::schema(settling, held, settling.session.info().major(), gaps).await
+        final_snapshot::schema(settling, held, settling.session.info().major(), omitted).await
     }
 
     /// Returns the marks of all objects. The session must be in the final snapshot.
@@ -122,7 +122,7 @@ impl<'a> SnapshotSchema<'a> {
 async fn digest(
     settling: &SettleContext<'_>,
     held: &HeldSnapshot,
-    gaps: &Gaps,
+    omitted: &OmittedObjects,
 ) -> Result<Option<String>, Fault> {
     let member = settling.member;
     let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
@@ -141,7 +141,7 @@ async fn digest(
         return Ok(None);
     };
     let server = settling.session.info();
-    let without = gaps.dump_exclusions();
+    let without = omitted.dump_exclusions();
     let tool = member.dump_tool_for(server.major(), &without).await?;
     let versions = (env!("CARGO_PKG_VERSION"), server.version, tool.major);
     let scope = (&server.user, &without.schemas, &without.tables);

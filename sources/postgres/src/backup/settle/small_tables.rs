@@ -64,7 +64,7 @@ struct SmallCopy {
 
 impl SmallCopies {
     /// Returns the small relations that are not yet copied and pass the filter.
-    pub(super) fn left(
+    pub(super) fn list_remaining(
         &self,
         settling: &SettleContext<'_>,
         view: &DatabaseSnapshot,
@@ -143,13 +143,13 @@ impl SmallCopies {
                     if !unmoved.contains(&layout.oid) {
                         let layout = Arc::clone(layout);
                         let bytes = size(&layout);
-                        let restless = SmallRelation { layout, bytes };
-                        (settling.restless()).insert(restless.layout.oid, restless);
+                        let changing = SmallRelation { layout, bytes };
+                        (settling.lock_changing()).insert(changing.layout.oid, changing);
                         continue;
                     }
-                    // An extension may add rows to a query. The size of a restless one is outdated.
+                    // An extension may add rows to a query. The size of a changing one is outdated.
                     if sum.rows.0 > size(layout) / SMALLEST_ROW_BYTES
-                        && !settling.restless().contains_key(&layout.oid)
+                        && !settling.lock_changing().contains_key(&layout.oid)
                     {
                         continue;
                     }
@@ -221,7 +221,7 @@ impl SmallCopies {
     }
 
     /// Records the location of each copy in the catalog, for relations that it stores in full.
-    pub(super) fn enter(self, catalog: &mut DatabaseCatalog) {
+    pub(super) fn record_in(self, catalog: &mut DatabaseCatalog) {
         for entry in &mut catalog.relations {
             if let Some(copy) = self.relations.get(&entry.layout.oid)
                 && entry.content.is_whole()

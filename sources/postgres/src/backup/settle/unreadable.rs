@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use super::checks::system_id;
 use super::{SettleContext, final_snapshot, late_ddl};
 use crate::backup::PostgresMember;
-use crate::backup::omissions::Gaps;
+use crate::backup::omissions::OmittedObjects;
 use crate::backup::plan::DatabasePlan;
 use crate::backup::unreadable_objects::{UnreadRelation, of_relation, server_session};
 use crate::layer::catalog::{DatabaseCatalog, last_before, no_catalog, relation_id};
 use crate::log::snapshot::{HeldSnapshot, log_end};
 use crate::schema::system_catalog::databases;
 use crate::schema::try_connection;
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::session::Session;
 
 /// Ends the settling of a failed database. Its slot stays, because this layer may never be
@@ -60,8 +60,8 @@ pub(super) async fn leave_out(
         let earlier = format!(
             "recover it from an earlier backup with `holdfast restore --database {name} --as-of TIME`"
         );
-        let mend = fault.hint.as_deref().unwrap_or(&earlier);
-        backup.notes.problem(what, Some(mend))?;
+        let remedy = fault.hint.as_deref().unwrap_or(&earlier);
+        backup.notes.problem(what, Some(remedy))?;
     } else {
         backup.notes.add(what);
     }
@@ -80,7 +80,7 @@ pub(super) async fn record(
 ) -> Result<SettledDatabase, Fault> {
     let missing = MissingObjects(why.map(|why| (String::new(), why)).into_iter().collect());
     let position = last_before(match log_end(session).await {
-        Err(fault) if !fault.is_retryable() && plan.log.is_none() => Lsn::ZERO,
+        Err(fault) if !fault.is_retryable() && plan.log.is_none() => WalPosition::ZERO,
         other => other?,
     });
     let at = Hlc::at(final_snapshot::clock(session).await?);
@@ -126,7 +126,7 @@ impl SettleContext<'_> {
     pub(super) async fn leave_out_unread(
         &self,
         held: &HeldSnapshot,
-        gaps: &mut Gaps,
+        omitted: &mut OmittedObjects,
         catalog: &mut DatabaseCatalog,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
@@ -136,18 +136,18 @@ impl SettleContext<'_> {
         }
         let unread = unread.into_values().collect();
         let (session, name) = (&self.session, &self.plan.name);
-        gaps.add(session, self.backup, name, unread).await?;
-        gaps.tell(&self.backup.notes, name)?;
+        omitted.add(session, self.backup, name, unread).await?;
+        omitted.report(&self.backup.notes, name)?;
         // Dump the schema again, without the tables that have no data.
         let major = session.info().major();
-        let schema = final_snapshot::schema(self, held, major, gaps).await?;
+        let schema = final_snapshot::schema(self, held, major, omitted).await?;
         late_ddl::check_names(held.session()?, session).await?;
         catalog.schema = layer_writer.catalog(schema).await?;
         catalog.schema_digest = None;
         catalog
             .relations
-            .retain(|entry| !gaps.has(entry.layout.oid));
-        catalog.left_out.clone_from(&gaps.left_out);
+            .retain(|entry| !omitted.has(entry.layout.oid));
+        catalog.left_out.clone_from(&omitted.left_out);
         Ok(())
     }
 }

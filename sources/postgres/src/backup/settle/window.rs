@@ -52,7 +52,7 @@ impl Window {
             })?;
             window.parent_schema = ParentSchema::take(&mut parent);
             for entry in parent.relations {
-                if !entry.comes_along {
+                if !entry.is_only_a_partition {
                     window.by_number.insert(entry.layout.oid);
                 }
                 window.add(entry.layout, entry.standing);

@@ -71,7 +71,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
         rows: Some(3),
         sum: None,
         changes: None,
-        comes_along: false,
+        is_only_a_partition: false,
     };
     DatabaseCatalog {
         version,
@@ -81,8 +81,8 @@ fn catalog(version: u32) -> DatabaseCatalog {
         database: Oid(16_384),
         facts: from_json(FACTS.as_bytes()).expect("facts"),
         hold: None,
-        start: Lsn(100),
-        end: Lsn(200),
+        start: WalPosition(100),
+        end: WalPosition(200),
         ended_at: Timestamp::from_micros(1_790_000_000_000_000),
         continues: false,
         history: false,

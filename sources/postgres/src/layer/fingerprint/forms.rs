@@ -6,7 +6,7 @@ use crate::log::key::key_into;
 use crate::server::identifier::{Spelling, literal, qualified};
 use crate::server::layout::Layout;
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 use crate::server::tuple::{Field, Tuple, fields_of};
 use holdfast_types::{Fault, RowSum};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,7 @@ impl RowForms {
             text(spelling, &qualified(schema, table))
         );
         let mut of_column: BTreeMap<usize, u32> = BTreeMap::new();
-        for row in ask(session, context, &sql).await? {
+        for row in query_rows(session, context, &sql).await? {
             of_column.insert(row.number(0)?, row.oid(1)?.0);
         }
         let types = made_of(session, of_column.values().copied().collect()).await?;
@@ -111,7 +111,7 @@ impl RowForms {
                 columns.join(", "),
                 places.join(", ")
             );
-            for row in ask(session, context, &sql).await? {
+            for row in query_rows(session, context, &sql).await? {
                 of_column.insert((row.number(0)?, row.number(1)?), row.oid(2)?.0);
             }
         }
@@ -270,7 +270,7 @@ async fn made_of(
             list.join(", ")
         );
         let mut next = BTreeSet::new();
-        for row in ask(session, "cannot read types", &sql).await? {
+        for row in query_rows(session, "cannot read types", &sql).await? {
             let of: Vec<u32> = row
                 .text(2)
                 .split_whitespace()

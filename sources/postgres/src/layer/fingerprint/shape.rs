@@ -158,7 +158,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_survived(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn no_input_causes_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             let leaf = || Box::new(ValueShape::Record(vec![ValueShape::Plain]));
             for shape in [ValueShape::Array(leaf()), ValueShape::Range(leaf()), ValueShape::Multirange(leaf()), *leaf()] {
                 let _ = shape.neutral(&bytes);

@@ -4,7 +4,7 @@ use holdfast_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::log::key::Key;
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 use crate::server::tuple::Tuple;
 
 /// The position of a change in the total order of a member's history.
@@ -14,7 +14,7 @@ use crate::server::tuple::Tuple;
 pub struct ChangePosition {
     /// The LSN of the transaction's commit record. Neither transaction ids nor commit times follow
     /// this order.
-    pub commit: Lsn,
+    pub commit: WalPosition,
     /// The change's index within its transaction.
     pub ordinal: u64,
 }
@@ -22,7 +22,7 @@ pub struct ChangePosition {
 impl ChangePosition {
     /// Returns the position before all changes committed at or after `commit`.
     #[must_use]
-    pub const fn start_of(commit: Lsn) -> Self {
+    pub const fn start_of(commit: WalPosition) -> Self {
         Self { commit, ordinal: 0 }
     }
 }
@@ -31,7 +31,7 @@ impl ChangePosition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Transaction {
     /// The LSN of the commit record.
-    pub commit: Lsn,
+    pub commit: WalPosition,
     /// The commit time by the server's clock. It is not always later than the previous commit's.
     /// `None` for a replicated transaction, which [`Event::Begin`] may not know yet.
     pub time: Option<Timestamp>,
@@ -77,9 +77,9 @@ pub struct UnplannedRelation {
     /// The relation's name at the first change.
     pub name: String,
     /// The commit of the first change.
-    pub first: Lsn,
+    pub first: WalPosition,
     /// The commit of the last change.
-    pub last: Lsn,
+    pub last: WalPosition,
 }
 
 /// One event of the change log.

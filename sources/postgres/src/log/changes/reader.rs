@@ -13,7 +13,7 @@ use crate::log::hold;
 use crate::log::snapshot::parse_lsn;
 use crate::server::copy::CopyRows;
 use crate::server::identifier::{identifier_list, literal};
-use crate::server::layout::{Layout, Lsn};
+use crate::server::layout::{Layout, WalPosition};
 use crate::server::pgoutput::decode;
 use crate::server::session::Session;
 use crate::server::tuple::{Field, Tuple};
@@ -48,13 +48,13 @@ pub struct WindowRequest {
     /// The publications, which must have existed since the start of the window.
     pub publications: Vec<String>,
     /// The half-open range of commit LSNs.
-    pub window: Range<Lsn>,
+    pub window: Range<WalPosition>,
 }
 
 /// Splits a window into chunks of at most [`CHUNK`] bytes of WAL. Reading in chunks only pays off
 /// if the slot advances between them.
 #[must_use]
-pub fn chunks(window: &Range<Lsn>) -> Vec<Range<Lsn>> {
+pub fn chunks(window: &Range<WalPosition>) -> Vec<Range<WalPosition>> {
     let mut chunks = Vec::new();
     let mut start = window.start;
     while start < window.end {
@@ -86,8 +86,8 @@ pub fn peek_statement(request: &WindowRequest) -> String {
 ///
 /// # Errors
 /// A query fails, or [`ErrorCode::DeadlineExceeded`] after [`FLUSH_DEADLINE`].
-pub async fn wait_until_flushed(session: &Session, position: Lsn) -> Result<(), Fault> {
-    if position == Lsn::ZERO {
+pub async fn wait_until_flushed(session: &Session, position: WalPosition) -> Result<(), Fault> {
+    if position == WalPosition::ZERO {
         return Ok(());
     }
     let waited = tokio::time::timeout(FLUSH_DEADLINE, async {
@@ -127,7 +127,7 @@ pub(crate) async fn wait_until_free(session: &Session, slot: &str) -> Result<(),
     waited.await.unwrap_or(Ok(()))
 }
 
-async fn flushed(session: &Session) -> Result<Lsn, Fault> {
+async fn flushed(session: &Session) -> Result<WalPosition, Fault> {
     let row = session
         .query_one(
             "SELECT (CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn() \
@@ -231,7 +231,7 @@ impl ChangeStream {
     /// Translates the messages of a window that is being read from the slot.
     pub fn of_slot(
         messages: SlotMessages,
-        window: Range<Lsn>,
+        window: Range<WalPosition>,
         layouts: impl IntoIterator<Item = Arc<Layout>>,
     ) -> Self {
         Self {
@@ -244,7 +244,7 @@ impl ChangeStream {
     /// ends before the first commit with a time after `until`.
     pub fn of_segments(
         changes: BoxStream<'static, Result<Bytes, Fault>>,
-        window: Range<Lsn>,
+        window: Range<WalPosition>,
         until: Timestamp,
         layouts: impl IntoIterator<Item = Arc<Layout>>,
     ) -> Self {
@@ -307,7 +307,7 @@ mod tests {
         let request = WindowRequest {
             slot: "s'1".to_owned(),
             publications: vec!["a\"b'c".to_owned(), "d".to_owned()],
-            window: Lsn(1)..Lsn(0x1_0000_00FF),
+            window: WalPosition(1)..WalPosition(0x1_0000_00FF),
         };
         let statement = peek_statement(&request);
         assert!(statement.contains("('s''1', '1/FF', NULL,"), "{statement}");
@@ -316,12 +316,12 @@ mod tests {
 
     #[test]
     fn chunks_tile_the_window() {
-        let window = Lsn(7)..Lsn(7 + 2 * CHUNK + 1);
+        let window = WalPosition(7)..WalPosition(7 + 2 * CHUNK + 1);
         let chunks = chunks(&window);
         assert_eq!(chunks.len(), 3);
         assert_eq!(chunks[0].start, window.start);
         assert_eq!(chunks[2].end, window.end);
         assert!(chunks.windows(2).all(|pair| pair[0].end == pair[1].start));
-        assert!(super::chunks(&(Lsn(5)..Lsn(5))).is_empty());
+        assert!(super::chunks(&(WalPosition(5)..WalPosition(5))).is_empty());
     }
 }

@@ -15,7 +15,7 @@ use std::ops::Range;
 use super::event::Transaction;
 use super::time_cut::TimeCut;
 use super::translator::transaction;
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 use crate::server::pgoutput::{Message, decode};
 
 /// The size of a message's length, in bytes.
@@ -59,7 +59,7 @@ pub fn erase_time(stored: &mut [u8]) {
 #[derive(Debug)]
 pub struct MessageFilter {
     /// Transactions that committed before this position are skipped.
-    next: Lsn,
+    next: WalPosition,
     is_wanted: bool,
     /// Each relation's description, and whether it was passed on.
     relations: BTreeMap<u32, (Bytes, bool)>,
@@ -68,7 +68,7 @@ pub struct MessageFilter {
 impl MessageFilter {
     /// Creates a filter for the transactions that commit at or after `start`.
     #[must_use]
-    pub fn new(start: Lsn) -> Self {
+    pub fn new(start: WalPosition) -> Self {
         Self {
             next: start,
             is_wanted: false,
@@ -77,7 +77,7 @@ impl MessageFilter {
     }
 
     /// Starts output that can be read without the earlier output, at `start` or later.
-    pub fn restart(&mut self, start: Lsn) {
+    pub fn restart(&mut self, start: WalPosition) {
         self.next = self.next.max(start);
         for (_, is_passed) in self.relations.values_mut() {
             *is_passed = false;
@@ -126,7 +126,7 @@ pub(super) struct CollectedMessages {
     buffer: BytesMut,
     filter: MessageFilter,
     ahead: Option<Bytes>,
-    window: Range<Lsn>,
+    window: Range<WalPosition>,
     /// The messages end before the window's first commit with a later time.
     pub(super) cut: TimeCut,
     is_over: bool,
@@ -141,7 +141,7 @@ impl fmt::Debug for CollectedMessages {
 impl CollectedMessages {
     pub(super) fn new(
         source: BoxStream<'static, Result<Bytes, Fault>>,
-        window: Range<Lsn>,
+        window: Range<WalPosition>,
         until: Timestamp,
     ) -> Self {
         Self {
@@ -231,7 +231,7 @@ mod tests {
         let mut bytes = BytesMut::new();
         stored.iter().for_each(|message| frame(message, &mut bytes));
         let chunks: Vec<_> = (bytes.chunks(3).map(Bytes::copy_from_slice).map(Ok)).collect();
-        let window = Lsn(window.start)..Lsn(window.end);
+        let window = WalPosition(window.start)..WalPosition(window.end);
         let until = Timestamp::from_micros(EPOCH + until);
         let mut messages = CollectedMessages::new(stream::iter(chunks).boxed(), window, until);
         let mut all = Vec::new();
@@ -274,7 +274,8 @@ mod tests {
     #[tokio::test]
     async fn a_message_that_is_cut_off_is_an_error() {
         let source = stream::iter([Ok(Bytes::from_static(&[0, 0, 0, 2, b'C']))]).boxed();
-        let mut messages = CollectedMessages::new(source, Lsn(0)..Lsn(9), Timestamp::MAX);
+        let mut messages =
+            CollectedMessages::new(source, WalPosition(0)..WalPosition(9), Timestamp::MAX);
         let fault = messages.next().await.expect_err("cut off");
         assert_eq!(fault.code, ErrorCode::Corrupted);
     }

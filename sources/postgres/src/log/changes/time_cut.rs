@@ -7,7 +7,7 @@
 use holdfast_types::Timestamp;
 use std::ops::RangeInclusive;
 
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 
 /// Takes commits in their order, until the first one after a time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct TimeCut {
     /// The latest time of the commits so far.
     latest: Timestamp,
     /// The replicated commits since the last local one.
-    undated: Option<RangeInclusive<Lsn>>,
+    undated: Option<RangeInclusive<WalPosition>>,
 }
 
 impl TimeCut {
@@ -31,7 +31,7 @@ impl TimeCut {
     }
 
     /// Takes the next commit. Returns `false` instead if it is certainly later than the time.
-    pub fn take(&mut self, commit: Lsn, time: Option<Timestamp>) -> bool {
+    pub fn take(&mut self, commit: WalPosition, time: Option<Timestamp>) -> bool {
         match time {
             Some(time) if time > self.until => return false,
             Some(time) => (self.latest, self.undated) = (self.latest.max(time), None),
@@ -52,7 +52,7 @@ impl TimeCut {
 
     /// Returns the last commits that were taken, if they may be later than the time.
     #[must_use]
-    pub fn undated(&self) -> Option<RangeInclusive<Lsn>> {
+    pub fn undated(&self) -> Option<RangeInclusive<WalPosition>> {
         self.undated.clone()
     }
 }
@@ -65,8 +65,8 @@ mod tests {
     fn cut(times: &[Option<u64>], until: u64) -> (usize, Option<(u64, u64)>) {
         let mut cut = TimeCut::new(Timestamp::from_micros(until));
         let commits = (0..).zip(times);
-        let taken =
-            commits.take_while(|(at, time)| cut.take(Lsn(*at), time.map(Timestamp::from_micros)));
+        let taken = commits
+            .take_while(|(at, time)| cut.take(WalPosition(*at), time.map(Timestamp::from_micros)));
         (
             taken.count(),
             cut.undated().map(|it| (it.start().0, it.end().0)),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::event::{ChangePosition, Event, RowChange, Transaction, Truncation, UnplannedRelation};
 use crate::log::key::Key;
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::pgoutput::{Cell, Message, OldRow, Relation};
 use crate::server::tuple::{Field, Tuple};
 
@@ -34,12 +34,12 @@ struct OpenTransaction {
 /// half-open window are included.
 #[derive(Debug)]
 pub struct Translator {
-    window: std::ops::Range<Lsn>,
+    window: std::ops::Range<WalPosition>,
     layouts: BTreeMap<Oid, Arc<Layout>>,
     shapes: BTreeMap<Oid, LayoutMatch>,
     unplanned: BTreeMap<Oid, UnplannedRelation>,
     open: Option<OpenTransaction>,
-    last_commit: Option<Lsn>,
+    last_commit: Option<WalPosition>,
 }
 
 impl Translator {
@@ -47,7 +47,7 @@ impl Translator {
     /// are not in `layouts` have no events.
     #[must_use]
     pub fn new(
-        window: std::ops::Range<Lsn>,
+        window: std::ops::Range<WalPosition>,
         layouts: impl IntoIterator<Item = Arc<Layout>>,
     ) -> Self {
         Self {
@@ -99,7 +99,7 @@ impl Translator {
         self.unplanned.values()
     }
 
-    fn begin(&mut self, commit: Lsn, time: i64, xid: u32) -> Result<Option<Event>, Fault> {
+    fn begin(&mut self, commit: WalPosition, time: i64, xid: u32) -> Result<Option<Event>, Fault> {
         if self.open.is_some() {
             return Err(out_of_order_error(
                 "a transaction begins inside another one",
@@ -118,7 +118,7 @@ impl Translator {
         Ok(is_wanted.then_some(Event::Begin(transaction)))
     }
 
-    fn commit(&mut self, commit: Lsn) -> Result<Option<Event>, Fault> {
+    fn commit(&mut self, commit: WalPosition) -> Result<Option<Event>, Fault> {
         match self.open.take() {
             Some(open) if open.transaction.commit == commit => {
                 self.last_commit = Some(commit);
@@ -241,7 +241,7 @@ impl Translator {
 }
 
 /// Converts the fields of a `Begin` message. A time of zero means that there is none.
-pub(super) fn transaction(commit: Lsn, time: i64, xid: u32) -> Transaction {
+pub(super) fn transaction(commit: WalPosition, time: i64, xid: u32) -> Transaction {
     let micros = u64::try_from(time.saturating_add(POSTGRES_EPOCH)).unwrap_or_default();
     Transaction {
         commit,
@@ -372,7 +372,7 @@ mod tests {
 
     fn begin(commit: u64) -> Message {
         Message::Begin {
-            commit: Lsn(commit),
+            commit: WalPosition(commit),
             time: 1_000_000,
             xid: 3,
         }
@@ -380,8 +380,8 @@ mod tests {
 
     fn commit(commit: u64) -> Message {
         Message::Commit {
-            commit: Lsn(commit),
-            end: Lsn(commit + 8),
+            commit: WalPosition(commit),
+            end: WalPosition(commit + 8),
             time: 1_000_000,
         }
     }
@@ -403,7 +403,7 @@ mod tests {
     }
 
     fn events(messages: Vec<Message>) -> Result<Vec<Event>, Fault> {
-        let mut translator = Translator::new(Lsn(10)..Lsn(20), [layout()]);
+        let mut translator = Translator::new(WalPosition(10)..WalPosition(20), [layout()]);
         let mut events = Vec::new();
         for message in messages {
             events.extend(translator.translate(message)?);
@@ -454,7 +454,7 @@ mod tests {
 
     #[test]
     fn a_relation_without_a_layout_is_recorded_with_its_commits_in_the_window() {
-        let mut translator = Translator::new(Lsn(10)..Lsn(20), []);
+        let mut translator = Translator::new(WalPosition(10)..WalPosition(20), []);
         for at in [9, 10, 19, 20] {
             let row = update(None, [cell("1"), Cell::Null, Cell::Null]);
             for message in [begin(at), as_planned(), row, commit(at)] {
@@ -466,8 +466,8 @@ mod tests {
             oid: TABLE,
             schema: "public".to_owned(),
             name: "t".to_owned(),
-            first: Lsn(10),
-            last: Lsn(19),
+            first: WalPosition(10),
+            last: WalPosition(19),
         };
         assert_eq!(translator.unplanned().collect::<Vec<_>>(), [&expected]);
     }
@@ -550,7 +550,7 @@ mod tests {
             let said = Event::Reshaped {
                 relation: TABLE,
                 position: ChangePosition {
-                    commit: Lsn(10),
+                    commit: WalPosition(10),
                     ordinal: 1,
                 },
             };

@@ -16,7 +16,7 @@ use super::truncations::Truncations;
 use super::{FoldedRows, KeepVersions, LastTruncation, NetChanges, Sorter};
 use crate::log::changes::ChangePosition;
 use crate::log::key::Key;
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 use crate::server::tuple::Tuple;
 
 /// Every version of every row that changed in a window, sorted by relation, key and position.
@@ -88,7 +88,12 @@ impl History {
     ///
     /// # Errors
     /// The disk is full or fails. [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the versions contradict each other.
-    pub fn as_of(&self, end: Lsn, directory: &str, memory: usize) -> Result<StateAtCommit, Fault> {
+    pub fn as_of(
+        &self,
+        end: WalPosition,
+        directory: &str,
+        memory: usize,
+    ) -> Result<StateAtCommit, Fault> {
         let sorter = |keep| Sorter::new(keep, self.run.disk(), directory, memory);
         let mut out = Resolution {
             rows: sorter(KeepVersions::Last),
@@ -123,7 +128,7 @@ impl History {
     }
 
     /// Computes each row's last state before `end`.
-    fn last_states(&self, end: Lsn, out: &mut Resolution) -> Result<(), Fault> {
+    fn last_states(&self, end: WalPosition, out: &mut Resolution) -> Result<(), Fault> {
         let end = ChangePosition::start_of(end);
         let mut walk = Walk::new(self);
         let mut reader = RunReader::new(Arc::clone(&self.run), 0);

@@ -5,7 +5,7 @@ use holdfast_types::Fault;
 
 use crate::log::changes::ChangePosition;
 use crate::log::key::Key;
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 use crate::server::tuple::{Tuple, take};
 
 /// A version of a row. Ordered by relation, key, position.
@@ -114,7 +114,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Entry, Fault> {
 fn decode_parts(mut rest: &[u8]) -> Option<Entry> {
     let rest = &mut rest;
     let relation = Oid(u32::from_be_bytes(take(rest)?));
-    let commit = Lsn(u64::from_be_bytes(take(rest)?));
+    let commit = WalPosition(u64::from_be_bytes(take(rest)?));
     let ordinal = u64::from_be_bytes(take(rest)?);
     let [kind] = take(rest)?;
     let version = Version {

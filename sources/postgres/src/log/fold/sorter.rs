@@ -12,7 +12,7 @@ use super::record::{Entry, Op, Version, memory};
 use super::run::{RunWriter, SortedRun, disk_fault};
 use crate::log::changes::ChangePosition;
 use crate::log::key::Key;
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 
 /// The default memory limit for a fold's keys and values, in bytes.
 pub const DEFAULT_MEMORY: usize = 64 << 20;
@@ -61,7 +61,7 @@ impl Sorter {
     pub fn push(&mut self, mut version: Version, op: Op) -> Result<(), Fault> {
         let (position, bytes) = (version.position, memory(&version, &op));
         if self.keep == KeepVersions::Last {
-            version.position = ChangePosition::start_of(Lsn::ZERO);
+            version.position = ChangePosition::start_of(WalPosition::ZERO);
         }
         match self.pending.entry(version) {
             btree_map::Entry::Occupied(known) if known.get().0 > position => return Ok(()),
@@ -85,7 +85,7 @@ impl Sorter {
         let first = Version {
             relation,
             key: Key::from_own(Bytes::new()),
-            position: ChangePosition::start_of(Lsn::ZERO),
+            position: ChangePosition::start_of(WalPosition::ZERO),
         };
         let gone: Vec<_> = self
             .pending

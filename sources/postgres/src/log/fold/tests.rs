@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::*;
 use crate::log::changes::{RowChange, Transaction, Truncation};
 use crate::log::key::Key;
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 use crate::server::tuple::{Field, Tuple};
 
 const DIRECTORY: &str = "/fold";
@@ -68,7 +68,7 @@ fn steps() -> impl Strategy<Value = Vec<(u8, Step)>> {
 struct Story {
     before: Rows,
     events: Vec<Event>,
-    states: Vec<(Lsn, Rows)>,
+    states: Vec<(WalPosition, Rows)>,
 }
 
 fn tell(steps: Vec<(u8, Step)>) -> Story {
@@ -81,7 +81,7 @@ fn tell(steps: Vec<(u8, Step)>) -> Story {
         .collect();
     let before = rows.clone();
     let (mut events, mut states) = (Vec::new(), Vec::new());
-    let mut position = ChangePosition::start_of(Lsn(100));
+    let mut position = ChangePosition::start_of(WalPosition(100));
     let mut stamp = 1000;
     for (relation, step) in steps {
         let relation = Oid(u32::from(relation));
@@ -149,12 +149,12 @@ fn tell(steps: Vec<(u8, Step)>) -> Story {
                     time: None,
                     xid: 7,
                 }));
-                states.push((Lsn(position.commit.0 + 1), rows.clone()));
+                states.push((WalPosition(position.commit.0 + 1), rows.clone()));
                 position = ChangePosition::start_of(position.commit.plus(10));
             }
         }
     }
-    states.push((Lsn(position.commit.0 + 1), rows));
+    states.push((WalPosition(position.commit.0 + 1), rows));
     Story {
         before,
         events,
@@ -282,7 +282,7 @@ proptest! {
         for number in &keys {
             fold.push(Event::Row(RowChange {
                 relation: Oid(9),
-                position: ChangePosition::start_of(Lsn(u64::from(*number))),
+                position: ChangePosition::start_of(WalPosition(u64::from(*number))),
                 key: wide(*number),
                 old_key: None,
                 new: None,
@@ -304,7 +304,7 @@ fn replaced_relations_leave_the_fold_and_the_rest_must_be_whole() {
     let put = |relation, number| {
         Event::Row(RowChange {
             relation: Oid(relation),
-            position: ChangePosition::start_of(Lsn(5)),
+            position: ChangePosition::start_of(WalPosition(5)),
             key: key(number),
             old_key: None,
             new: Some(row([Some(1), None, Some(2)])),
@@ -341,7 +341,7 @@ fn a_full_disk_is_said_and_leaves_nothing() {
         .find_map(|number| {
             fold.push(Event::Row(RowChange {
                 relation: Oid(1),
-                position: ChangePosition::start_of(Lsn(number)),
+                position: ChangePosition::start_of(WalPosition(number)),
                 key: Key::join(&[Some(&number.to_be_bytes())]).expect("a key"),
                 old_key: None,
                 new: Some(row([Some(1); 3])),
@@ -364,7 +364,7 @@ fn a_transaction_of_any_size_is_held_in_bounded_memory() {
             relation: Oid(1),
             key: Key::join(&[Some(&(number * 7919 % 20_000).to_be_bytes())]).expect("a key"),
             position: ChangePosition {
-                commit: Lsn(1),
+                commit: WalPosition(1),
                 ordinal: number,
             },
         };
@@ -386,7 +386,7 @@ fn a_transaction_of_any_size_is_held_in_bounded_memory() {
 #[test]
 fn what_was_done_behind_a_truncation_in_its_transaction_is_known() {
     let position = |ordinal| ChangePosition {
-        commit: Lsn(9),
+        commit: WalPosition(9),
         ordinal,
     };
     let truncate = Event::Truncate(Truncation {
@@ -405,7 +405,7 @@ fn what_was_done_behind_a_truncation_in_its_transaction_is_known() {
         })
     };
     let disk = disk(MemoryDisk::new());
-    let later = ChangePosition::start_of(Lsn(10));
+    let later = ChangePosition::start_of(WalPosition(10));
     let events = [
         put(1, position(2)),
         truncate,
@@ -435,7 +435,7 @@ fn rows_longer_than_every_buffer_are_kept() {
         let version = Version {
             relation: Oid(1),
             key: key(u8::try_from(number).expect("few")),
-            position: ChangePosition::start_of(Lsn(1)),
+            position: ChangePosition::start_of(WalPosition(1)),
         };
         let op = Op::Put {
             row: row.clone(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::KeepVersions;
 use crate::log::changes::{ChangePosition, RowChange, Truncation};
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 
 /// The maximum number of truncations that a history layer records. The fold fails beyond it.
 pub const MAX_TRUNCATIONS: usize = 1 << 20;
@@ -103,7 +103,7 @@ impl Truncations {
     }
 
     /// The last truncation of a relation before a commit.
-    pub(super) fn last_before(&self, relation: Oid, end: Lsn) -> Option<ChangePosition> {
+    pub(super) fn last_before(&self, relation: Oid, end: WalPosition) -> Option<ChangePosition> {
         let known = self.by_relation.get(&relation)?;
         let mut before = known.range(..ChangePosition::start_of(end));
         before.next_back().map(|(position, _)| *position)

@@ -11,7 +11,7 @@ use super::blockers::{Blocker, remaining, writers};
 use super::{HoldNames, publication, slot};
 use crate::log::snapshot::import;
 use crate::server::dsn::Dsn;
-use crate::server::layout::{Layout, Lsn};
+use crate::server::layout::{Layout, WalPosition};
 use crate::server::replication::{CreatedSlot, ReplicationSession, SystemIdentity};
 use crate::server::session::{Purpose, Session};
 
@@ -24,7 +24,7 @@ pub struct PlacedHold {
     /// The names of the slot and the publication.
     pub names: HoldNames,
     /// The start LSN. The slot yields the transactions that commit at or after it.
-    pub start: Lsn,
+    pub start: WalPosition,
     /// The server's identity when the hold was placed.
     pub identity: SystemIdentity,
 }

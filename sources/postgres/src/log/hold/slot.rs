@@ -5,7 +5,7 @@ use tokio_postgres::types::ToSql;
 
 use super::HoldNames;
 use crate::log::snapshot::parse_lsn;
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 use crate::server::replication::SystemIdentity;
 use crate::server::session::Session;
 
@@ -32,9 +32,9 @@ pub struct SlotState {
     /// The process that currently uses the slot.
     pub active_pid: Option<i32>,
     /// The start of the WAL that the slot retains.
-    pub restart: Lsn,
+    pub restart: WalPosition,
     /// The confirmed position. Transactions that committed before it are not returned again.
-    pub confirmed: Lsn,
+    pub confirmed: WalPosition,
     /// The size of the retained WAL, from `restart` to the end, in bytes.
     pub retained_bytes: u64,
     /// The bytes that can still be written before the slot is at risk. `None` without
@@ -78,7 +78,8 @@ pub async fn state(session: &Session, slot: &str) -> Result<Option<SlotState>, F
     let Some(row) = rows.first() else {
         return Ok(None);
     };
-    let position = |index: usize| parse_lsn(row.get::<_, Option<&str>>(index)).unwrap_or(Lsn::ZERO);
+    let position =
+        |index: usize| parse_lsn(row.get::<_, Option<&str>>(index)).unwrap_or(WalPosition::ZERO);
     let bytes = |index: usize| {
         let bytes: Option<i64> = row.get(index);
         bytes.map(|bytes| u64::try_from(bytes).unwrap_or(0))
@@ -113,7 +114,7 @@ pub async fn state(session: &Session, slot: &str) -> Result<Option<SlotState>, F
 pub fn verify(
     state: Option<&SlotState>,
     database: &str,
-    from: Lsn,
+    from: WalPosition,
     then: &SystemIdentity,
     now: &SystemIdentity,
 ) -> Result<(), Fault> {
@@ -167,7 +168,7 @@ pub(crate) async fn verify_present(
     session: &Session,
     slot: &str,
     database: &str,
-    from: Lsn,
+    from: WalPosition,
     then: &SystemIdentity,
     now: &SystemIdentity,
 ) -> Result<(), Fault> {
@@ -187,7 +188,11 @@ pub(crate) async fn verify_present(
 /// # Errors
 /// `NotFound` if the slot does not exist, `Unavailable` while it is in use, or any other server
 /// error.
-pub async fn advance(session: &Session, slot: &str, upto: Lsn) -> Result<Lsn, Fault> {
+pub async fn advance(
+    session: &Session,
+    slot: &str,
+    upto: WalPosition,
+) -> Result<WalPosition, Fault> {
     if let Some(state) = state(session, slot).await?
         && state.confirmed >= upto
     {

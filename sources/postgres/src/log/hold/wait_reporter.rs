@@ -37,7 +37,7 @@ impl WaitReporter {
     }
 
     /// Reports the current blockers.
-    pub(crate) fn tell(&self, waiting: &HoldWait) {
+    pub(crate) fn report(&self, waiting: &HoldWait) {
         let (what, blockers) = match waiting {
             HoldWait::ForWriters(blockers) => ("write transactions", blockers),
             HoldWait::ForVisibility(blockers) => {
@@ -105,13 +105,13 @@ mod tests {
         };
         let tell = |second, xids: &[u32]| {
             *clock.1.lock() = Duration::from_secs(second);
-            reporter.tell(&HoldWait::ForWriters(
+            reporter.report(&HoldWait::ForWriters(
                 xids.iter().copied().map(blocker).collect(),
             ));
             notes.take()
         };
         assert!(tell(0, &[7]).is_empty());
-        let shown = steps.look().0.expect("what is waited for");
+        let shown = steps.read_progress().0.expect("what is waited for");
         assert_eq!(
             (shown.phase.as_str(), shown.now),
             (

@@ -10,7 +10,7 @@ use crate::schema::expressions::of_constraint;
 use crate::schema::{Lookup, Step};
 use crate::server::identifier::literal;
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
@@ -142,7 +142,7 @@ impl WorkDatabase {
         // Once a parent's check is removed, a child's own check is no longer inherited, and the
         // next round finds it.
         loop {
-            let checks = ask(session, context, &checks).await?;
+            let checks = query_rows(session, context, &checks).await?;
             if checks.is_empty() {
                 break;
             }
@@ -193,7 +193,7 @@ impl WorkDatabase {
         let total = notes.len();
         progress.phase("checks", total, 0);
         if notes.is_empty() {
-            self.pass_on(session);
+            self.keep_session(session);
             return Ok(());
         }
         drop(session);

@@ -16,7 +16,7 @@ use crate::schema::{Plan, application_path};
 use crate::server::event_triggers;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::{Purpose, Session};
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,7 +135,7 @@ impl DatabaseRestore {
         }
         let inside = self.work_db.open().await?;
         self.work_db.marks.create(&inside).await?;
-        self.work_db.pass_on(inside);
+        self.work_db.keep_session(inside);
         Ok(())
     }
 
@@ -149,7 +149,7 @@ impl DatabaseRestore {
             "SELECT FROM pg_catalog.pg_roles WHERE rolname = {} AND pg_catalog.pg_has_role(oid, 'USAGE')",
             literal(owner)
         );
-        if ask(session, context, &sql).await?.is_empty() {
+        if query_rows(session, context, &sql).await?.is_empty() {
             return Ok(());
         }
         let (database, owner) = (quote(self.hidden()), quote(owner));
@@ -178,7 +178,7 @@ impl DatabaseRestore {
     ) -> Result<(), Fault> {
         let session = self.work_db.open().await?;
         self.work_db.in_any_order(&session, &plan.before).await?;
-        self.work_db.pass_on(session);
+        self.work_db.keep_session(session);
         self.define(plan, StepFallback::MissingWithRows, progress)
             .await
     }
@@ -240,7 +240,7 @@ impl DatabaseRestore {
         self.work_db
             .remove_risky_checks(&session, &plan.running_paths)
             .await?;
-        self.work_db.pass_on(session);
+        self.work_db.keep_session(session);
         Ok(())
     }
 
@@ -258,8 +258,8 @@ impl DatabaseRestore {
     }
 
     /// Keeps a session that wrote no rows for a later phase.
-    pub(crate) fn pass_on(&self, session: Session) {
-        self.work_db.pass_on(session);
+    pub(crate) fn keep_session(&self, session: Session) {
+        self.work_db.keep_session(session);
     }
 
     /// Defers all checks until the rows are loaded, because one rejected a row of `load`.
@@ -267,7 +267,7 @@ impl DatabaseRestore {
     ///
     /// # Errors
     /// The server returns an error.
-    pub async fn put_checks_off(&self, load: &str) -> Result<bool, Fault> {
+    pub async fn defer_checks(&self, load: &str) -> Result<bool, Fault> {
         self.work_db.remove_all_checks(load).await
     }
 
@@ -348,7 +348,7 @@ impl DatabaseRestore {
             self.work_db.marks.flush(&session, "analyze").await?;
         }
         if !has_timescale {
-            self.work_db.pass_on(session);
+            self.work_db.keep_session(session);
         }
         Ok(())
     }

@@ -4,7 +4,7 @@
 use super::Target;
 use crate::server::identifier::literal;
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
@@ -78,7 +78,7 @@ impl Target {
             "SELECT FROM pg_catalog.pg_database WHERE datname = {} AND pg_catalog.pg_has_role(datdba, 'USAGE')",
             literal(database)
         );
-        if ask(&session, CONTEXT, &sql).await?.is_empty() {
+        if query_rows(&session, CONTEXT, &sql).await?.is_empty() {
             return Ok(false);
         }
         drop(session);
@@ -109,7 +109,7 @@ impl Target {
             "SELECT FROM pg_catalog.pg_database WHERE datname = {} AND datconnlimit = -2",
             literal(database)
         );
-        Ok(!ask(session, CONTEXT, &sql).await?.is_empty())
+        Ok(!query_rows(session, CONTEXT, &sql).await?.is_empty())
     }
 
     /// Returns whether the database has large objects, or non-extension tables that have ever held
@@ -122,7 +122,7 @@ impl Target {
                  WHERE c.oid = o.oid AND c.relkind IN ('r', 'm') AND pg_catalog.pg_relation_size(c.oid) > 0) LIMIT 1",
             objects()
         );
-        Ok(!ask(&session, CONTEXT, &sql).await?.is_empty())
+        Ok(!query_rows(&session, CONTEXT, &sql).await?.is_empty())
     }
 
     async fn names_of_objects(&self, database: &str) -> Result<BTreeSet<String>, Fault> {
@@ -131,7 +131,7 @@ impl Target {
             "SELECT pg_catalog.pg_describe_object(o.class, o.oid, 0) FROM ({}) AS o LIMIT 10000",
             objects()
         );
-        let rows = ask(&session, CONTEXT, &sql).await?;
+        let rows = query_rows(&session, CONTEXT, &sql).await?;
         Ok(rows.into_iter().map(|row| row.text(0)).collect())
     }
 }

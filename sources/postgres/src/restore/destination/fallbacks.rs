@@ -9,7 +9,7 @@ use crate::restore::plan::statements;
 use crate::schema::{Lookup, Step, UniqueIndex, unique_index};
 use crate::server::identifier::{literal, quote};
 use crate::server::session::{Session, sql_state};
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 use tokio_postgres::error::SqlState;
 
@@ -54,7 +54,7 @@ pub(crate) async fn is_final(session: &Session, fault: &Fault) -> bool {
     match sql_state(fault) {
         Some(state) if ELSEWHERE.iter().any(|it| state.starts_with(it)) => {
             let context = "cannot continue after an error";
-            ask(session, context, "SELECT 1").await.is_ok()
+            query_rows(session, context, "SELECT 1").await.is_ok()
         }
         _ => !fault.is_retryable(),
     }
@@ -82,7 +82,7 @@ pub(crate) fn reason(context: &str, fault: &Fault) -> String {
 
 /// Runs statements under a savepoint, so that the transaction survives a rejection. Returns the
 /// error if the server rejects them.
-pub(crate) async fn attempt(
+pub(crate) async fn try_in_savepoint(
     session: &Session,
     context: &str,
     sql: &str,
@@ -122,7 +122,7 @@ impl WorkDatabase {
         if !is_final(session, &fault).await {
             return Err(fault);
         }
-        if self.make_otherwise(session, step, &fault, progress).await? {
+        if self.try_fallback(session, step, &fault, progress).await? {
             return Ok(());
         }
         let may_be_missing = refusal == StepFallback::MissingWithRows && is_rejection(&fault);
@@ -134,31 +134,31 @@ impl WorkDatabase {
             });
         }
         if refusal == StepFallback::Partial && statements(&step.sql).len() > 1 {
-            return self.make_apart(session, step, progress).await;
+            return self.run_singly(session, step, progress).await;
         }
         let reason = reason(&format!("cannot restore {}", step.name), &fault);
         let closed = closed_policy(&step.sql);
-        let (kind, what, mend) = match refusal {
+        let (kind, what, remedy) = match refusal {
             _ if closed.is_some() => (
                 REPLACED,
                 format!(
                     "{} cannot be made; a policy that shows no row is in its place: {reason}",
                     step.name
                 ),
-                format!("drop it, then {}", step.mend()),
+                format!("drop it, then {}", step.manual_sql()),
             ),
             StepFallback::NotValid => (
                 LESS,
                 format!("put back NOT VALID: {}: {reason}", step.name),
-                format!("correct the rows, then {}", step.mend()),
+                format!("correct the rows, then {}", step.manual_sql()),
             ),
             _ => (
                 LEFT_OUT,
                 format!("{} is missing: {reason}", step.name),
-                step.mend(),
+                step.manual_sql(),
             ),
         };
-        let problem = self.problem(kind, &step.mark, &what, &mend, progress)?;
+        let problem = self.problem(kind, &step.mark, &what, &remedy, progress)?;
         let substitute = match (closed, replaced_view(&step.sql)) {
             (Some(policy), _) => policy + &problem,
             (None, Some(view)) => drop_with_readers(session, view).await? + &problem,
@@ -180,16 +180,16 @@ impl WorkDatabase {
         kind: &str,
         mark: &str,
         what: &str,
-        mend: &str,
+        remedy: &str,
         progress: &dyn RestoreProgress,
     ) -> Result<String, Fault> {
-        let (what, mend) = (self.with_final_names(what), self.with_final_names(mend));
+        let (what, remedy) = (self.with_final_names(what), self.with_final_names(remedy));
         let mark = format!("{kind}{mark}");
         // An object that matches the source is only reported at the end.
         if kind != AS_IT_WAS {
-            tell(progress, &mark, &what, Some(&mend))?;
+            report(progress, &mark, &what, Some(&remedy))?;
         }
-        let note = format!("{what}{SEPARATOR}{mend}");
+        let note = format!("{what}{SEPARATOR}{remedy}");
         Ok(self.marks.statement(&mark, Some(&note)))
     }
 
@@ -200,12 +200,12 @@ impl WorkDatabase {
         progress: &dyn RestoreProgress,
     ) -> Result<(), Fault> {
         for (mark, note) in self.marks.notes(session, REFUSED).await? {
-            let (what, mend) = note.split_once(SEPARATOR).unwrap_or((&note, ""));
-            tell(
+            let (what, remedy) = note.split_once(SEPARATOR).unwrap_or((&note, ""));
+            report(
                 progress,
                 &mark,
                 what,
-                Some(mend).filter(|mend| !mend.is_empty()),
+                Some(remedy).filter(|remedy| !remedy.is_empty()),
             )?;
         }
         Ok(())
@@ -265,7 +265,7 @@ impl WorkDatabase {
 
     /// Tries to create an object in the way that it arose at the source. Returns `false` if there
     /// is no such way.
-    async fn make_otherwise(
+    async fn try_fallback(
         &self,
         session: &Session,
         step: &Step,
@@ -326,7 +326,7 @@ impl WorkDatabase {
             };
         }
         let keys = count_shared_keys(session, &context, index).await?;
-        let (what, mend) = if is_unique {
+        let (what, remedy) = if is_unique {
             (
                 format!(
                     "{}: {keys} keys are in more than one row, as at the source; it is restored as it was, and refuses new duplicates only",
@@ -347,19 +347,19 @@ impl WorkDatabase {
                     "delete the surplus rows of {}, then DROP INDEX {}; {}",
                     index.table,
                     index.index,
-                    step.mend()
+                    step.manual_sql()
                 ),
             )
         };
         let kind = if is_unique { AS_IT_WAS } else { LEFT_OUT };
-        let problem = self.problem(kind, &step.mark, &what, &mend, progress)?;
+        let problem = self.problem(kind, &step.mark, &what, &remedy, progress)?;
         run(session, &context, &format!("{problem}\nCOMMIT")).await?;
         Ok(true)
     }
 
     /// Runs a step's statements separately, in one transaction. A rejected statement is reported as
     /// a problem, and the others take effect.
-    async fn make_apart(
+    async fn run_singly(
         &self,
         session: &Session,
         step: &Step,
@@ -375,7 +375,7 @@ impl WorkDatabase {
             if statement.is_empty() {
                 continue;
             }
-            let Some(fault) = attempt(session, &context, statement).await? else {
+            let Some(fault) = try_in_savepoint(session, &context, statement).await? else {
                 continue;
             };
             let reason = reason(&context, &fault);
@@ -403,46 +403,51 @@ impl WorkDatabase {
     ) -> Result<(), Fault> {
         for step in steps {
             let context = format!("cannot restore {}", step.name);
-            let Some(fault) = attempt(session, &context, &step.sql).await? else {
+            let Some(fault) = try_in_savepoint(session, &context, &step.sql).await? else {
                 continue;
             };
             let reason = reason(&context, &fault);
             if let Some(owned) = &step.ownership {
                 let exact = format!("{}\n{}", owned.make, owned.give);
-                if session.info().superuser && attempt(session, &context, &exact).await?.is_none() {
+                if session.info().superuser
+                    && try_in_savepoint(session, &context, &exact).await?.is_none()
+                {
                     continue;
                 }
-                if attempt(session, &context, &owned.make).await?.is_none() {
+                if try_in_savepoint(session, &context, &owned.make)
+                    .await?
+                    .is_none()
+                {
                     let what = format!("{} belongs to the role that restores: {reason}", step.name);
                     progress.problem(&what, None)?;
                     continue;
                 }
             }
             let what = format!("{} is missing: {reason}", step.name);
-            progress.problem(&self.with_final_names(&what), Some(&step.mend()))?;
+            progress.problem(&self.with_final_names(&what), Some(&step.manual_sql()))?;
         }
         Ok(())
     }
 }
 
 /// Reports a rejection with the severity that its mark's prefix indicates.
-fn tell(
+fn report(
     progress: &dyn RestoreProgress,
     mark: &str,
     what: &str,
-    mend: Option<&str>,
+    remedy: Option<&str>,
 ) -> Result<(), Fault> {
     if mark.starts_with(AS_IT_WAS) {
-        progress.warning(&match mend {
-            Some(mend) => format!("{what}; to fix it: {mend}"),
+        progress.warning(&match remedy {
+            Some(remedy) => format!("{what}; to fix it: {remedy}"),
             None => what.to_owned(),
         });
         return Ok(());
     }
     if mark.starts_with(LESS) {
-        progress.difference(what, mend)
+        progress.difference(what, remedy)
     } else {
-        progress.problem(what, mend)
+        progress.problem(what, remedy)
     }
 }
 
@@ -500,7 +505,7 @@ async fn drop_with_readers(session: &Session, view: &str) -> Result<String, Faul
          SELECT pg_catalog.string_agg(reader.oid::pg_catalog.regclass::text, ', ') FROM reader WHERE oid IS NOT NULL",
         literal(view)
     );
-    let rows = ask(session, "cannot list views", &sql).await?;
+    let rows = query_rows(session, "cannot list views", &sql).await?;
     let list = rows.first().map(|row| row.text(0)).unwrap_or_default();
     Ok(if list.is_empty() {
         String::new()

@@ -9,7 +9,7 @@ use super::database::DatabaseRestore;
 use crate::schema::globals::DatabaseFacts;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 
 const CONTEXT: &str = "cannot restore into the existing database";
@@ -51,7 +51,7 @@ impl DatabaseRestore {
         }
         let session = self.work_db.open().await?;
         if !is_occupied(&session, &self.sign()).await? && !target.is_vacant(name).await? {
-            return Err(self.taken());
+            return Err(self.taken_error());
         }
         let there = DatabaseFacts::capture(&session).await?;
         if let Some(why) = other_encoding(&self.facts, &there) {
@@ -100,7 +100,7 @@ async fn is_occupied(session: &Session, sign: &str) -> Result<bool, Fault> {
         "SELECT FROM pg_catalog.pg_namespace WHERE nspname = {}",
         literal(sign)
     );
-    Ok(!ask(session, CONTEXT, &sql).await?.is_empty())
+    Ok(!query_rows(session, CONTEXT, &sql).await?.is_empty())
 }
 
 /// Describes an encoding mismatch, which prevents loading the rows.
@@ -143,7 +143,7 @@ impl Target {
         // one.
         let mut before = Vec::new();
         loop {
-            let objects = ask(session, CONTEXT, &list).await?;
+            let objects = query_rows(session, CONTEXT, &list).await?;
             let now: Vec<String> = objects.iter().map(|row| row.text(1)).collect();
             if now.is_empty() {
                 break;
@@ -172,7 +172,7 @@ impl Target {
             "SELECT pg_catalog.obj_description(oid, 'pg_namespace') FROM pg_catalog.pg_namespace WHERE nspname = {}",
             literal(sign)
         );
-        let rights = ask(session, CONTEXT, &rights).await?;
+        let rights = query_rows(session, CONTEXT, &rights).await?;
         let rights = rights.first().map(|row| row.text(0)).unwrap_or_default();
         if !rights.is_empty() {
             let database = quote(&session.info().database);

@@ -4,7 +4,7 @@
 use super::name::RestoreName;
 use crate::server::identifier::{literal, qualified, quote};
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
@@ -68,7 +68,7 @@ impl Marks {
             "SELECT pg_catalog.to_regclass({}) IS NOT NULL",
             literal(&self.table())
         );
-        let rows = ask(session, "cannot read the restore's progress records", &sql).await?;
+        let rows = query_rows(session, "cannot read the restore's progress records", &sql).await?;
         Ok(rows.first().is_some_and(|row| row.flag(0)))
     }
 
@@ -100,7 +100,7 @@ impl Marks {
             self.fleeting_table(),
             literal(prefix)
         );
-        let rows = ask(session, "cannot read the restore's progress records", &sql).await?;
+        let rows = query_rows(session, "cannot read the restore's progress records", &sql).await?;
         Ok(rows.into_iter().map(|row| row.text(0)).collect())
     }
 
@@ -115,7 +115,7 @@ impl Marks {
             self.table(),
             literal(prefix)
         );
-        let rows = ask(session, "cannot read the restore's progress records", &sql).await?;
+        let rows = query_rows(session, "cannot read the restore's progress records", &sql).await?;
         Ok(rows
             .into_iter()
             .map(|row| (row.text(0), row.text(1)))
@@ -239,7 +239,7 @@ async fn begin_in(session: &Session, table: &str, mark: &str) -> Result<bool, Fa
         "BEGIN; INSERT INTO {table} VALUES ({}) ON CONFLICT DO NOTHING RETURNING mark",
         literal(mark)
     );
-    if ask(session, context, &sql).await?.is_empty() {
+    if query_rows(session, context, &sql).await?.is_empty() {
         run(session, context, "ROLLBACK").await?;
         return Ok(false);
     }

@@ -17,7 +17,7 @@ use crate::schema::globals::DatabaseFacts;
 use crate::schema::{DumpOptions, DumpTool, Plan, PlanOptions};
 use crate::server::identifier::{cut, literal, qualified, quote};
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -138,7 +138,7 @@ impl TableRestore {
             run(session, CONTEXT, &format!("CREATE SCHEMA {}", quote(stage))).await?;
         }
         // Stage the dependencies that the target lacks along with the tables.
-        for row in ask(session, CONTEXT, DEPENDENCIES_QUERY).await? {
+        for row in query_rows(session, CONTEXT, DEPENDENCIES_QUERY).await? {
             let (kind, schema) = (row.text(0), row.text(1));
             let (reference, finder) = (row.text(2), row.text(3));
             if let Some(stage) = self.stages.get(&schema)
@@ -173,7 +173,7 @@ impl TableRestore {
             let stage = self.stage(&table.to_schema)?;
             let between = between(number);
             let moved = followers(&qualified(&table.schema, &between));
-            let followers = ask(session, CONTEXT, &moved).await?;
+            let followers = query_rows(session, CONTEXT, &moved).await?;
             let mut sql = format!(
                 "ALTER TABLE {} SET SCHEMA {};",
                 qualified(&table.schema, &between),
@@ -209,7 +209,7 @@ impl TableRestore {
         old: &str,
         taken: &mut BTreeSet<String>,
     ) -> Result<(), Fault> {
-        for row in ask(session, CONTEXT, &followers(old)).await? {
+        for row in query_rows(session, CONTEXT, &followers(old)).await? {
             let (kind, schema, name): (String, String, String) =
                 (row.text(0), row.text(1), row.text(2));
             let new = free_name(&name, &table.name, &table.to_name, taken);
@@ -256,7 +256,7 @@ async fn drop_defaults(
     if sequences.is_empty() {
         return Ok(());
     }
-    for row in ask(session, CONTEXT, SEQUENCE_DEFAULTS_QUERY).await? {
+    for row in query_rows(session, CONTEXT, SEQUENCE_DEFAULTS_QUERY).await? {
         if !sequences.contains(&(row.text(3), row.text(4))) {
             continue;
         }
@@ -303,7 +303,7 @@ pub(crate) async fn exists(
         "SELECT pg_catalog.{finder}({}) IS NOT NULL",
         literal(reference)
     );
-    match ask(session, CONTEXT, &sql).await {
+    match query_rows(session, CONTEXT, &sql).await {
         Ok(rows) => Ok(rows.first().is_some_and(|row| row.flag(0))),
         // Before version 16, looking up a function fails if one of its argument types is missing.
         Err(fault) if fault.code == ErrorCode::NotFound => Ok(false),
@@ -321,7 +321,7 @@ pub(crate) async fn names_in(session: &Session, schema: &str) -> Result<BTreeSet
          UNION ALL SELECT stxname, stxnamespace FROM pg_catalog.pg_statistic_ext) AS x \
          JOIN pg_catalog.pg_namespace AS n ON n.oid = x.place WHERE n.nspname = {schema}"
     );
-    let rows = ask(session, CONTEXT, &sql).await?;
+    let rows = query_rows(session, CONTEXT, &sql).await?;
     Ok(rows.into_iter().map(|row| row.text(0)).collect())
 }
 

@@ -5,7 +5,7 @@ use crate::schema::expressions::uses_in_current_transaction;
 use crate::schema::{Step, Uses};
 use crate::server::identifier::literal;
 use crate::server::session::{Session, sql_state};
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 
 /// The first major version that builds indexes and refreshes materialised views under its own
@@ -81,7 +81,7 @@ async fn make_through_functions(
          AND NOT EXISTS (SELECT FROM pg_catalog.unnest(p.proconfig) AS s(setting) WHERE pg_catalog.starts_with(s.setting, 'search_path='))",
         names.join(", ")
     );
-    let functions = ask(session, context, &sql).await?;
+    let functions = query_rows(session, context, &sql).await?;
     if functions.is_empty() {
         return Ok(false);
     }

@@ -22,7 +22,7 @@ use crate::server::identifier::{literal, quote};
 use crate::server::layout::{Layout, Oid};
 use crate::server::lock_capacity::explain;
 use crate::server::session::{Purpose, Session};
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::{Fault, RestoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -240,7 +240,7 @@ impl TableRestore {
     ///
     /// # Errors
     /// Any server error.
-    pub async fn put_checks_off(&self, load: &str) -> Result<bool, Fault> {
+    pub async fn defer_checks(&self, load: &str) -> Result<bool, Fault> {
         self.work_db.remove_all_checks(load).await
     }
 
@@ -270,7 +270,7 @@ impl TableRestore {
             .collect();
         // The staged sequences, by their owning column or else by their own name.
         let (mut owned, mut free) = (BTreeMap::new(), BTreeSet::new());
-        for row in ask(&session, "cannot list sequences", &self.staged_sequences()).await? {
+        for row in query_rows(&session, "cannot list sequences", &self.staged_sequences()).await? {
             match row.maybe(2) {
                 Some(table) => {
                     drop(owned.insert((row.text(0), table.to_owned(), row.text(3)), row.text(1)))
@@ -391,7 +391,7 @@ impl TableRestore {
         // part.
         let mut sql = format!("BEGIN; {}\n", self.work_db.marks.lock_statement());
         for (schema, stage) in &self.stages {
-            let list = ask(session, context, &staged_objects(stage)).await?;
+            let list = query_rows(session, context, &staged_objects(stage)).await?;
             if !list.is_empty() {
                 sql += &match schemas.get(schema) {
                     Some(statements) => format!("{statements}\n"),

@@ -9,7 +9,7 @@ use super::name::TEST;
 use crate::restore::finish::publish::end_sessions;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 
 /// Returns the mark in a hidden database's name, if it is the name of a scratch database.
@@ -26,7 +26,7 @@ impl Target {
             literal(name),
             mark_in(name).unwrap_or(-2)
         );
-        if ask(session, "cannot list databases", &sql)
+        if query_rows(session, "cannot list databases", &sql)
             .await?
             .is_empty()
         {

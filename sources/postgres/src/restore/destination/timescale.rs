@@ -8,7 +8,7 @@ use super::work_database::WorkDatabase;
 use crate::schema::Step;
 use crate::server::identifier::quote;
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 
 const CONTEXT: &str = "cannot restore TimescaleDB";
@@ -17,7 +17,7 @@ const CONTEXT: &str = "cannot restore TimescaleDB";
 async fn find_schema(session: &Session) -> Result<Option<String>, Fault> {
     let sql = "SELECT n.nspname FROM pg_catalog.pg_extension AS x \
                JOIN pg_catalog.pg_namespace AS n ON n.oid = x.extnamespace WHERE x.extname = 'timescaledb'";
-    let rows = ask(session, CONTEXT, sql).await?;
+    let rows = query_rows(session, CONTEXT, sql).await?;
     Ok(rows.first().map(|row| quote(&row.text(0))))
 }
 

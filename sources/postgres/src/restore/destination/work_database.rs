@@ -11,7 +11,7 @@ use crate::schema::{OrderedStep, Step};
 use crate::server::backslashes::STANDARD_STRINGS;
 use crate::server::identifier::literal;
 use crate::server::session::{Purpose, Session};
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::{Fault, ScratchMark};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,7 +92,7 @@ impl WorkDatabase {
     ///
     /// A session that wrote rows must be closed instead. The server may delay its counts of rows
     /// until then, and would add them to those that `ANALYZE` finds.
-    pub(crate) fn pass_on(&self, session: Session) {
+    pub(crate) fn keep_session(&self, session: Session) {
         if self.name.is_some() && !session.may_be_in_transaction() {
             self.spare_sessions().push(session);
         }
@@ -251,7 +251,7 @@ impl WorkDatabase {
             StepFallback::NotValid,
         )
         .await?;
-        self.pass_on(session);
+        self.keep_session(session);
         Ok(())
     }
 }
@@ -271,7 +271,7 @@ pub(crate) async fn table_facts(
              JOIN pg_catalog.pg_class AS c ON c.oid = pg_catalog.to_regclass(t.name)",
             batch.join(", ")
         );
-        for row in ask(session, "cannot read sizes of tables", &sql).await? {
+        for row in query_rows(session, "cannot read sizes of tables", &sql).await? {
             let known = TableFacts {
                 bytes: row.number(1)?,
                 is_partitioned: row.flag(2),

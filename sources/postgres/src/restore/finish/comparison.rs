@@ -43,7 +43,7 @@ impl Restorer {
         };
         let session = destination.data_session().await?;
         let groups = small_groups(&session, database, &relations, destination, loaded).await?;
-        destination.pass_on(session);
+        destination.keep_session(session);
         let same = self.same_in_groups(groups, destination, loaded).await?;
         let (same, mut queue): (Vec<_>, Vec<_>) = relations
             .into_iter()
@@ -65,7 +65,7 @@ impl Restorer {
                     compare_one(&session, &relation.layout, &target, &sum).await?;
                     reporter.ended(&name, sum.bytes.0);
                 }
-                destination.pass_on(session);
+                destination.keep_session(session);
                 Ok(())
             },
         )
@@ -94,7 +94,7 @@ impl Restorer {
                     }
                 }
             }
-            destination.pass_on(session);
+            destination.keep_session(session);
             Ok(())
         })
         .await?;

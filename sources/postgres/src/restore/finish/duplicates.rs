@@ -4,7 +4,7 @@
 use crate::schema::UniqueIndex;
 use crate::server::identifier::literal;
 use crate::server::session::Session;
-use crate::server::text_row::{LONG_DEADLINE, ask, ask_within, run};
+use crate::server::text_row::{LONG_DEADLINE, ask_within, query_rows, run};
 use holdfast_types::Fault;
 
 /// Builds the index without checking uniqueness. With `is_unique`, then marks it as unique, as at
@@ -43,7 +43,7 @@ pub(crate) async fn count_shared_keys(
          FROM pg_catalog.pg_index AS i WHERE i.indexrelid = {}::pg_catalog.regclass",
         literal(&index.index)
     );
-    let rows = ask(session, context, &sql).await?;
+    let rows = query_rows(session, context, &sql).await?;
     let Some(row) = rows.first() else {
         return Ok(0);
     };

@@ -8,7 +8,7 @@ use crate::restore::destination::step_batches::{SMALL_BYTES, in_groups, shared_l
 use crate::restore::destination::work_database::{WorkDatabase, table_facts};
 use crate::schema::{IndexStep, Step};
 use crate::server::session::{Session, sql_state};
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use futures::future::join;
 use holdfast_types::Fault;
 use parking_lot::{Mutex, MutexGuard};
@@ -124,7 +124,7 @@ impl WorkDatabase {
             progress,
         )
         .await?;
-        self.pass_on(session);
+        self.keep_session(session);
         Ok(())
     }
 }
@@ -178,7 +178,7 @@ pub(crate) async fn run_in_parallel(
                 progress.ended(&step.name, *bytes);
             }
         }
-        work_db.pass_on(session);
+        work_db.keep_session(session);
         Ok(())
     });
     let (ended, over) = oneshot::channel();
@@ -242,7 +242,8 @@ impl RunningSteps {
                 _ = &mut over => return,
                 () = tokio::time::sleep(PROGRESS_POLL_INTERVAL) => {}
             }
-            let Ok(built) = ask(session, "cannot read the progress of index builds", BUILT).await
+            let Ok(built) =
+                query_rows(session, "cannot read the progress of index builds", BUILT).await
             else {
                 return;
             };

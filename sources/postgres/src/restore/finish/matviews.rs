@@ -8,7 +8,7 @@ use crate::schema::expressions::join_paths;
 use crate::schema::{Lookup, MaterializedView, Plan, Step};
 use crate::server::identifier::{literal, qualified};
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 use holdfast_types::Fault;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,11 +87,12 @@ impl WorkDatabase {
             }
             if failed.len() == before {
                 for (view, fault) in &failed {
-                    let mend = format!(
+                    let remedy = format!(
                         "REFRESH MATERIALIZED VIEW {}",
                         qualified(&view.schema, &view.name)
                     );
-                    progress.difference(&format!("left empty: {}", fault.message), Some(&mend))?;
+                    progress
+                        .difference(&format!("left empty: {}", fault.message), Some(&remedy))?;
                 }
                 break;
             }
@@ -147,7 +148,7 @@ impl WorkDatabase {
         }
         let (mut paths, mut functions) = (Vec::new(), Vec::new());
         let context = "cannot read the functions that a materialized view calls";
-        for row in ask(session, context, &runs(view)).await? {
+        for row in query_rows(session, context, &runs(view)).await? {
             match row.maybe(2) {
                 Some(function) => functions.push(function.to_owned()),
                 None => paths.extend(plan.running_paths.get(&(row.text(0), row.text(1))).cloned()),
@@ -175,7 +176,7 @@ async fn in_order(
     views: &[MaterializedView],
 ) -> Result<Vec<MaterializedView>, Fault> {
     let mut reads: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
-    for row in ask(session, "cannot read dependencies of views", EDGES).await? {
+    for row in query_rows(session, "cannot read dependencies of views", EDGES).await? {
         reads
             .entry(row.oid(0)?.0)
             .or_default()
@@ -187,7 +188,7 @@ async fn in_order(
             "SELECT pg_catalog.to_regclass({})::pg_catalog.oid",
             literal(&qualified(&view.schema, &view.name))
         );
-        let rows = ask(session, "cannot find a materialized view", &sql).await?;
+        let rows = query_rows(session, "cannot find a materialized view", &sql).await?;
         if let Some(row) = rows.first()
             && row.maybe(0).is_some()
         {

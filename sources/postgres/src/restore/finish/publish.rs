@@ -7,7 +7,7 @@ use crate::restore::plan::roles;
 use crate::schema::globals::GlobalStatement;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use holdfast_types::{ErrorCode, Fault};
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ impl DatabaseRestore {
         if let Some(spare) = &self.spare {
             return Ok(spare);
         }
-        Err(self.taken())
+        Err(self.taken_error())
     }
 
     /// Describes anything special about the database's destination. Returns `None` if its name is
@@ -87,7 +87,7 @@ impl DatabaseRestore {
         )
     }
 
-    pub(crate) fn taken(&self) -> Fault {
+    pub(crate) fn taken_error(&self) -> Fault {
         Fault::new(
             ErrorCode::AlreadyExists,
             format!(
@@ -162,8 +162,8 @@ impl DatabaseRestore {
             .settings_statements(self.hidden(), &roles, rights, owners);
         self.set_all(&session, &settings, progress).await?;
         if name != self.name {
-            let mend = format!("ALTER DATABASE {} RENAME TO …", quote(name));
-            progress.problem(&self.explain_name(name), Some(&mend))?;
+            let remedy = format!("ALTER DATABASE {} RENAME TO …", quote(name));
+            progress.problem(&self.explain_name(name), Some(&remedy))?;
         }
         self.rename(&session, name).await?;
         if let Err(fault) = self.start_timescale_jobs(name).await {
@@ -198,12 +198,12 @@ impl DatabaseRestore {
             if fault.is_retryable() {
                 return Err(fault.context(&context));
             }
-            let mend = sql.replace(&quote(self.hidden()), &quote(&self.name));
+            let remedy = sql.replace(&quote(self.hidden()), &quote(&self.name));
             let what = format!(
                 "a property of the database is missing: {}",
                 reason("", &fault)
             );
-            progress.problem(&what, Some(without_secrets(&mend)))?;
+            progress.problem(&what, Some(without_secrets(&remedy)))?;
         }
         Ok(())
     }
@@ -288,7 +288,7 @@ impl crate::restore::Target {
             "SELECT s.subname FROM pg_catalog.pg_subscription AS s JOIN pg_catalog.pg_database AS d ON d.oid = s.subdbid WHERE d.datname = {}",
             literal(name)
         );
-        let subscriptions = ask(session, context, &subscriptions).await?;
+        let subscriptions = query_rows(session, context, &subscriptions).await?;
         if !subscriptions.is_empty() {
             let inside = self.session(name).await?;
             for row in subscriptions {
@@ -318,7 +318,7 @@ pub(crate) async fn end_sessions(session: &Session, database: &str) -> Result<()
     );
     let context = "cannot terminate sessions in a database of the restore";
     for _ in 0..MAX_SESSION_POLLS {
-        if ask(session, context, &sql).await?.is_empty() {
+        if query_rows(session, context, &sql).await?.is_empty() {
             break;
         }
         tokio::time::sleep(SESSION_POLL_PAUSE).await;

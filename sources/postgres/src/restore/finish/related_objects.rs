@@ -16,11 +16,11 @@ use crate::restore::plan::definitions::DatabaseSchema;
 use crate::restore::plan::patterns::KINDS;
 use crate::restore::select::SelectedDatabase;
 use crate::restore::{StagedTable, TableRestore, TargetFacts, exists, limit_rights};
-use crate::schema::{Archive, Entry, EntryId, Kind, Plan, PlanOptions, Step, mend};
+use crate::schema::{Archive, Entry, EntryId, Kind, Plan, PlanOptions, Step, manual_sql};
 use crate::server::identifier::{literal, qualified};
 use crate::server::layout::Oid;
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 
 const CONTEXT: &str = "cannot inspect the objects related to the restored tables";
 
@@ -76,7 +76,7 @@ struct DependentObject {
     /// The qualified and quoted name, if this is a view that depends on a restored table.
     view: Option<String>,
     /// The SQL that recreates the object.
-    mend: String,
+    remedy: String,
 }
 
 impl RelatedObjects {
@@ -124,7 +124,7 @@ impl RelatedObjects {
 
     /// Notes the objects that are still missing, and the possible next steps. `are_as_they_were` is
     /// true if the recreated schemas got their owners and privileges.
-    async fn tell(
+    async fn note_next_steps(
         &self,
         session: &Session,
         restore: &LoggedRestore,
@@ -143,8 +143,8 @@ format!(
         }
         let (mut keys, mut others) = (Vec::new(), Vec::new());
         for key in &self.keys {
-            if let Some(mend) = key.missing(session).await? {
-                keys.push((&key.object, mend));
+            if let Some(remedy) = key.missing(session).await? {
+                keys.push((&key.object, remedy));
             }
         }
         for other in &self.others {
@@ -154,11 +154,13 @@ format!(
                 None => false,
             };
             if is_missing {
-                others.push((&other.object, other.mend.as_str()));
+                others.push((&other.object, other.remedy.as_str()));
             }
         }
-        for (object, mend) in keys.iter().take(KEYS).chain(others.iter().take(NAMED)) {
-            notes.add(format!("{object} is also missing; to recreate it: {mend}"));
+        for (object, remedy) in keys.iter().take(KEYS).chain(others.iter().take(NAMED)) {
+            notes.add(format!(
+                "{object} is also missing; to recreate it: {remedy}"
+            ));
         }
         let more = keys.len().saturating_sub(KEYS) + others.len().saturating_sub(NAMED);
         if more > 0 {
@@ -190,12 +192,12 @@ impl Restorer {
     ) -> Result<(), Fault> {
         let session = self.target.session(&database.name).await?;
         let there = "SELECT nspname FROM pg_catalog.pg_namespace";
-        for row in ask(&session, CONTEXT, there).await? {
+        for row in query_rows(&session, CONTEXT, there).await? {
             related.schemas.remove(&row.text(0));
         }
         let are_as_they_were = tables.publish_into(&related.schemas).await?;
         // The tables are published, so an error about related objects must not fail the job.
-        let reporting = related.tell(&session, restore, are_as_they_were);
+        let reporting = related.note_next_steps(&session, restore, are_as_they_were);
         if let Err(fault) = Box::pin(reporting).await {
             restore.notes.add(fault.to_string());
         }
@@ -219,7 +221,7 @@ impl ForeignKey {
             return None;
         }
         let step = Plan::of(&only([entry]), options).after.into_iter().next()?;
-        let whole = step.step.mend();
+        let whole = step.step.manual_sql();
         let apart = step.validated.map(|split| Step {
             sql: format!("{}\n{}", split.add.sql, split.validate.sql),
             ..Step::default()
@@ -228,7 +230,7 @@ impl ForeignKey {
             object: entry.display_name(),
             table: qualified(schema, &table.name),
             name: entry.own_name(&table.name).to_owned(),
-            apart: apart.map_or_else(|| whole.clone(), |step| step.mend()),
+            apart: apart.map_or_else(|| whole.clone(), |step| step.manual_sql()),
             whole,
         })
     }
@@ -241,7 +243,7 @@ impl ForeignKey {
             literal(&self.table),
             literal(&self.name)
         );
-        let rows = ask(session, CONTEXT, &sql).await?;
+        let rows = query_rows(session, CONTEXT, &sql).await?;
         let table = rows.first();
         Ok(table.map(|partitioned| {
             if partitioned.flag(0) {
@@ -268,7 +270,7 @@ async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String
         schema = literal(&table.schema),
         name = literal(&table.name)
     );
-    let names = ask(session, CONTEXT, &sql).await?;
+    let names = query_rows(session, CONTEXT, &sql).await?;
     let Some(names) = names.first() else {
         return Ok(Vec::new());
     };
@@ -284,7 +286,7 @@ async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String
          LEFT JOIN pg_catalog.pg_index AS i ON i.indrelid = a.attrelid AND i.indisprimary AND i.indimmediate \
          WHERE a.attrelid = {living} AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = '' ORDER BY a.attnum"
     );
-    let columns = ask(session, CONTEXT, &sql).await?.into_iter();
+    let columns = query_rows(session, CONTEXT, &sql).await?.into_iter();
     let columns: Vec<(String, bool)> = columns.map(|row| (row.text(0), row.flag(1))).collect();
     let mut steps =
         RowStatements::of(&old, &new, &columns).map_or_else(Vec::new, |it| it.describe(&old));
@@ -292,7 +294,7 @@ async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String
         "SELECT k.conrelid::pg_catalog.regclass::text FROM pg_catalog.pg_constraint AS k \
          WHERE k.confrelid = {living} AND k.conrelid <> k.confrelid AND k.confdeltype IN ('c', 'n', 'd') GROUP BY 1 ORDER BY 1"
     );
-    let cascades: Vec<String> = (ask(session, CONTEXT, &sql)
+    let cascades: Vec<String> = (query_rows(session, CONTEXT, &sql)
         .await?
         .iter()
         .map(|row| row.text(0)))
@@ -307,7 +309,7 @@ async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String
         "SELECT FROM pg_catalog.pg_inherits WHERE {living} IN (inhparent, inhrelid) AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhparent = {restored})"
     );
     // A swap would take the table out of its family, or its children's rows out of it.
-    if table.schema == table.to_schema && ask(session, CONTEXT, &sql).await?.is_empty() {
+    if table.schema == table.to_schema && query_rows(session, CONTEXT, &sql).await?.is_empty() {
         let sequences = carry_sequences(session, &living, &restored).await?;
         steps.push(format!(
             "to swap it in for {old} (foreign keys and views of other tables will still use the \
@@ -328,7 +330,7 @@ async fn carry_sequences(session: &Session, living: &str, restored: &str) -> Res
              pg_catalog.pg_get_serial_sequence(b.attrelid::pg_catalog.regclass::text, b.attname) AS new OFFSET 0) AS s \
          WHERE a.attrelid = {living} AND a.attnum > 0 AND NOT a.attisdropped AND s.old <> s.new ORDER BY a.attnum"
     );
-    let rows = ask(session, CONTEXT, &sql).await?;
+    let rows = query_rows(session, CONTEXT, &sql).await?;
     Ok(rows.iter().map(|row| row.text(0)).collect())
 }
 
@@ -447,7 +449,7 @@ fn others(
             object: entry.display_name(),
             schema: schema.to_owned(),
             view: is_view.then(|| qualified(schema, &entry.name)),
-            mend: mend(entry, &definitions.options),
+            remedy: manual_sql(entry, &definitions.options),
         })
     });
     others.collect()

@@ -12,7 +12,7 @@ use crate::restore::destination::step_batches::{SMALL_BYTES, in_groups};
 use crate::restore::destination::work_database::WorkDatabase;
 use crate::server::identifier::literal;
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 
 /// Lists the tables to analyse, largest last. Partitions are analysed with their parent, unless it
 /// has a foreign partition: the parent's statistics would need rows from another server. System
@@ -41,7 +41,7 @@ impl WorkDatabase {
     ) -> Result<(), Fault> {
         let mut tables = Vec::new();
         let mut all = 0;
-        for row in ask(session, "cannot list tables", TABLES).await? {
+        for row in query_rows(session, "cannot list tables", TABLES).await? {
             let bytes: u64 = row.number(1)?;
             let path = running_paths.get(&(row.text(2), row.text(3)));
             tables.push((row.text(0), bytes, path));
@@ -112,7 +112,7 @@ async fn analyze_all_of(
          JOIN pg_catalog.pg_class AS c ON c.oid = t.relid JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace WHERE t.isleaf",
         literal(table)
     );
-    for row in ask(session, "cannot list partitions", &sql).await? {
+    for row in query_rows(session, "cannot list partitions", &sql).await? {
         if let Some(error) = analyze_one(session, &row.text(0)).await? {
             progress.warning(&format!("not analyzed: {error}"));
         }

@@ -31,7 +31,7 @@ pub(crate) async fn is_present(session: &Session, layout: &Layout) -> Result<boo
 }
 
 /// Finds the tables that were not created, reports each as a problem, and records it in the marks.
-pub(crate) async fn look(
+pub(crate) async fn find_absent(
     new: &DatabaseRestore,
     database: &SelectedDatabase,
     reporter: &RestoreReporter,
@@ -53,8 +53,8 @@ pub(crate) async fn look(
             "the rows of {} are missing, because the {cause} is missing",
             name.escape_debug()
         );
-        let mend = format!("restore the database again once the {cause} can be created");
-        reporter.problem(&what, Some(&mend))?;
+        let remedy = format!("restore the database again once the {cause} can be created");
+        reporter.problem(&what, Some(&remedy))?;
         let mark = new.marks().once(&format!("{ABSENT}{}", layout.oid));
         run(&session, "cannot mark a table as missing", &mark).await?;
     }

@@ -8,7 +8,7 @@ use crate::server::copy::CopyWriter;
 use crate::server::identifier::{Spelling, literal, qualified, quote};
 use crate::server::layout::{Column, Layout};
 use crate::server::session::{Session, fault as session_fault, sql_state};
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 use bytes::Bytes;
 use futures::{SinkExt, Stream, TryStreamExt};
 use holdfast_types::{ErrorCode, Fault};
@@ -174,7 +174,7 @@ async fn is_unlogged(session: &Session, target: &LoadTarget) -> Result<bool, Fau
         "SELECT relpersistence = 'u' FROM pg_catalog.pg_class WHERE oid = {}::pg_catalog.regclass",
         literal(&qualified(&target.schema, &target.table))
     );
-    let rows = ask(session, "cannot find the table to load", &sql).await?;
+    let rows = query_rows(session, "cannot find the table to load", &sql).await?;
     Ok(rows.first().is_some_and(|row| row.flag(0)))
 }
 
@@ -309,7 +309,7 @@ async fn onward_statement(
          WHERE attrelid = {}::pg_catalog.regclass AND attnum > 0 AND NOT attisdropped",
         literal(table)
     );
-    let rows = ask(session, context, &sql).await?;
+    let rows = query_rows(session, context, &sql).await?;
     let types: BTreeMap<String, String> = rows
         .into_iter()
         .map(|row| (row.text(0), row.text(1)))

@@ -77,7 +77,7 @@ async fn copy(session: &Session, tables: &[TableRows]) -> Result<u64, Fault> {
     let mut count = 0;
     let mut path = &None;
     for (table, statement) in filled.iter().zip(&statements) {
-        let fault = |error: tokio_postgres::Error| told(&error, &table.target);
+        let fault = |error: tokio_postgres::Error| load_error(&error, &table.target);
         if let Some(own) = &table.target.search_path
             && path.as_ref() != Some(own)
         {
@@ -111,10 +111,10 @@ async fn prepare(session: &Session, target: &LoadTarget) -> Result<Statement, Fa
         names.join(", ")
     );
     let prepared = session.client().prepare(&sql).await;
-    prepared.map_err(|error| told(&error, target))
+    prepared.map_err(|error| load_error(&error, target))
 }
 
-fn told(error: &tokio_postgres::Error, target: &LoadTarget) -> Fault {
+fn load_error(error: &tokio_postgres::Error, target: &LoadTarget) -> Fault {
     let context = format!("cannot load {}.{}", target.schema, target.table);
     without_values(session_fault(error).context(context))
 }

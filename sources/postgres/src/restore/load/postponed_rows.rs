@@ -14,7 +14,7 @@ use crate::restore::{DatabaseRestore, Marks, RestoreProgress, RowDifferences};
 use crate::restore::{Destination, RestoreReporter};
 use crate::server::layout::Oid;
 use crate::server::session::Session;
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 
 /// The prefix of the marks for tables with postponed parts. The table's OID at the source follows
 /// it.
@@ -58,7 +58,7 @@ pub(crate) async fn postpone_generated(
         return Ok(BTreeSet::new());
     }
     let session = new.session().await?;
-    let rows = ask(&session, "cannot list generated columns", READING_TABLES).await?;
+    let rows = query_rows(&session, "cannot list generated columns", READING_TABLES).await?;
     let names: BTreeSet<_> = rows.iter().map(|row| (row.text(0), row.text(1))).collect();
     layouts.retain(|it| names.contains(&(it.schema.clone(), it.name.clone())));
     let tables = layouts.iter().map(|it| it.oid).collect();
@@ -106,9 +106,9 @@ pub(crate) async fn report(
             let what = format!(
                 "table {name} lacks {missing} of its rows, which the server rejects: {reason}"
             );
-            let mend =
+            let remedy =
                 "remove the cause and restore the table again, or correct these rows at the source";
-            reporter.problem(&what, Some(mend))?;
+            reporter.problem(&what, Some(remedy))?;
             differing.tables.insert(layout.oid);
             differing.missing_rows += missing;
         }

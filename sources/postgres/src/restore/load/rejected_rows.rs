@@ -10,12 +10,12 @@ use tokio_postgres::error::SqlState;
 use super::copy::{LoadTarget, RowBlock, copy};
 use super::text_values::TextValues;
 use crate::layer::catalog::{from_json, to_json};
-use crate::restore::destination::fallbacks::{attempt, is_rejection, reason};
+use crate::restore::destination::fallbacks::{is_rejection, reason, try_in_savepoint};
 use crate::restore::destination::marks::Marks;
 use crate::server::copy::rows_of;
 use crate::server::identifier::{literal, qualified, quote};
 use crate::server::session::{Session, sql_state};
-use crate::server::text_row::{ask, run};
+use crate::server::text_row::{query_rows, run};
 
 /// The prefix of the marks that hold a part's [`RowDifferences`].
 const DIFFERENCES: &str = "differences/";
@@ -147,7 +147,7 @@ async fn allow_nulls(session: &Session, target: &LoadTarget, context: &str) -> R
          WHERE attrelid = {}::pg_catalog.regclass AND attnotnull AND attinhcount > 0",
         literal(&table)
     );
-    for row in ask(session, context, &sql).await? {
+    for row in query_rows(session, context, &sql).await? {
         let name = row.text(0);
         if (target.columns.iter()).any(|column| column.name == name && !column.not_null) {
             let sql = format!(
@@ -155,7 +155,7 @@ async fn allow_nulls(session: &Session, target: &LoadTarget, context: &str) -> R
                 quote(&name)
             );
             // From version 18 this fails, and the rows with nulls are rejected.
-            attempt(session, context, &sql).await?;
+            try_in_savepoint(session, context, &sql).await?;
         }
     }
     Ok(())
@@ -176,7 +176,7 @@ async fn move_to_root(
          WHERE own.oid = {}::pg_catalog.regclass AND own.relispartition ORDER BY tree.level",
         literal(&qualified(&target.schema, &target.table))
     );
-    let tree = ask(session, context, &sql).await?;
+    let tree = query_rows(session, context, &sql).await?;
     let is_local = !tree.iter().any(|row| row.flag(2));
     let mut names = tree.iter().map(|row| (row.text(0), row.text(1)));
     let Some(root) = names.next().filter(|_| is_local) else {

@@ -222,7 +222,7 @@ impl Restorer {
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
         let loaded = self.load_all_of(restore, database, range, layer_reader, progress);
-        self.put_checks_off(restore, database, None, range, loaded.await)
+        self.defer_checks(restore, database, None, range, loaded.await)
             .await
     }
 

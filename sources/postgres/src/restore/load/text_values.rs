@@ -7,7 +7,7 @@ use holdfast_types::Fault;
 use super::copy::{LoadTarget, RowBlock};
 use crate::server::identifier::{literal, qualified};
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 use crate::server::tuple::{Field, Tuple, fields_of};
 
 /// The size of the header of an array with one dimension, in bytes.
@@ -69,7 +69,7 @@ impl TextValues {
              WHERE a.attrelid = {}::pg_catalog.regclass",
             literal(&qualified(&target.schema, &target.table))
         );
-        let rows = ask(session, "cannot read the types of columns", &sql).await?;
+        let rows = query_rows(session, "cannot read the types of columns", &sql).await?;
         let mut formats = Vec::new();
         for column in &mut target.columns {
             let own = rows.iter().find(|row| row.maybe(0) == Some(&column.name));

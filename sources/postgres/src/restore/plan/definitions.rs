@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::restore::Restorer;
 use crate::restore::select::{SelectedDatabase, TargetDatabase};
 use crate::restore::{
-    Finding, TargetFacts, keep_rights, limit_rights, listed, spare_missing_roles,
+    Finding, TargetFacts, join_names, keep_rights, limit_rights, spare_missing_roles,
 };
 use crate::schema::{Archive, Entry, EntryId, Kind, Lookups, Plan, PlanOptions};
 use crate::server::layout::Oid;
@@ -74,7 +74,7 @@ impl Restorer {
         keep_rights(&mut made, newest.catalog.facts.server_major, target.major);
         let missing_roles = limit_rights(&mut made, options.grants, exists);
         if !missing_roles.is_empty() {
-            let roles = listed(&missing_roles);
+            let roles = join_names(&missing_roles);
             let how = format!("left out for roles that do not exist: {roles}");
             differences.push(Finding::changed("rights", how));
         }

@@ -117,7 +117,7 @@ impl Finding {
 }
 
 /// Joins names into a comma-separated list.
-pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+pub(crate) fn join_names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let names = names.into_iter();
     let names = names.map(|name| name.escape_debug().to_string());
     names.collect::<Vec<_>>().join(", ")
@@ -125,7 +125,10 @@ pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String 
 
 /// Merges `others` into `findings`, replacing findings about the same object. An omission outranks
 /// a difference, and a blocking finding outranks everything.
-pub(crate) fn overrule(findings: &mut Vec<Finding>, others: impl IntoIterator<Item = Finding>) {
+pub(crate) fn merge_findings(
+    findings: &mut Vec<Finding>,
+    others: impl IntoIterator<Item = Finding>,
+) {
     let stands = |finding: &Finding, other: &Finding| match finding.level {
         Level::Restored | Level::Changed => false,
         Level::Remark | Level::Missing | Level::Refused => other.level != Level::Blocks,
@@ -167,10 +170,10 @@ mod tests {
             used.clone(),
             refused.clone(),
         ];
-        overrule(&mut findings, ["a", "b", "used", "r", "new"].map(changed));
+        merge_findings(&mut findings, ["a", "b", "used", "r", "new"].map(changed));
         let expected = [changed("a"), blocks("b"), used, refused, changed("new")];
         assert_eq!(findings, expected);
-        overrule(&mut findings, ["a", "r"].map(blocks));
+        merge_findings(&mut findings, ["a", "r"].map(blocks));
         let levels: Vec<Level> = findings.iter().map(|it| it.level).collect();
         let (stops, differs) = (Level::Blocks, Level::Changed);
         assert_eq!(levels, [stops, stops, Level::Remark, stops, differs]);

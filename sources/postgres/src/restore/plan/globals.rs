@@ -2,7 +2,7 @@
 
 use super::Finding;
 use super::target_facts::TargetFacts;
-use crate::restore::destination::fallbacks::{attempt, reason};
+use crate::restore::destination::fallbacks::{reason, try_in_savepoint};
 use crate::restore::finish::publish::without_secrets;
 use crate::schema::globals::{GlobalStatement, Globals, Role};
 use crate::server::identifier::quote;
@@ -51,10 +51,12 @@ pub(crate) async fn plan_globals(
     if !roles.is_empty() {
         run(session, CONTEXT, "BEGIN").await?;
         let all: Vec<&str> = tried.iter().map(|it| it.sql.as_str()).collect();
-        let is_refused = attempt(session, CONTEXT, &all.join(";\n")).await?.is_some();
+        let is_refused = try_in_savepoint(session, CONTEXT, &all.join(";\n"))
+            .await?
+            .is_some();
         for (statement, tried) in roles.into_iter().zip(&tried) {
             let fault = if is_refused {
-                attempt(session, CONTEXT, &tried.sql).await?
+                try_in_savepoint(session, CONTEXT, &tried.sql).await?
             } else {
                 None
             };
@@ -164,7 +166,7 @@ async fn may_create_role(session: &Session, attribute: &str) -> Result<bool, Fau
         session.info().pid
     );
     run(session, CONTEXT, "BEGIN").await?;
-    let refusal = attempt(session, CONTEXT, &sql).await?;
+    let refusal = try_in_savepoint(session, CONTEXT, &sql).await?;
     run(session, CONTEXT, "ROLLBACK").await?;
     Ok(refusal.is_none())
 }

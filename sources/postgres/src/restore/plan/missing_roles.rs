@@ -1,7 +1,7 @@
 //! Handles objects that refer to a missing role, when the options allow that.
 
 use super::objects::{Token, Tokens};
-use super::{Finding, listed};
+use super::{Finding, join_names};
 use crate::schema::{Archive, Entry, EntryId};
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ pub fn spare_missing_roles(
         let Some(cut) = without_missing(entry, &exists) else {
             continue;
         };
-        let roles = listed(&cut.missing);
+        let roles = join_names(&cut.missing);
         let how = match cut.definition {
             Some(definition) => {
                 entry.definition = definition;

@@ -4,7 +4,7 @@ use super::database::RestoredDatabase;
 use super::target_facts::TargetFacts;
 use super::trial::TrialErrors;
 use super::{Finding, MISSING_ROLE};
-use crate::schema::{Entry, Kind, is_kept, mend};
+use crate::schema::{Entry, Kind, is_kept, manual_sql};
 
 const AS_SUPERUSER: &str = "restore as a superuser";
 
@@ -90,7 +90,7 @@ fn refusal(
         (Some(None), _) => return None,
         (Some(Some(reason)), true) => Finding::blocks(object, reason, help),
         (Some(Some(reason)), false) => {
-            Finding::refused(object, reason).help(mend(entry, database.options))
+            Finding::refused(object, reason).help(manual_sql(entry, database.options))
         }
         (None, true) if !may_succeed => Finding::blocks(object, why, help),
         (None, true) => Finding::changed(object, format!("{why}; the restore will try anyway")),

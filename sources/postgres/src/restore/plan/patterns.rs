@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::definitions::DatabaseSchema;
 use crate::restore::select::SelectedDatabase;
-use crate::restore::{Finding, listed};
+use crate::restore::{Finding, join_names};
 use crate::schema::{Entry, EntryId, Kind};
 
 /// The maximum number of objects of one kind that a note lists. The rest are only counted.
@@ -79,7 +79,7 @@ pub(crate) fn note(
     let parts = labels.iter().map(|(label, names)| {
         let (count, label) = (names.len(), label.to_lowercase());
         let more = if count > NAMED { ", …" } else { "" };
-        let names = listed(names.iter().take(NAMED));
+        let names = join_names(names.iter().take(NAMED));
         format!("{count} {label}s ({names}{more})")
     });
     let parts = parts.collect::<Vec<_>>().join(", ");

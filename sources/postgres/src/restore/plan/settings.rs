@@ -1,7 +1,7 @@
 //! Finds the derived values that a restore cannot compute under the source's settings.
 
 use super::trial::refusals;
-use super::{Finding, RestoredDatabase, listed};
+use super::{Finding, RestoredDatabase, join_names};
 use crate::restore::Target;
 use crate::schema::globals::ResultSettings;
 use crate::schema::{Entry, Kind};
@@ -77,7 +77,7 @@ fn other_owners(settings: &ResultSettings) -> Vec<Finding> {
                 format!(
                     "their generated columns and indexes are computed with the {} of role {}; \
                      if their functions depend on that, update the rows and rebuild the indexes as their owner",
-                    listed(names),
+                    join_names(names),
                     main.role.escape_debug()
                 ),
             ));

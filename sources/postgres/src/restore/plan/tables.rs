@@ -2,7 +2,7 @@
 //! dependencies.
 
 use super::database::RestoredDatabase;
-use super::{Finding, TargetFacts, overrule};
+use super::{Finding, TargetFacts, merge_findings};
 use crate::restore::TableRestore;
 use crate::restore::destination::schema_editor::{exists, names_in};
 use crate::schema::{Archive, Entry, EntryId, Kind};
@@ -10,7 +10,7 @@ use crate::server::identifier::{literal, qualified, quote};
 use crate::server::layout::Oid;
 use crate::server::lock_capacity::LockCapacity;
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -154,7 +154,7 @@ impl TableRestore {
         plan.findings.extend(objects.await?);
         let settings = database.of_settings(&self.work_db.target);
         plan.findings.extend(settings.await?);
-        overrule(&mut plan.findings, found);
+        merge_findings(&mut plan.findings, found);
         Ok(plan)
     }
 
@@ -176,7 +176,7 @@ impl TableRestore {
             findings.push(Finding::blocks(object.as_str(), why, help));
         }
         let sql = "SELECT pg_catalog.has_database_privilege(current_database(), 'CREATE')";
-        let may_create = ask(session, CONTEXT, sql).await?;
+        let may_create = query_rows(session, CONTEXT, sql).await?;
         if !may_create.first().is_some_and(|row| row.flag(0)) {
             let help = format!("GRANT CREATE ON DATABASE {} TO {role}", quote(name));
             let why = "the role may not create schemas in it";
@@ -190,7 +190,7 @@ impl TableRestore {
             "SELECT nspname FROM pg_catalog.pg_namespace WHERE nspname IN ({}) AND NOT pg_catalog.has_schema_privilege(oid, 'CREATE')",
             schemas.join(", ")
         );
-        for row in ask(session, CONTEXT, &sql).await? {
+        for row in query_rows(session, CONTEXT, &sql).await? {
             let schema = row.text(0);
             findings.push(Finding::blocks(
                 format!("schema {}", schema.escape_debug()),
@@ -214,7 +214,7 @@ impl TableRestore {
         let how = format!(
             "all {count} tables are locked at once at the end, but the server guarantees only {} locks; if that is not enough, {}",
             capacity.locks,
-            capacity.mend(count)
+            capacity.raise_statement(count)
         );
         Ok(Some(Finding::changed(object, how)))
     }
@@ -291,7 +291,7 @@ impl<'a> Dependencies<'a> {
         let own = found.own.iter();
         let mut asked: Vec<&Entry> = own.flat_map(|entry| found.others(entry)).collect();
         asked.extend(&found.needed);
-        found.there = present(session, &asked).await?;
+        found.there = find_existing(session, &asked).await?;
         Ok(found)
     }
 
@@ -432,14 +432,14 @@ impl<'a> Dependencies<'a> {
 
 /// Runs a query that returns names.
 async fn names(session: &Session, sql: &str) -> Result<BTreeSet<String>, Fault> {
-    let rows = ask(session, CONTEXT, sql).await?;
+    let rows = query_rows(session, CONTEXT, sql).await?;
     Ok(rows.into_iter().map(|row| row.text(0)).collect())
 }
 
 /// Returns the entries that already exist in the database.
-async fn present(session: &Session, entries: &[&Entry]) -> Result<BTreeSet<EntryId>, Fault> {
+async fn find_existing(session: &Session, entries: &[&Entry]) -> Result<BTreeSet<EntryId>, Fault> {
     let sql = "SELECT n.nspname, c.relname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace";
-    let relations = ask(session, CONTEXT, sql).await?.into_iter();
+    let relations = query_rows(session, CONTEXT, sql).await?.into_iter();
     let relations: BTreeSet<_> = relations.map(|row| (row.text(0), row.text(1))).collect();
     let mut there = BTreeSet::new();
     for entry in entries {

@@ -1,7 +1,7 @@
 //! The capabilities of a restore's target server.
 
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +47,7 @@ pub struct AvailableExtension {
 }
 
 async fn names(session: &Session, sql: &str) -> Result<BTreeSet<String>, Fault> {
-    let rows = ask(session, CONTEXT, sql).await?;
+    let rows = query_rows(session, CONTEXT, sql).await?;
     Ok(rows.into_iter().map(|row| row.text(0)).collect())
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn roles(session: &Session) -> Result<BTreeSet<String>, Fault> 
 pub(crate) async fn may_create_databases(session: &Session) -> Result<bool, Fault> {
     let sql =
         "SELECT rolcreatedb OR rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user";
-    let rows = ask(session, CONTEXT, sql).await?;
+    let rows = query_rows(session, CONTEXT, sql).await?;
     Ok(rows.first().is_some_and(|row| row.flag(0)))
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn usable_tablespaces(session: &Session) -> Result<BTreeSet<Str
 
 async fn tablespaces(session: &Session) -> Result<BTreeMap<String, bool>, Fault> {
     let sql = "SELECT spcname, pg_catalog.has_tablespace_privilege(oid, 'CREATE') FROM pg_catalog.pg_tablespace";
-    let rows = ask(session, CONTEXT, sql).await?;
+    let rows = query_rows(session, CONTEXT, sql).await?;
     Ok(rows
         .into_iter()
         .map(|row| (row.text(0), row.flag(1)))
@@ -98,7 +98,7 @@ impl TargetFacts {
                  FROM pg_catalog.pg_available_extensions AS e JOIN pg_catalog.pg_available_extension_versions AS v USING (name) \
                  GROUP BY 1, 2"
         };
-        for row in ask(session, CONTEXT, sql).await? {
+        for row in query_rows(session, CONTEXT, sql).await? {
             let extension = AvailableExtension {
                 default_version: row.text(1),
                 needs_superuser: row.flag(2),

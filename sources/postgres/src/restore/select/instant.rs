@@ -6,7 +6,7 @@ use holdfast_types::{Fault, Position, Timestamp};
 use super::{LayerCatalog, broken};
 use crate::layer::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog, end_after};
 use crate::log::changes::TimeCut;
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 
 /// The position of a restore point in a database's newest layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub(super) enum InstantPosition {
     /// At the layer's end, or at a point with the same state.
     End,
     /// Inside the layer's history. The commits before this LSN are restored.
-    Inside(Lsn),
+    Inside(WalPosition),
     /// Not covered by the layer, with the reason.
     Outside(String),
 }
@@ -110,7 +110,7 @@ pub(super) fn seen_after(as_of: Position, before: &DatabaseCatalog) -> Option<Ti
     matches!(as_of, Position::Hlc(at) if at.wall < seen).then_some(seen)
 }
 
-fn describe_undated(first: Lsn, before: Timestamp) -> String {
+fn describe_undated(first: WalPosition, before: Timestamp) -> String {
     let time = if before == Timestamp::default() {
         String::new()
     } else {
@@ -129,7 +129,7 @@ async fn first_after(
     times: &[CommitTimes],
     instant: Timestamp,
     layer_reader: &dyn LayerReader,
-) -> Result<(Option<Lsn>, TimeCut), Fault> {
+) -> Result<(Option<WalPosition>, TimeCut), Fault> {
     let earlier = times
         .iter()
         .take_while(|part| part.latest <= instant)
@@ -146,8 +146,11 @@ async fn first_after(
             let (Some(lsn), Some(time)) = (number(), number()) else {
                 break;
             };
-            if !cut.take(Lsn(lsn), (time > 0).then_some(Timestamp::from_micros(time))) {
-                return Ok((Some(Lsn(lsn)), cut));
+            if !cut.take(
+                WalPosition(lsn),
+                (time > 0).then_some(Timestamp::from_micros(time)),
+            ) {
+                return Ok((Some(WalPosition(lsn)), cut));
             }
         }
         if part.latest > instant {
@@ -232,8 +235,8 @@ mod tests {
             blobs.insert(number.to_string(), bytes.freeze());
             times.push(CommitTimes {
                 object: number.to_string(),
-                first: Lsn(commits[0].0),
-                last: Lsn(commits[commits.len() - 1].0),
+                first: WalPosition(commits[0].0),
+                last: WalPosition(commits[commits.len() - 1].0),
                 latest: Timestamp::from_micros(commits.iter().map(|it| it.1).max().unwrap_or(0)),
             });
         }
@@ -245,7 +248,7 @@ mod tests {
                 first_after(0, &times, Timestamp::from_micros(instant), &layer_reader).await;
             assert_eq!(
                 found.expect("objects").0,
-                expected.map(|it| Lsn(it.0)),
+                expected.map(|it| WalPosition(it.0)),
                 "{instant}"
             );
         }
@@ -289,14 +292,14 @@ mod tests {
         for (layers, as_of, expected) in [
             (&busy, None, InstantPosition::End),
             (&busy, at(200), InstantPosition::End),
-            (&busy, at(150), InstantPosition::Inside(Lsn(30))),
+            (&busy, at(150), InstantPosition::Inside(WalPosition(30))),
             (&busy, lsn(30), InstantPosition::End),
-            (&busy, lsn(25), InstantPosition::Inside(Lsn(25))),
+            (&busy, lsn(25), InstantPosition::Inside(WalPosition(25))),
             (&idle, at(150), InstantPosition::End),
             (&idle, lsn(25), InstantPosition::End),
             // The previous layer's snapshot was taken later, so it may contain commits after the
             // restore point.
-            (&idle, at(102), InstantPosition::Inside(Lsn(30))),
+            (&idle, at(102), InstantPosition::Inside(WalPosition(30))),
         ] {
             let found = InstantPosition::of(as_of, layers, &layer_reader).await;
             assert_eq!(found.expect("layers"), expected, "{as_of:?}");

@@ -18,7 +18,7 @@ use crate::layer::scratch_dirs::{ScratchDir, ScratchDirs};
 use crate::log::changes::{ChangeStream, TimeCut};
 use crate::log::fold::{DEFAULT_MEMORY, Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
 use crate::schema::sequences::SequenceValue;
-use crate::server::layout::{Layout, Lsn, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 
 /// The state at the restore point, as changes to the newest layer. Dropping it removes its files.
 #[derive(Debug)]
@@ -140,7 +140,7 @@ impl LogRestore<'_> {
         let segments = (self.log.segments(database, base.timeline, base.end.0)).await?;
         let reached = segments.last().map_or(base.end.0, |it| it.end);
         if reached < last.end {
-            let why = format!("its collected log has a gap at {}", Lsn(reached));
+            let why = format!("its collected log has a gap at {}", WalPosition(reached));
             unknown.add_database(name, &why);
             return Ok(None);
         }
@@ -260,7 +260,7 @@ impl LogRestore<'_> {
         segments: &[SegmentId],
         cut: &TimeCut,
         time: Timestamp,
-    ) -> Result<Option<Lsn>, Fault> {
+    ) -> Result<Option<WalPosition>, Fault> {
         let Some(undated) = cut.undated().filter(|_| time != Timestamp::MAX) else {
             return Ok(None);
         };
@@ -270,7 +270,7 @@ impl LogRestore<'_> {
         for id in earlier.take_while(|id| id.end > undated.start().0) {
             let state = SegmentState::read(self.log, base.relation_id(Oid(0)), *id).await?;
             if !state.details.is_behind {
-                end = Lsn(id.end);
+                end = WalPosition(id.end);
                 break;
             }
         }
@@ -313,7 +313,7 @@ impl LogRestore<'_> {
         let newest = selected.newest()?;
         let (base, database) = (&newest.catalog, newest.catalog.relation_id(Oid(0)));
         let (upto, until) = match plan.as_of {
-            Position::Hlc(at) => (Lsn(state.end), at.wall),
+            Position::Hlc(at) => (WalPosition(state.end), at.wall),
             other => (end_after(other)?, Timestamp::MAX),
         };
         if upto.0 > state.end {
@@ -415,7 +415,7 @@ async fn fold(scratch: &ScratchDir, stream: &mut ChangeStream) -> Result<Fold, F
 async fn state_at(
     scratch: &ScratchDir,
     versions: Fold,
-    upto: Lsn,
+    upto: WalPosition,
 ) -> Result<(NetChanges, BTreeMap<Oid, RelationRange>), Fault> {
     let own = scratch.clone();
     let computing = move || {

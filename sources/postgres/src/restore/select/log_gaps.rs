@@ -10,12 +10,12 @@ use super::unknown_objects::restored;
 use super::{LayerCatalog, SelectedDatabase};
 use crate::layer::catalog::{from_json, split_relation_id};
 use crate::layer::description::{Description, Details};
-use crate::layer::gaps::{ALTERED, Gap, NEW, NOT_LOGGED, gaps, new_databases};
+use crate::layer::gaps::{ALTERED, Gap, NEW, NOT_LOGGED, find_gaps, new_databases};
 use crate::schema::definition_marks::ObjectKey;
 use crate::schema::globals::Globals;
 use crate::schema::sequences::SequenceValue;
 use crate::schema::{Archive, Entry, PG_CLASS};
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 
 /// The state of a database after a segment.
 #[derive(Debug, Clone)]
@@ -84,7 +84,7 @@ impl SegmentState {
         log: &dyn LogReader,
         database: RelationId,
         segment: SegmentId,
-        upto: Lsn,
+        upto: WalPosition,
     ) -> Result<Option<Self>, Fault> {
         let own = Self::read(log, database, segment).await?;
         if own.details.visible_before >= upto {
@@ -200,7 +200,7 @@ impl<'a> GapFinder<'a> {
         let (base, now) = (&self.newest.catalog, &state.description);
         let mut found: BTreeMap<String, String> = BTreeMap::new();
         if self.restore.job_options.globals != Scope::Only {
-            let mut all = gaps(base, now)?;
+            let mut all = find_gaps(base, now)?;
             all.extend(more);
             for gap in all.into_iter().filter(|gap| self.matters(gap)) {
                 let name = gap.name(now).or_else(|| self.names.get(&gap.key).cloned());

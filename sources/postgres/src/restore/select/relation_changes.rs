@@ -25,7 +25,7 @@ use crate::log::fold::{
 };
 use crate::log::key::Key;
 use crate::restore::RowBlock;
-use crate::server::layout::{Layout, Lsn};
+use crate::server::layout::{Layout, WalPosition};
 use crate::server::tuple;
 use crate::server::tuple::Tuple;
 use bytes::{Bytes, BytesMut};
@@ -297,7 +297,7 @@ struct LayerChanges<'a> {
     names: &'a [String],
     layout: Arc<Layout>,
     /// With `Some`, reads every version before this position. With `None`, reads the final rows.
-    upto: Option<Lsn>,
+    upto: Option<WalPosition>,
 }
 
 impl<'a> LayerChanges<'a> {
@@ -306,7 +306,7 @@ impl<'a> LayerChanges<'a> {
         layer: usize,
         names: &'a [String],
         layout: &Layout,
-        upto: Option<Lsn>,
+        upto: Option<WalPosition>,
     ) -> Self {
         Self {
             layer_reader,
@@ -352,7 +352,7 @@ fn as_of(
     scratch: &ScratchDir,
     older: NetChanges,
     fold: Fold,
-    upto: Lsn,
+    upto: WalPosition,
     has_base: bool,
 ) -> Result<NetChanges, Fault> {
     let directory = scratch.part("as_of")?;

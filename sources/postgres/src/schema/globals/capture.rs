@@ -4,7 +4,7 @@ use super::database::{DatabaseFacts, Extension, Grant, LocaleFacts, Setting};
 use super::{Globals, Membership, ResultSettings, Role, Tablespace};
 use crate::schema::pg_dump::text;
 use crate::server::session::Session;
-use crate::server::text_row::{TextRow, ask};
+use crate::server::text_row::{TextRow, query_rows};
 use holdfast_types::Fault;
 
 /// Settings as a JSON list of `name=value`.
@@ -58,7 +58,7 @@ fn parse_settings(list: Vec<String>) -> Vec<Setting> {
 
 /// Returns the server's major version.
 pub(crate) async fn server_major(session: &Session) -> Result<u32, Fault> {
-    let rows = ask(
+    let rows = query_rows(
         session,
         "cannot read the server's version",
         "SELECT current_setting('server_version_num')::int / 10000",
@@ -75,7 +75,7 @@ impl Globals {
     /// # Errors
     /// A query fails.
     pub async fn capture(session: &Session) -> Result<Self, Fault> {
-        let passwords = ask(
+        let passwords = query_rows(
             session,
             "cannot read privileges",
             "SELECT has_table_privilege('pg_catalog.pg_authid', 'SELECT')",
@@ -105,7 +105,7 @@ async fn roles(session: &Session, passwords: bool) -> Result<Vec<Role>, Fault> {
          WHERE r.rolname !~ '^pg_' ORDER BY r.rolname COLLATE \"C\""
     );
     let mut roles = Vec::new();
-    for row in ask(session, "cannot read roles", &sql).await? {
+    for row in query_rows(session, "cannot read roles", &sql).await? {
         roles.push(Role {
             name: row.text(0),
             superuser: row.flag(1),
@@ -138,7 +138,7 @@ async fn memberships(session: &Session) -> Result<Vec<Membership>, Fault> {
          JOIN pg_catalog.pg_roles AS u ON u.oid = m.member \
          WHERE u.rolname !~ '^pg_' ORDER BY g.rolname, u.rolname, m.admin_option DESC"
     );
-    let rows = ask(session, "cannot read role memberships", &sql).await?;
+    let rows = query_rows(session, "cannot read role memberships", &sql).await?;
     Ok(rows
         .into_iter()
         .map(|row| Membership {
@@ -159,7 +159,7 @@ async fn tablespaces(session: &Session) -> Result<Vec<Tablespace>, Fault> {
         rights("spcacl")
     );
     let mut list = Vec::new();
-    for row in ask(session, "cannot read tablespaces", &sql).await? {
+    for row in query_rows(session, "cannot read tablespaces", &sql).await? {
         list.push(Tablespace {
             name: row.text(0),
             owner: row.text(1),
@@ -198,7 +198,7 @@ impl DatabaseFacts {
              WHERE d.datname = current_database()",
             rights("d.datacl")
         );
-        let rows = ask(session, "cannot read the database's settings", &sql).await?;
+        let rows = query_rows(session, "cannot read the database's settings", &sql).await?;
         let row = rows
             .first()
             .ok_or_else(|| Fault::internal("the database has no row in pg_database"))?;
@@ -252,7 +252,7 @@ async fn database_settings(session: &Session) -> Result<Vec<(Option<String>, Set
          WHERE d.datname = current_database() ORDER BY s.setrole"
     );
     let mut list = Vec::new();
-    for row in ask(session, "cannot read the database's settings", &sql).await? {
+    for row in query_rows(session, "cannot read the database's settings", &sql).await? {
         let role = row.maybe(0).map(str::to_owned);
         for setting in parse_settings(row.list(1)?) {
             list.push((role.clone(), setting));
@@ -262,7 +262,7 @@ async fn database_settings(session: &Session) -> Result<Vec<(Option<String>, Set
 }
 
 async fn extensions(session: &Session) -> Result<Vec<Extension>, Fault> {
-    let rows = ask(
+    let rows = query_rows(
         session,
         "cannot read extensions",
         "SELECT e.extname, e.extversion, n.nspname FROM pg_catalog.pg_extension AS e \

@@ -5,7 +5,7 @@ use super::database::Setting;
 use crate::server::backslashes::STANDARD_STRINGS;
 use crate::server::identifier::literal;
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -108,12 +108,12 @@ impl ResultSettings {
             "SELECT lower(name), reset_val FROM pg_catalog.pg_settings WHERE lower(name) IN ({}) ORDER BY 1",
             names.join(", ")
         );
-        let defaults = ask(session, CONTEXT, &sql).await?;
+        let defaults = query_rows(session, CONTEXT, &sql).await?;
         let mut common: Vec<Setting> = (defaults.iter())
             .filter_map(|row| relevant(&row.text(0), row.text(1)))
             .collect();
         let mut stored: BTreeMap<Option<String>, Vec<Setting>> = BTreeMap::new();
-        for row in ask(session, CONTEXT, STORED).await? {
+        for row in query_rows(session, CONTEXT, STORED).await? {
             let Some(setting) = relevant(&row.text(1), row.text(2)) else {
                 continue;
             };
@@ -127,7 +127,7 @@ impl ResultSettings {
         common.extend(stored.remove(&None).unwrap_or_default());
         let mut owners = Vec::new();
         if !stored.is_empty() {
-            for row in ask(session, CONTEXT, OWNERS).await? {
+            for row in query_rows(session, CONTEXT, OWNERS).await? {
                 owners.push(OwnerSettings {
                     role: row.text(0),
                     settings: stored.remove(&Some(row.text(0))).unwrap_or_default(),

@@ -47,7 +47,7 @@ impl DumpExclusions {
 
     /// Passes the exclusions to a pg_dump of version `major`, either as arguments or on standard
     /// input, which has no size limit.
-    pub(super) fn tell(&self, mut program: Program, major: u32) -> Program {
+    pub(super) fn pass_to(&self, mut program: Program, major: u32) -> Program {
         let mut filter = String::new();
         for (kind, pattern) in self.patterns() {
             // A filter cannot express a name that contains a carriage return.

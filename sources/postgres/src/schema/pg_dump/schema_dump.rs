@@ -73,7 +73,7 @@ async fn dump_once(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<
         // Exclude the hidden schemas of restores in progress.
         program = program.arg(format!("--exclude-schema={HIDDEN}*"));
     }
-    program = options.without.tell(program, tool.major);
+    program = options.without.pass_to(program, tool.major);
     for schema in &options.schemas {
         // Quoting makes it an exact name instead of a pattern.
         let exact = crate::server::identifier::quote(schema);

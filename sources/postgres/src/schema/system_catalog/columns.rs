@@ -52,7 +52,7 @@ pub(super) async fn columns(
             continue;
         }
         let type_oid = Oid(row.get(3));
-        let form = types.form(type_oid);
+        let form = types.value_format(type_oid);
         if form == ValueFormat::CopyOnly {
             columns.copy_only.push(name.clone());
         }

@@ -4,7 +4,7 @@ use holdfast_types::Fault;
 
 use crate::server::layout::Oid;
 use crate::server::session::Session;
-use crate::server::text_row::ask;
+use crate::server::text_row::query_rows;
 
 /// Returns each partition in the database with the partitioned table that it is attached to.
 ///
@@ -13,7 +13,7 @@ use crate::server::text_row::ask;
 pub async fn partitions(session: &Session) -> Result<Vec<(Oid, Oid)>, Fault> {
     let sql = "SELECT i.inhrelid, i.inhparent FROM pg_catalog.pg_inherits AS i \
          JOIN pg_catalog.pg_class AS c ON c.oid = i.inhrelid WHERE c.relispartition AND c.relkind IN ('r', 'p', 'f') ORDER BY 1";
-    let rows = ask(session, "cannot list partitions", sql).await?;
+    let rows = query_rows(session, "cannot list partitions", sql).await?;
     rows.iter()
         .map(|row| Ok((row.oid(0)?, row.oid(1)?)))
         .collect()

@@ -86,7 +86,7 @@ impl Types {
     }
 
     /// Returns the value format of a column's type.
-    pub(super) fn form(&self, oid: Oid) -> ValueFormat {
+    pub(super) fn value_format(&self, oid: Oid) -> ValueFormat {
         let own = self.nodes.get(&oid.0).is_some_and(|node| node.sends);
         match (own, self.is_portable(oid.0, MAX_TYPE_DEPTH)) {
             (_, true) => ValueFormat::Binary,

@@ -86,7 +86,7 @@ impl CopyReader {
                 return Ok(None);
             };
             self.seen = (0, 0);
-            self.settle();
+            self.restore_partial();
             let bytes = self.chunk.split_to(length);
             match self.state {
                 CopyPhase::Header => self.state = CopyPhase::Rows,
@@ -124,7 +124,7 @@ impl CopyReader {
     }
 
     /// Moves the bytes in `partial` back to `chunk`.
-    fn settle(&mut self) {
+    fn restore_partial(&mut self) {
         if !self.partial.is_empty() {
             self.chunk = std::mem::take(&mut self.partial).freeze();
         }

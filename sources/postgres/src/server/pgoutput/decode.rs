@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes};
 use holdfast_types::Fault;
 
 use super::{Cell, Column, Message, OldRow, Relation};
-use crate::server::layout::{Lsn, Oid};
+use crate::server::layout::{Oid, WalPosition};
 
 /// The reason that bytes are not a valid message. The caller adds the message type.
 type DecodeError = &'static str;
@@ -195,8 +195,8 @@ impl Input {
         self.0.try_get_i64().map_err(|_| SHORT)
     }
 
-    fn lsn(&mut self) -> Result<Lsn, DecodeError> {
-        self.0.try_get_u64().map(Lsn).map_err(|_| SHORT)
+    fn lsn(&mut self) -> Result<WalPosition, DecodeError> {
+        self.0.try_get_u64().map(WalPosition).map_err(|_| SHORT)
     }
 
     fn oid(&mut self) -> Result<Oid, DecodeError> {
@@ -382,7 +382,7 @@ mod tests {
     }
 
     fn a_message() -> impl Strategy<Value = Message> {
-        let lsn = || any::<u64>().prop_map(Lsn);
+        let lsn = || any::<u64>().prop_map(WalPosition);
         let oid = || any::<u32>().prop_map(Oid);
         let column = (any::<bool>(), text(), oid(), any::<i32>()).prop_map(
             |(is_key, name, type_oid, typmod)| Column {

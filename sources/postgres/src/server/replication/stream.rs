@@ -7,7 +7,7 @@ use postgres_protocol::message::backend::Message;
 use super::{COMMAND_DEADLINE, ReplicationSession};
 
 use crate::server::identifier::{literal, quote};
-use crate::server::layout::Lsn;
+use crate::server::layout::WalPosition;
 use crate::server::session::{ServerInfo, data_settings};
 
 /// The bytes before the message in `XLogData`: two positions and a time.
@@ -22,9 +22,9 @@ pub enum StreamEvent {
     /// A `pgoutput` message.
     Message(Bytes),
     /// The server has sent every transaction that committed before this position.
-    Progress(Lsn),
+    Progress(WalPosition),
     /// Like `Progress`, and the server ends the stream unless it soon hears from the client.
-    Ping(Lsn),
+    Ping(WalPosition),
 }
 
 /// A slot that is being streamed. No other session can read or advance the slot meanwhile.
@@ -34,7 +34,7 @@ pub struct LogStream {
     /// The process that holds the slot.
     pid: i32,
     /// The position that the server may discard its log up to. Zero confirms nothing.
-    confirmed: Lsn,
+    confirmed: WalPosition,
 }
 
 impl LogStream {
@@ -49,7 +49,7 @@ impl LogStream {
         server: &ServerInfo,
         slot: &str,
         publication: &str,
-        start: Lsn,
+        start: WalPosition,
     ) -> Result<Self, Fault> {
         let sql = format!(
             "{} SELECT pg_catalog.pg_backend_pid()",
@@ -67,7 +67,7 @@ impl LogStream {
         Ok(Self {
             session,
             pid: pid.unwrap_or_default(),
-            confirmed: Lsn::ZERO,
+            confirmed: WalPosition::ZERO,
         })
     }
 
@@ -92,8 +92,10 @@ impl LogStream {
                 Ok(StreamEvent::Message(data.slice(DATA_HEADER..)))
             }
             // A position, a time, and whether to reply.
-            Ok(b'k') if data.get(16) == Some(&1) => Ok(StreamEvent::Ping(Lsn(data.get_u64()))),
-            Ok(b'k') if data.len() >= 8 => Ok(StreamEvent::Progress(Lsn(data.get_u64()))),
+            Ok(b'k') if data.get(16) == Some(&1) => {
+                Ok(StreamEvent::Ping(WalPosition(data.get_u64())))
+            }
+            Ok(b'k') if data.len() >= 8 => Ok(StreamEvent::Progress(WalPosition(data.get_u64()))),
             _ => Err(Fault::internal(
                 "the stream of changes has a message of an unknown kind",
             )),
@@ -120,7 +122,7 @@ impl LogStream {
     ///
     /// # Errors
     /// `Unavailable` if the connection is lost.
-    pub async fn confirm(&mut self, upto: Lsn) -> Result<(), Fault> {
+    pub async fn confirm(&mut self, upto: WalPosition) -> Result<(), Fault> {
         self.confirmed = self.confirmed.max(upto);
         self.send_status(false).await
     }

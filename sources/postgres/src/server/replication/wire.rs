@@ -75,8 +75,11 @@ impl Wire {
         self.stream
             .write_all(&self.output)
             .await
-            .map_err(|error| broken(&error))?;
-        self.stream.flush().await.map_err(|error| broken(&error))
+            .map_err(|error| connection_error(&error))?;
+        self.stream
+            .flush()
+            .await
+            .map_err(|error| connection_error(&error))
     }
 
     /// Receives the next message, skipping notices and parameter updates. A server error becomes an
@@ -110,7 +113,7 @@ impl Wire {
         match self.stream.read_buf(&mut self.input).await {
             Ok(0) => Err(Fault::unavailable("the server closed the connection")),
             Ok(_) => Ok(()),
-            Err(error) => Err(broken(&error)),
+            Err(error) => Err(connection_error(&error)),
         }
     }
 
@@ -183,6 +186,6 @@ pub(super) fn malformed(error: &std::io::Error) -> Fault {
     Fault::internal(format!("replication protocol violation: {error}"))
 }
 
-fn broken(error: &std::io::Error) -> Fault {
+fn connection_error(error: &std::io::Error) -> Fault {
     Fault::unavailable(format!("the connection to the server was lost: {error}"))
 }

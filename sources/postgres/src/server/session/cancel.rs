@@ -29,13 +29,13 @@ impl Canceller {
     /// Asks the server to cancel the running statement, if any. Does not wait for the statement to
     /// end.
     pub async fn cancel(&self) {
-        let asked = tokio::time::timeout(CANCEL_DEADLINE, self.ask()).await;
+        let asked = tokio::time::timeout(CANCEL_DEADLINE, self.send_request()).await;
         if !matches!(asked, Ok(Ok(()))) {
             tracing::debug!(server = %self.dsn, "a statement could not be cancelled; closing its connection");
         }
     }
 
-    async fn ask(&self) -> Result<(), holdfast_types::Fault> {
+    async fn send_request(&self) -> Result<(), holdfast_types::Fault> {
         let (socket, channel) = open(&self.env, &self.dsn).await?.into_parts();
         // The token reuses the session's TLS mode, so an encrypted stream stays encrypted.
         self.token

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lasts_is_told_from_what_passes() {
+    fn permanent_read_errors_differ_from_transient_ones() {
         let lasts = |state: &str, message: &str| {
             let fault = server_fault(&SqlState::from_code(state), message);
             is_permanent_read_error(&fault.context("public.t"))

@@ -47,7 +47,7 @@ impl ServerInfo {
 
 /// Queries the server's properties. This is the first statement of a session, so it runs under the
 /// database's search path and must qualify every name.
-pub(super) async fn ask(session: &Session) -> Result<ServerInfo, Fault> {
+pub(super) async fn read_server_info(session: &Session) -> Result<ServerInfo, Fault> {
     let row = session
         .query_one(
             "SELECT pg_catalog.current_setting('server_version_num')::pg_catalog.int8,

@@ -4,7 +4,7 @@ use futures::StreamExt;
 use holdfast_postgres::layer::catalog::Content;
 use holdfast_postgres::layer::rows::{read_version_row, relation_range};
 use holdfast_postgres::log::fold::{Fold, KeepVersions};
-use holdfast_postgres::server::layout::Lsn;
+use holdfast_postgres::server::layout::WalPosition;
 use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_source::LayerReader;
 use holdfast_source::LoggedSource;
@@ -223,7 +223,7 @@ async fn every_commit_is_in_a_history() {
     // After the eleventh commit, v is 10 and 8 has become -8.
     let history = fold.finish_history().expect("a history");
     let state = history
-        .as_of(Lsn(commits[10].0 + 1), path, 1 << 20)
+        .as_of(WalPosition(commits[10].0 + 1), path, 1 << 20)
         .expect("a state");
     let mut rows = state.rows();
     let mut found = 0;

@@ -58,7 +58,7 @@ async fn relations_that_were_rewritten_are_named_and_a_repeated_plan_says_the_sa
          public.moved, public.widened"
     );
     assert!(notes.contains(&copied), "{notes:?}");
-    assert_eq!(backup.steps.look().0, None, "nothing is under way");
+    assert_eq!(backup.steps.read_progress().0, None, "nothing is under way");
     job.member.release(job.hold).await.expect("released");
 }
 
@@ -82,7 +82,7 @@ async fn who_holds_up_a_slot_is_shown_and_noted() {
     let mut notes = Vec::new();
     for _ in 0..600 {
         shown = shown.or_else(|| {
-            let step = backup.steps.look().0?;
+            let step = backup.steps.read_progress().0?;
             step.phase.starts_with("waiting for").then_some(step)
         });
         notes.extend(backup.notes.take());

@@ -5,7 +5,7 @@ use holdfast_env_testing::MemoryDisk;
 use holdfast_postgres::backup::{Limits, PostgresMember};
 use holdfast_postgres::layer::catalog::Content;
 use holdfast_postgres::log::hold::HoldNames;
-use holdfast_postgres::server::layout::{Handling, Lsn};
+use holdfast_postgres::server::layout::{Handling, WalPosition};
 use holdfast_postgres::server::replication::{LogStream, ReplicationSession};
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres::server::tuple::{Field, Tuple};
@@ -284,7 +284,7 @@ async fn a_slot_that_is_being_streamed_is_left_to_its_follower() {
         control.info(),
         &names.slot,
         &names.publication,
-        Lsn::ZERO,
+        WalPosition::ZERO,
     )
     .await;
     let _stream = stream.expect("a stream");

@@ -21,7 +21,7 @@ fn as_role(server: &'static Server, role: &str, database: &str, hold: u64) -> Jo
 }
 
 /// Runs the repair statements that the problems suggest. Returns the distinct problems.
-fn mend(server: &Server, database: &str, job: &Job) -> Vec<String> {
+fn manual_sql(server: &Server, database: &str, job: &Job) -> Vec<String> {
     let problems: BTreeSet<String> = job.problems().into_iter().collect();
     for problem in &problems {
         if let Some((_, statement)) = problem.split_once("; to fix it: ") {
@@ -59,7 +59,7 @@ async fn a_role_without_rights_is_told_the_statements_and_needs_no_more() {
     assert!(check.mode.contains("replication slots"), "{check:?}");
     job.run(false).await.expect("it goes on without the tables");
     assert!(tables(&job).await.is_empty());
-    let said = mend(server, &database, &job);
+    let said = manual_sql(server, &database, &job);
     assert_eq!(said.len(), 4, "schema and table, of two: {said:#?}");
     job.chain.0.clear();
     job.run(false).await.expect("a full");
@@ -83,7 +83,7 @@ async fn a_role_without_rights_is_told_the_statements_and_needs_no_more() {
     server.psql(&database, "REVOKE ALL ON app.loose FROM hf_plain");
     job.run(false).await.expect("it goes on without it");
     assert_eq!(tables(&job).await, ["app.t"]);
-    let said = mend(server, &database, &job);
+    let said = manual_sql(server, &database, &job);
     assert!(
         matches!(said.as_slice(), [one] if one.contains("app.loose")),
         "{said:?}"
@@ -116,7 +116,7 @@ async fn what_is_not_covered_is_in_nobodys_way() {
     job.target = Target::Tables(vec![table("app.t"), table("app.numbered")]);
     job.run(false).await.expect("a full");
     assert_eq!(tables(&job).await, ["app.numbered", "app.t"]);
-    let said = mend(server, &database, &job);
+    let said = manual_sql(server, &database, &job);
     assert!(
         matches!(said.as_slice(), [one] if one.contains("the value of sequence app.numbered_id_seq")),
         "{said:#?}"
@@ -125,7 +125,7 @@ async fn what_is_not_covered_is_in_nobodys_way() {
     job.chain.0.clear();
     job.run(false).await.expect("a full");
     assert_eq!(tables(&job).await, ["app.loose", "app.numbered", "app.t"]);
-    let said = mend(server, &database, &job).join("\n");
+    let said = manual_sql(server, &database, &job).join("\n");
     for name in ["app.parted", "app.leaf", "hidden.x", "app.free"] {
         assert!(said.contains(name), "{name}: {said}");
     }
@@ -159,7 +159,7 @@ async fn rows_that_are_hidden_are_told_and_never_missing() {
     job.notes = Notes::default();
     job.run(false).await.expect("it goes on without the table");
     assert_eq!(tables(&job).await, ["app.loose"], "and not with half of it");
-    let said = mend(server, &database, &job).join("\n");
+    let said = manual_sql(server, &database, &job).join("\n");
     assert!(said.contains("row-level security"), "{said}");
     job.chain.0.clear();
     job.run(false).await.expect("a full");

@@ -114,10 +114,10 @@ async fn no_value_is_in_an_error() {
 async fn every_load_that_a_check_rejected_is_tried_again() {
     let (server, restore, _) = scene(431).await;
     server.psql(restore.hidden(), "ALTER TABLE t ADD CHECK (a < 0)");
-    let both = tokio::join!(restore.put_checks_off("a"), restore.put_checks_off("b"));
+    let both = tokio::join!(restore.defer_checks("a"), restore.defer_checks("b"));
     assert_eq!(both, (Ok(true), Ok(true)));
-    assert_eq!(restore.put_checks_off("late").await, Ok(true));
-    assert_eq!(restore.put_checks_off("late").await, Ok(false));
+    assert_eq!(restore.defer_checks("late").await, Ok(true));
+    assert_eq!(restore.defer_checks("late").await, Ok(false));
     discard(server, 431).await;
 }
 
@@ -130,7 +130,7 @@ async fn checks_of_tables_that_follow_a_rejected_load_are_deferred() -> Result<(
     let backup = Backup::take(server, &database).await;
     let restore = restore_of(server, &backup, 433, "never");
     restore.create(None, true).await?;
-    restore.put_checks_off("early").await?;
+    restore.defer_checks("early").await?;
 
     let plan = Plan::of(&backup.archive, &PlanOptions::default());
     restore.before(&plan, &Watch::default()).await?;
@@ -150,7 +150,7 @@ async fn a_check_that_cannot_be_removed_is_an_error() {
          CREATE EVENT TRIGGER refuse ON ddl_command_start WHEN TAG IN ('ALTER TABLE') EXECUTE FUNCTION refuse();
          ALTER EVENT TRIGGER refuse ENABLE ALWAYS",
     );
-    let fault = restore.put_checks_off("a").await.expect_err("refused");
+    let fault = restore.defer_checks("a").await.expect_err("refused");
     assert!(fault.message.ends_with("(P0001)"), "{fault}");
     discard(server, 432).await;
 }

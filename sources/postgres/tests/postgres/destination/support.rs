@@ -265,8 +265,8 @@ impl RestoreProgress for Watch {
         self.warnings.lock().push(text.to_owned());
     }
 
-    fn problem(&self, what: &str, mend: Option<&str>) -> Result<(), Fault> {
-        let text = format!("{what}; to fix it: {}", mend.unwrap_or_default());
+    fn problem(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault> {
+        let text = format!("{what}; to fix it: {}", remedy.unwrap_or_default());
         // A problem is reported when it is found, and again at the end.
         if !self.warnings().contains(&text) {
             self.warning(&text);
@@ -274,8 +274,8 @@ impl RestoreProgress for Watch {
         Ok(())
     }
 
-    fn difference(&self, what: &str, mend: Option<&str>) -> Result<(), Fault> {
-        self.problem(what, mend)
+    fn difference(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault> {
+        self.problem(what, remedy)
     }
 }
 

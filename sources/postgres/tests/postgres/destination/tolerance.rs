@@ -90,9 +90,10 @@ async fn rows_that_share_a_key_come_back_under_the_index_that_they_had() {
         ("index public.told_id: 1 keys", "told_id"),
         ("constraint public.low low_pkey: 1 keys", "low_pkey"),
     ];
-    for (what, mend) in expected {
+    for (what, remedy) in expected {
         assert!(
-            told.iter().any(|it| it.contains(what) && it.contains(mend)),
+            told.iter()
+                .any(|it| it.contains(what) && it.contains(remedy)),
             "{what}: {told:#?}"
         );
     }

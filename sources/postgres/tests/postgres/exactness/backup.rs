@@ -7,7 +7,7 @@ use holdfast_postgres::log::fold::{Fold, KeepVersions, NetChanges, Op, Sorter};
 use holdfast_postgres::log::key::Key;
 use holdfast_postgres::log::pages::{OpenOutcome, PageRange, open_range};
 use holdfast_postgres::server::copy::CopyReader;
-use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres::server::session::Session;
 use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::{Server, connect};
@@ -29,7 +29,7 @@ pub(crate) struct Chain {
     pub(crate) database: String,
     pub(crate) env: Env,
     pub(crate) planned: Layouts,
-    pub(crate) start: Lsn,
+    pub(crate) start: WalPosition,
     /// The columns at planning time.
     columns: BTreeMap<Oid, String>,
     directory: tempfile::TempDir,
@@ -138,7 +138,7 @@ impl Chain {
     }
 
     /// Opens the change stream of a window.
-    pub(crate) async fn stream(&self, window: Range<Lsn>) -> Changes {
+    pub(crate) async fn stream(&self, window: Range<WalPosition>) -> Changes {
         let session = database::plain(self.server, &self.database).await;
         wait_until_flushed(&session, window.end)
             .await
@@ -159,7 +159,7 @@ impl Chain {
     }
 
     /// Folds a window.
-    pub(crate) async fn fold(&self, keep: KeepVersions, window: Range<Lsn>) -> Fold {
+    pub(crate) async fn fold(&self, keep: KeepVersions, window: Range<WalPosition>) -> Fold {
         let disk = Arc::clone(&self.env.disk);
         let fold = Fold::new(keep, disk, &self.directory(), MEMORY);
         let mut stream = self.stream(window).await;
@@ -185,7 +185,7 @@ impl Chain {
         &self,
         session: &Session,
         folded: NetChanges,
-        at: Lsn,
+        at: WalPosition,
         rewritten: &BTreeSet<Oid>,
     ) -> Result<Layer, Fault> {
         let names: Vec<_> = self.planned.values().map(|it| it.name.as_str()).collect();

@@ -3,7 +3,7 @@
 use holdfast_postgres::log::changes::Event;
 use holdfast_postgres::log::fold::{DEFAULT_MEMORY, Fold, KeepVersions};
 use holdfast_postgres::log::key::Key;
-use holdfast_postgres::server::layout::{Lsn, Oid};
+use holdfast_postgres::server::layout::{Oid, WalPosition};
 use holdfast_postgres::server::session::Session;
 use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::{Options, Server, Version};
@@ -166,7 +166,12 @@ const ATTEMPTS_BEFORE_LOCKING: u32 = 2;
 /// Most of the window is folded before the snapshot is taken, so that little can happen between the
 /// snapshot and the reads. In half of the cases the snapshot's holder dies, and a later one takes
 /// over the folded changes.
-async fn finish(chain: &Chain, from: Lsn, base: &Base, random: &mut StdRng) -> (Lsn, Layer, State) {
+async fn finish(
+    chain: &Chain,
+    from: WalPosition,
+    base: &Base,
+    random: &mut StdRng,
+) -> (WalPosition, Layer, State) {
     let early = Slot::create(
         chain.server,
         &chain.database,
@@ -241,8 +246,8 @@ async fn is_whole(chain: &Chain, session: &Session) -> bool {
 async fn history(
     chain: &Chain,
     start: &State,
-    window: Range<Lsn>,
-    instants: Vec<(Lsn, State)>,
+    window: Range<WalPosition>,
+    instants: Vec<(WalPosition, State)>,
     seed: u64,
     random: &mut StdRng,
 ) {
@@ -269,10 +274,10 @@ async fn history(
         );
     }
     let events = read_all(chain, window).await;
-    let mut ends: Vec<Lsn> = events
+    let mut ends: Vec<WalPosition> = events
         .iter()
         .filter_map(|event| match event {
-            Event::Commit(transaction) => Some(Lsn(transaction.commit.0 + 1)),
+            Event::Commit(transaction) => Some(WalPosition(transaction.commit.0 + 1)),
             _ => None,
         })
         .collect();
@@ -292,7 +297,7 @@ async fn history(
     }
 }
 
-async fn read_all(chain: &Chain, window: Range<Lsn>) -> Vec<Event> {
+async fn read_all(chain: &Chain, window: Range<WalPosition>) -> Vec<Event> {
     let mut stream = chain.stream(window).await;
     let mut events = Vec::new();
     while let Some(event) = stream.stream.next().await.expect("events") {
@@ -302,7 +307,7 @@ async fn read_all(chain: &Chain, window: Range<Lsn>) -> Vec<Event> {
 }
 
 /// Returns the result of a plain row-by-row replay.
-fn replay(start: &State, events: &[Event], end: Lsn) -> State {
+fn replay(start: &State, events: &[Event], end: WalPosition) -> State {
     let mut state: BTreeMap<Oid, BTreeMap<Key, Tuple>> = start.clone();
     for event in events {
         match event {

@@ -5,7 +5,7 @@ use holdfast_postgres::backup::settle::fixup::{check_file_node, fix_up, must_be_
 use holdfast_postgres::log::changes::ChangePosition;
 use holdfast_postgres::log::fold::{KeepVersions, LastTruncation, NetChanges, Op, Sorter};
 use holdfast_postgres::log::pages::{LayoutChange, OpenOutcome, PageRange, open_range, open_whole};
-use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_types::ErrorCode;
 use std::collections::BTreeSet;
@@ -46,7 +46,7 @@ async fn exact(chain: &Chain, name: &str) -> Slot {
     Slot::create(chain.server, &chain.database, &name, Life::Temporary).await
 }
 
-async fn folded(chain: &Chain, end: Lsn) -> NetChanges {
+async fn folded(chain: &Chain, end: WalPosition) -> NetChanges {
     let fold = chain.fold(KeepVersions::Last, chain.start..end).await;
     fold.finish().expect("folded")
 }
@@ -517,7 +517,7 @@ async fn only_the_last_truncation_explains_a_file_node() {
         ..Layout::clone(planned)
     };
     let truncated = |xid, is_followed| LastTruncation {
-        position: ChangePosition::start_of(Lsn(5)),
+        position: ChangePosition::start_of(WalPosition(5)),
         xid,
         is_followed,
     };

@@ -1,7 +1,7 @@
 //! Slots with exported snapshots.
 
 use holdfast_env::Env;
-use holdfast_postgres::server::layout::Lsn;
+use holdfast_postgres::server::layout::WalPosition;
 use holdfast_postgres::server::replication::ReplicationSession;
 use holdfast_postgres_testing::Server;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// A slot with the snapshot of its exact position. The snapshot, and the slot if temporary, live as
 /// long as this value.
 pub(crate) struct Slot {
-    pub(crate) position: Lsn,
+    pub(crate) position: WalPosition,
     pub(crate) snapshot: String,
     _session: ReplicationSession,
 }

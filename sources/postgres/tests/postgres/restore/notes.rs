@@ -71,7 +71,7 @@ async fn differences_are_noted_and_phases_are_shown() {
     }
     let look = async {
         loop {
-            let step = restore.steps.look().0.unwrap_or_default();
+            let step = restore.steps.read_progress().0.unwrap_or_default();
             let is_held = step.now.iter().any(|name| name.contains("gated"));
             // Each of two indexes counts as the size of the large table. The server reports the
             // progress of this one.
@@ -103,7 +103,7 @@ async fn differences_are_noted_and_phases_are_shown() {
         has(&finish, "database again: put back NOT VALID: ") && finish[0].contains("child_parent"),
         "{finish:?}"
     );
-    assert_eq!(restore.steps.look().0, None);
+    assert_eq!(restore.steps.read_progress().0, None);
 
     // A second restore from scratch produces the same notes.
     let again = renamed(911, &database, "again_2", None);

@@ -219,7 +219,7 @@ async fn tables_of_extensions_are_told_apart() {
 
 /// Version 18 adds virtual generated columns and keys over time ranges.
 #[tokio::test]
-async fn what_18_brings_is_told_apart() {
+async fn the_new_kinds_of_version_18_have_their_handling() {
     let server = Server::start(Options::of(Version::V18));
     server.psql(
         "postgres",

@@ -1,5 +1,5 @@
 use holdfast_postgres::log::snapshot::{HeldSnapshot, import, moved_since};
-use holdfast_postgres::server::layout::Lsn;
+use holdfast_postgres::server::layout::WalPosition;
 use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_types::ErrorCode;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ async fn the_snapshot_is_what_was_committed_before_its_position() {
         }));
     }
     let observer = connect(server, &database).await;
-    let mut last = Lsn::ZERO;
+    let mut last = WalPosition::ZERO;
     for _ in 0..5 {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let held = HeldSnapshot::exact(&env(), &dsn(server, &database), PATIENCE)
@@ -97,7 +97,7 @@ async fn a_snapshot_outlives_one_holder() {
         } else {
             HeldSnapshot::plain(&env(), &dsn).await.expect("a snapshot")
         };
-        assert!(held.lsn() > Lsn::ZERO);
+        assert!(held.lsn() > WalPosition::ZERO);
         server.psql(&database, "INSERT INTO t VALUES (2)");
         let early = data(server, &database).await;
         import(&early, held.id().expect("held"))

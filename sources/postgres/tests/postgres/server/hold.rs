@@ -2,7 +2,7 @@ use holdfast_postgres::log::hold::{
     HoldNames, HoldWait, SlotState, WalStatus, advance, place, publish, published, release, state,
     unpublish_unidentified, verify,
 };
-use holdfast_postgres::server::layout::{Layout, Lsn, Oid};
+use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres::server::replication::ReplicationSession;
 use holdfast_postgres_testing::{Options, Server, Version, connect};
 use holdfast_types::ErrorCode;
@@ -60,7 +60,7 @@ async fn a_hold_is_placed_moved_on_and_released() {
     )
     .await
     .expect("a hold");
-    assert!(placed.start > Lsn::ZERO);
+    assert!(placed.start > WalPosition::ZERO);
     let session = control(server, &database).await;
     let list = published(&session, &names.publication)
         .await

@@ -24,16 +24,16 @@ fn about<'a>(report: &'a Report, about: &str) -> Vec<&'a Finding> {
 }
 
 /// Runs the suggested fix for every finding that prevents log mode or the backup itself.
-fn mend(server: &Server, database: &str, report: &Report) {
+fn manual_sql(server: &Server, database: &str, report: &Report) {
     for finding in report
         .all_findings()
         .filter(|finding| finding.severity >= Severity::NoLog)
     {
-        let mend = finding
-            .mend
+        let remedy = finding
+            .remedy
             .as_deref()
             .expect("everything that blocks can be mended");
-        server.psql(database, mend);
+        server.psql(database, remedy);
     }
 }
 
@@ -89,7 +89,7 @@ async fn a_role_without_rights_is_told_what_it_lacks() {
     );
     assert_eq!(about(&report, "large objects").len(), 2, "{report}");
 
-    mend(server, &database, &report);
+    manual_sql(server, &database, &report);
     let report = check_only(&escaped, &database).await.expect("a report");
     assert_eq!(report.mode, Mode::Log, "{report}");
     assert_eq!(report.blocking().count(), 0, "{report}");
@@ -135,9 +135,9 @@ async fn what_is_handled_is_told() {
     assert!(about(&report, "public.fine").is_empty());
     assert!(
         about(&report, "public.keyless")[0]
-            .mend
+            .remedy
             .as_deref()
-            .is_some_and(|mend| mend.contains("ADD PRIMARY KEY"))
+            .is_some_and(|remedy| remedy.contains("ADD PRIMARY KEY"))
     );
     // Four findings: stored as text, recomputed, values of type oid, and role names, which force a
     // full copy.
@@ -212,9 +212,9 @@ async fn a_server_without_logical_decoding_gets_snapshot_mode() {
     // Following the advice fixes it.
     for finding in report.all_findings() {
         for statement in finding
-            .mend
+            .remedy
             .iter()
-            .filter(|mend| mend.starts_with("ALTER SYSTEM"))
+            .filter(|remedy| remedy.starts_with("ALTER SYSTEM"))
         {
             server.psql("postgres", statement);
         }
@@ -240,7 +240,7 @@ async fn a_server_without_room_for_wal_senders_gets_snapshot_mode() {
         Severity::NoLog,
         "{report}"
     );
-    mend(&server, "postgres", &report);
+    manual_sql(&server, "postgres", &report);
     server.stop();
     server.launch();
     let report = look(&server, "postgres", "postgres").await;

@@ -108,11 +108,11 @@ async fn advice_is_the_providers_own() {
         let mends: Vec<&str> = report
             .all_findings()
             .filter(|finding| finding.severity == Severity::NoLog)
-            .filter_map(|finding| finding.mend.as_deref())
+            .filter_map(|finding| finding.remedy.as_deref())
             .collect();
         for wanted in advice {
             assert!(
-                mends.iter().any(|mend| mend.contains(wanted)),
+                mends.iter().any(|remedy| remedy.contains(wanted)),
                 "{name:?}: {wanted}: {mends:#?}"
             );
         }
