@@ -2,12 +2,12 @@
 
 mod access;
 mod backups;
+mod bench;
 mod cert;
 mod cluster_key;
 mod collection;
 mod config;
 mod connection;
-mod follow_bench;
 mod help;
 mod jobs;
 mod keys;
@@ -21,33 +21,29 @@ mod times;
 mod user;
 mod words;
 
-pub(crate) use access::{
-    AuditArgs, CredentialArgs, LoginArgs, RoleCommand, StoreCommand, TokenCommand,
-};
-pub(crate) use backups::{
-    BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs,
-};
-pub(crate) use cert::{CertCommand, IssueArgs};
-pub(crate) use cluster_key::{ClusterKeyArgs, ClusterKeyCommand};
-pub(crate) use collection::CollectionArg;
-pub(crate) use config::ConfigCommand;
-pub(crate) use connection::{ConnectionArgs, ConnectionCommand};
-pub(crate) use follow_bench::FollowBenchArgs;
-pub(crate) use help::command;
-pub(crate) use jobs::{
+pub use access::{AuditArgs, CredentialArgs, LoginArgs, RoleCommand, StoreCommand, TokenCommand};
+pub use backups::{BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs};
+pub use bench::{BenchCommand, FollowBenchArgs};
+pub use cert::{CertCommand, IssueArgs};
+pub use cluster_key::{ClusterKeyArgs, ClusterKeyCommand};
+pub use collection::CollectionArg;
+pub use config::ConfigCommand;
+pub use connection::{ConnectionArgs, ConnectionCommand};
+pub use help::command;
+pub use jobs::{
     AppendTo, BackupArgs, DEFAULT_STREAMS, JobCommand, OneShotArgs, RestoreArgs, TargetArgs,
 };
-pub(crate) use keys::{ChainArgs, KeyArgs, KeysCommand, NewKeyArgs};
-pub(crate) use member::{MemberAddress, ONLY_MEMBER, RawAddress};
-pub(crate) use node::{
-    BenchCommand, DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberArg, MemberCommand,
-    MvccCommand, NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs, WorkerCommand,
+pub use keys::{ChainArgs, KeyArgs, KeysCommand, NewKeyArgs};
+pub use member::{MemberAddress, ONLY_MEMBER, RawAddress};
+pub use node::{
+    DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberArg, MemberCommand, MvccCommand,
+    NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs, WorkerCommand,
 };
-pub(crate) use notify::{ChannelArgs, NotifyCommand};
-pub(crate) use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
-pub(crate) use store::StoreArgs;
-pub(crate) use user::{UserArgs, UserCommand};
-pub(crate) use words::{
+pub use notify::{ChannelArgs, NotifyCommand};
+pub use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
+pub use store::StoreArgs;
+pub use user::{UserArgs, UserCommand};
+pub use words::{
     RestoreOperands, StoreUris, first_and_others, read_backup, read_collection, stores,
 };
 
@@ -55,23 +51,23 @@ use clap::{Args, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 
 /// The default listen address of coordinators.
-pub(crate) const DEFAULT_COORDINATOR: &str = "127.0.0.1:7420";
+pub const DEFAULT_COORDINATOR: &str = "127.0.0.1:7420";
 /// The default listen address of mvcc members.
-pub(crate) const DEFAULT_MEMBER: &str = "127.0.0.1:7430";
+pub const DEFAULT_MEMBER: &str = "127.0.0.1:7430";
 
 /// Backs up PostgreSQL servers and restores them, alone or with a cluster
 #[derive(Debug, Parser)]
 #[command(name = "holdfast", version, propagate_version = true, after_help = help::EXIT_CODES)]
-pub(crate) struct Cli {
+pub struct Cli {
     #[command(flatten)]
-    pub(crate) globals: Globals,
+    pub globals: Globals,
     #[command(subcommand)]
-    pub(crate) command: Command,
+    pub command: Command,
 }
 
 impl Cli {
     /// Parses a command line that begins with the program name.
-    pub(crate) fn read(
+    pub fn read(
         arguments: impl IntoIterator<Item: Into<OsString> + Clone>,
     ) -> Result<Self, clap::Error> {
         let mut matches = command().try_get_matches_from(arguments)?;
@@ -80,7 +76,7 @@ impl Cli {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Globals {
+pub struct Globals {
     /// Coordinators to try in turn. Default: 127.0.0.1:7420
     #[arg(
         long,
@@ -89,18 +85,18 @@ pub(crate) struct Globals {
         value_name = "HOST:PORT",
         value_delimiter = ','
     )]
-    pub(crate) coordinator: Vec<String>,
+    pub coordinator: Vec<String>,
 
     /// Print JSON; one line per update when watching
     #[arg(long, global = true)]
-    pub(crate) json: bool,
+    pub json: bool,
 
     #[command(flatten)]
-    pub(crate) credentials: CredentialArgs,
+    pub credentials: CredentialArgs,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub enum Command {
     /// Back up a PostgreSQL server, or a registered source
     #[command(after_help = help::BACKUP)]
     Backup(BackupArgs),

@@ -4,7 +4,7 @@ mod about;
 mod access;
 mod backup;
 mod backups;
-mod bench;
+
 mod cert;
 mod cluster;
 mod cluster_key;
@@ -20,7 +20,7 @@ mod mvcc;
 mod notify;
 mod restore;
 mod schedule;
-mod sim;
+mod sibling_programs;
 mod source;
 mod sql;
 mod start;
@@ -81,8 +81,8 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Setting(command) => cluster::setting(context, command).await,
         Command::Mvcc(command) => mvcc::run(context, command).await,
         Command::Demo(arguments) => crate::demo::run(context, arguments).await,
-        Command::Sim { arguments } => sim::run(arguments),
-        Command::Bench(command) => bench::run(context, command).await,
+        Command::Sim { arguments } => sibling_programs::run_simulator(arguments),
+        Command::Bench(_) => sibling_programs::run_benchmark(),
         Command::Version => Ok(about::version(context)),
         Command::Completions { shell } => Ok(about::completions(shell)),
         Command::Man { directory } => about::man(context, directory).await,

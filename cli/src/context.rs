@@ -26,7 +26,7 @@ enum Cluster {
 
 /// How a command uses a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AccessMode {
+pub enum AccessMode {
     Read,
     Write,
     /// An operation that requires a cluster.
@@ -35,13 +35,13 @@ pub(crate) enum AccessMode {
 
 /// The environment, the output format and the coordinators to contact.
 #[derive(Debug, Clone)]
-pub(crate) struct Context {
-    pub(crate) env: Env,
-    pub(crate) output: Output,
-    pub(crate) coordinators: Vec<String>,
+pub struct Context {
+    pub env: Env,
+    pub output: Output,
+    pub coordinators: Vec<String>,
     cluster: Cluster,
     /// What the options and the environment say about the caller.
-    pub(crate) credentials: CredentialArgs,
+    pub credentials: CredentialArgs,
     /// An error here concerns only the commands that ask a cluster.
     connector: Result<Connector, Fault>,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Context {
 impl Context {
     /// Creates a context with the coordinators that an option or the environment names, or else
     /// with the default address on this machine.
-    pub(crate) fn new(env: Env, output: Output, named: Vec<String>) -> Self {
+    pub fn new(env: Env, output: Output, named: Vec<String>) -> Self {
         let (coordinators, cluster) = match named.as_slice() {
             [] => (vec![DEFAULT_COORDINATOR.to_owned()], Cluster::Possible),
             [empty] if empty.is_empty() => (Vec::new(), Cluster::Absent),
@@ -66,7 +66,7 @@ impl Context {
     }
 
     /// The coordinators that an option or the environment names.
-    pub(crate) fn named_coordinators(&self) -> &[String] {
+    pub fn named_coordinators(&self) -> &[String] {
         match self.cluster {
             Cluster::Named => &self.coordinators,
             Cluster::Possible | Cluster::Absent => &[],
@@ -74,7 +74,7 @@ impl Context {
     }
 
     /// Reads the credentials. A profile also supplies the coordinators, unless some are named.
-    pub(crate) async fn choose_credentials(&mut self) {
+    pub async fn choose_credentials(&mut self) {
         if self.cluster == Cluster::Absent {
             return;
         }
@@ -92,19 +92,19 @@ impl Context {
     }
 
     /// Whether the command presents anything that identifies it.
-    pub(crate) fn has_identity(&self) -> bool {
+    pub fn has_identity(&self) -> bool {
         self.connector.as_ref().is_ok_and(|it| it.has_identity)
     }
 
     /// Creates a client for the cluster.
-    pub(crate) fn client(&self) -> Result<GrpcClient, Fault> {
+    pub fn client(&self) -> Result<GrpcClient, Fault> {
         self.connector.clone()?.client(&self.coordinators)
     }
 
     /// Returns whether to work without a cluster. If none was named and none answers on this
     /// machine, a collection may be read without one, but not changed. The coordinator may be down
     /// only briefly while its cluster works in the collection.
-    pub(crate) async fn is_without_cluster(&self, access: AccessMode) -> bool {
+    pub async fn is_without_cluster(&self, access: AccessMode) -> bool {
         match (self.cluster, access) {
             (_, AccessMode::OfCluster) | (Cluster::Named, _) => return false,
             (Cluster::Absent, _) => return true,
@@ -123,7 +123,7 @@ impl Context {
     }
 
     /// Adds a hint to an error that results from there being no cluster.
-    pub(crate) fn add_cluster_hint(&self, fault: Fault, remedy: &str) -> Fault {
+    pub fn add_cluster_hint(&self, fault: Fault, remedy: &str) -> Fault {
         let is_absent = match self.cluster {
             Cluster::Named => false,
             Cluster::Possible => fault.code == ErrorCode::Unavailable,
@@ -141,7 +141,7 @@ impl Context {
 
     /// Returns the URIs of a collection for the cluster. Its processes resolve a path on their own
     /// machines, so this prints a note if they are remote.
-    pub(crate) fn cluster_uris(&self, collection: &[CollectionArg]) -> Result<Vec<String>, Fault> {
+    pub fn cluster_uris(&self, collection: &[CollectionArg]) -> Result<Vec<String>, Fault> {
         let is_elsewhere = !self.coordinators.iter().all(|address| is_here(address));
         let mut uris = Vec::with_capacity(collection.len());
         for store in collection {

@@ -45,7 +45,7 @@ impl CredentialArgs {
     }
 
     /// Adds the environment, except for HOLDFAST_KEY_FILE, which has rules of its own.
-    pub(crate) fn with_environment(mut self) -> Self {
+    pub fn with_environment(mut self) -> Self {
         if !self.names_caller() {
             self.token = variable("HOLDFAST_TOKEN").map(Secret::new);
             self.token_file = variable("HOLDFAST_TOKEN_FILE");
@@ -100,7 +100,7 @@ impl CredentialArgs {
     }
 
     /// Returns the authority, in PEM format, that these options name for verifying coordinators.
-    pub(crate) async fn authority(&self, env: &Env) -> Result<Option<String>, Fault> {
+    pub async fn authority(&self, env: &Env) -> Result<Option<String>, Fault> {
         let in_directory = (self.certs_dir.as_ref()).map(|directory| format!("{directory}/ca.crt"));
         if let Some(path) = self.ca_file.clone().or(in_directory) {
             holdfast_node::CertificateInfo::read(env.disk.as_ref(), &path)?;

@@ -17,11 +17,11 @@ use std::path::Path;
 use crate::args::DemoArgs;
 use crate::context::Context;
 use crate::exit::Exit;
-pub(crate) use child_node::ChildNode;
+pub use child_node::ChildNode;
 use report::DemoReport;
-pub(crate) use thread_node::{Start, ThreadNode};
+pub use thread_node::{Start, ThreadNode};
 
-pub(crate) async fn run(context: &Context, arguments: DemoArgs) -> Result<Exit, Fault> {
+pub async fn run(context: &Context, arguments: DemoArgs) -> Result<Exit, Fault> {
     // The log output of killed nodes would drown the demo's own. HOLDFAST_LOG enables it again.
     init_logging(LogFormat::Text, "off");
     let directory = tempfile::Builder::new()

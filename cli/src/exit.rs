@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 /// The exit code of the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Exit {
+pub enum Exit {
     /// Success.
     Ok = 0,
     /// The job or the command failed.
@@ -34,7 +34,7 @@ pub(crate) enum Exit {
 
 impl Exit {
     /// Returns the exit code for an error.
-    pub(crate) fn of(fault: &Fault) -> Self {
+    pub fn of(fault: &Fault) -> Self {
         match fault.code {
             ErrorCode::InvalidArgument => Self::Usage,
             ErrorCode::NotFound => Self::NotFound,
@@ -59,7 +59,7 @@ impl Exit {
 
     /// Returns the exit code that Nagios and similar tools expect of a plugin: 0 OK, 1 WARNING, 2
     /// CRITICAL.
-    pub(crate) fn of_plugin(worst: Option<Level>) -> Self {
+    pub fn of_plugin(worst: Option<Level>) -> Self {
         match worst {
             None => Self::Ok,
             Some(Level::Warning) => Self::Failed,
@@ -69,7 +69,7 @@ impl Exit {
 
     /// Returns the exit code for a job that ended with this error. Corruption, full storage and the
     /// rules for chains and times keep their own codes. All other errors map to a failed job.
-    pub(crate) fn of_job(fault: &Fault) -> Self {
+    pub fn of_job(fault: &Fault) -> Self {
         match fault.code {
             ErrorCode::Corrupted
             | ErrorCode::StorageFull

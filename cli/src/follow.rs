@@ -13,7 +13,7 @@ use crate::views::{JobView, StoredView};
 
 /// The job state that ends a wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WaitCondition {
+pub enum WaitCondition {
     /// The job's end.
     Ended,
     /// A pause, or the end.
@@ -21,7 +21,7 @@ pub(crate) enum WaitCondition {
 }
 
 /// Parses a job's state from its name.
-pub(crate) fn state_of(job: &Job) -> Option<JobState> {
+pub fn state_of(job: &Job) -> Option<JobState> {
     JobState::ALL
         .into_iter()
         .find(|state| state.as_str() == job.state)
@@ -29,7 +29,7 @@ pub(crate) fn state_of(job: &Job) -> Option<JobState> {
 
 /// Follows a job with a progress bar. Returns `None` if the user pressed Ctrl-C, which does not
 /// affect the job.
-pub(crate) async fn follow(
+pub async fn follow(
     context: &Context,
     api: &dyn ControlApi,
     job: u64,
@@ -66,7 +66,7 @@ pub(crate) async fn follow(
 }
 
 /// Follows a job to its end, prints it, and returns its exit code.
-pub(crate) async fn follow_to_end(
+pub async fn follow_to_end(
     context: &Context,
     api: &dyn ControlApi,
     job: u64,
@@ -78,7 +78,7 @@ pub(crate) async fn follow_to_end(
 }
 
 /// Reports that the job continues after the user stopped waiting.
-pub(crate) fn detached(context: &Context, job: u64) -> Exit {
+pub fn detached(context: &Context, job: u64) -> Exit {
     context.output.note(format!(
         "job {job} continues\nhint: follow it with `holdfast job watch {job}`"
     ));
@@ -86,12 +86,12 @@ pub(crate) fn detached(context: &Context, job: u64) -> Exit {
 }
 
 /// Prints a job that ended or was paused, and returns its exit code.
-pub(crate) fn report(context: &Context, job: Job) -> Exit {
+pub fn report(context: &Context, job: Job) -> Exit {
     report_stored(context, job, None)
 }
 
 /// Prints a job and, for a backup, what it stored. Returns the job's exit code.
-pub(crate) fn report_stored(context: &Context, job: Job, stored: Option<StoredView>) -> Exit {
+pub fn report_stored(context: &Context, job: Job, stored: Option<StoredView>) -> Exit {
     let exit = exit_of(&job);
     if let Some(fault) = failure(&job) {
         context.output.error(&fault);
@@ -115,7 +115,7 @@ fn failure(job: &Job) -> Option<Fault> {
     Some(fault.context(format!("job {}", job.id)))
 }
 
-pub(crate) fn exit_of(job: &Job) -> Exit {
+pub fn exit_of(job: &Job) -> Exit {
     match state_of(job) {
         Some(JobState::Succeeded) if !job.problems.is_empty() => Exit::Problems,
         Some(JobState::Succeeded | JobState::Paused) => Exit::Ok,

@@ -5,7 +5,7 @@
 mod pipes;
 mod state;
 
-pub(crate) use state::StateDirectory;
+pub use state::StateDirectory;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_collection::StoreOptions;
@@ -22,9 +22,9 @@ use crate::roles::{
 };
 
 /// The default number of tasks that the worker runs at once.
-pub(crate) const SLOTS: u32 = 4;
+pub const SLOTS: u32 = 4;
 /// The name of the cluster key file in the state directory.
-pub(crate) const KEY_FILE: &str = "cluster.key";
+pub const KEY_FILE: &str = "cluster.key";
 /// The coordinator's subdirectory of the state directory.
 const STATE: &str = "coordinator";
 /// How long the cluster may take to elect itself.
@@ -44,7 +44,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A cluster inside this process, for one command.
 #[derive(Debug)]
-pub(crate) struct LocalCluster {
+pub struct LocalCluster {
     api: Arc<dyn ControlApi>,
     /// `None` while the nodes are stopped because the disk is full.
     nodes: Option<Nodes>,
@@ -54,11 +54,11 @@ pub(crate) struct LocalCluster {
 
 /// The options of its worker.
 #[derive(Debug, Clone)]
-pub(crate) struct LocalOptions {
-    pub(crate) slots: u32,
-    pub(crate) pg_tools: Option<String>,
+pub struct LocalOptions {
+    pub slots: u32,
+    pub pg_tools: Option<String>,
     /// The network that reaches `mvcc` members which need a cluster key.
-    pub(crate) member_net: Option<Arc<dyn Net>>,
+    pub member_net: Option<Arc<dyn Net>>,
 }
 
 /// The coordinator and the worker of a local cluster.
@@ -130,7 +130,7 @@ impl Nodes {
 
 impl LocalCluster {
     /// Starts a cluster with temporary state, and waits until it accepts requests.
-    pub(crate) async fn start(env: &Env) -> Result<Self, Fault> {
+    pub async fn start(env: &Env) -> Result<Self, Fault> {
         let options = LocalOptions {
             slots: SLOTS,
             pg_tools: None,
@@ -140,7 +140,7 @@ impl LocalCluster {
     }
 
     /// Starts a cluster with its state in `directory`, and waits until it accepts requests.
-    pub(crate) async fn start_in(
+    pub async fn start_in(
         env: &Env,
         directory: StateDirectory,
         options: LocalOptions,
@@ -157,24 +157,24 @@ impl LocalCluster {
     }
 
     /// Returns the control API.
-    pub(crate) fn api(&self) -> &dyn ControlApi {
+    pub fn api(&self) -> &dyn ControlApi {
         self.api.as_ref()
     }
 
     /// The file of its cluster key.
-    pub(crate) fn key_file(&self) -> String {
+    pub fn key_file(&self) -> String {
         self.directory.path(KEY_FILE)
     }
 
     /// Returns the tag that distinguishes this cluster's slots and publications on a server from
     /// those of other clusters.
-    pub(crate) async fn tag(&self, env: &Env) -> Result<String, Fault> {
+    pub async fn tag(&self, env: &Env) -> Result<String, Fault> {
         let key = roles::read_key(env, &self.key_file()).await?;
         Ok(key.tag())
     }
 
     /// Registers the source, or updates its members if it already exists.
-    pub(crate) async fn register(
+    pub async fn register(
         &self,
         source: &str,
         kind: String,
@@ -199,7 +199,7 @@ impl LocalCluster {
 
     /// Returns the job that an earlier process with this state left unfinished. A job that was
     /// being undone is undone completely here, and is not returned.
-    pub(crate) async fn unfinished(&self, context: &Context) -> Result<Option<u64>, Fault> {
+    pub async fn unfinished(&self, context: &Context) -> Result<Option<u64>, Fault> {
         let request = v1::ListJobsRequest {
             all: true,
             ..v1::ListJobsRequest::default()
@@ -230,14 +230,14 @@ impl LocalCluster {
     }
 
     /// Follows a job to its end and reports it.
-    pub(crate) async fn follow(&mut self, context: &Context, job: u64) -> Result<Exit, Fault> {
+    pub async fn follow(&mut self, context: &Context, job: u64) -> Result<Exit, Fault> {
         let ended = self.follow_to_end(context, job).await?;
         Ok(ended.map_or(Exit::Interrupted, |job| report(context, job)))
     }
 
     /// Follows a job to its end. The cluster exists only in this process, so Ctrl-C cancels the
     /// job, waits until it is undone and returns `None`. A second Ctrl-C abandons that wait.
-    pub(crate) async fn follow_to_end(
+    pub async fn follow_to_end(
         &mut self,
         context: &Context,
         job: u64,
@@ -326,7 +326,7 @@ impl LocalCluster {
 
     /// Waits until the servers have released the jobs' holds, or the user interrupts. Returns
     /// whether the state is still needed, for the incrementals of a chain or for an unfinished job.
-    pub(crate) async fn wait_for_release(&self, context: &Context) -> Result<bool, Fault> {
+    pub async fn wait_for_release(&self, context: &Context) -> Result<bool, Fault> {
         let begun = context.env.clock.monotonic();
         let mut interrupted = std::pin::pin!(roles::interrupted());
         let (mut is_notified, mut is_given_up) = (false, false);
@@ -363,7 +363,7 @@ impl LocalCluster {
     }
 
     /// Stops the cluster and returns its state directory.
-    pub(crate) async fn stop(self) -> StateDirectory {
+    pub async fn stop(self) -> StateDirectory {
         if let Some(nodes) = self.nodes {
             nodes.stop().await;
         }

@@ -21,7 +21,7 @@ const EXTRA_TASK_SLOTS: u32 = 1;
 
 /// Runs one job without a standing cluster.
 #[derive(Debug)]
-pub(crate) struct OneShot {
+pub struct OneShot {
     cluster: LocalCluster,
     streams: u32,
 }
@@ -29,7 +29,7 @@ pub(crate) struct OneShot {
 impl OneShot {
     /// Starts the local cluster. `job` distinguishes this command from others. `meanwhile` runs
     /// while the cluster starts, unless another process has the job.
-    pub(crate) async fn start<T>(
+    pub async fn start<T>(
         context: &Context,
         arguments: &OneShotArgs,
         job: &[&str],
@@ -44,10 +44,7 @@ impl OneShot {
     }
 
     /// Starts a local cluster that resumes no job and keeps no state.
-    pub(crate) async fn start_anew(
-        context: &Context,
-        arguments: &OneShotArgs,
-    ) -> Result<Self, Fault> {
+    pub async fn start_anew(context: &Context, arguments: &OneShotArgs) -> Result<Self, Fault> {
         let directory = StateDirectory::temporary()?;
         Self::start_in(context, arguments, directory).await
     }
@@ -68,14 +65,14 @@ impl OneShot {
     }
 
     /// Returns the cluster that runs the job.
-    pub(crate) fn cluster(&self) -> &LocalCluster {
+    pub fn cluster(&self) -> &LocalCluster {
         &self.cluster
     }
 
     /// Runs the job that `submit` creates on the server, registered as member `name`, or resumes an
     /// earlier job. `submit` receives the source's name. Returns `None` if the job was interrupted
     /// and undone.
-    pub(crate) async fn perform(
+    pub async fn perform(
         &mut self,
         context: &Context,
         name: MemberName,
@@ -97,7 +94,7 @@ impl OneShot {
 
     /// Registers the server with its present address and password, so that the jobs in the state
     /// can continue. Returns the source's name.
-    pub(crate) async fn resume(
+    pub async fn resume(
         &self,
         context: &Context,
         name: MemberName,
@@ -115,7 +112,7 @@ impl OneShot {
     }
 
     /// Registers the server under `name` as the only member of a source.
-    pub(crate) async fn register(
+    pub async fn register(
         &self,
         source: &str,
         name: MemberName,
@@ -130,13 +127,13 @@ impl OneShot {
     }
 
     /// Stops the cluster and removes its state.
-    pub(crate) async fn abandon(self, context: &Context) {
+    pub async fn abandon(self, context: &Context) {
         self.cluster.stop().await.remove(&context.env).await;
     }
 
     /// Stops the cluster. Keeps the state only for a chain that will continue or for an unfinished
     /// job, and returns whether it was kept.
-    pub(crate) async fn end(self, context: &Context) -> bool {
+    pub async fn end(self, context: &Context) -> bool {
         let is_needed = self.cluster.wait_for_release(context).await.unwrap_or(true);
         let directory = self.cluster.stop().await;
         if !is_needed {
@@ -148,9 +145,9 @@ impl OneShot {
 
 /// A server with an open session.
 #[derive(Debug)]
-pub(crate) struct OpenServer {
-    pub(crate) server: ServerAddress,
-    pub(crate) dsn: Dsn,
+pub struct OpenServer {
+    pub server: ServerAddress,
+    pub dsn: Dsn,
     session: Session,
 }
 
@@ -158,7 +155,7 @@ impl OpenServer {
     /// Opens a session, so that the user learns at once whether the server is usable. A job would
     /// retry for a long time. If no database is named and none has the role's name, connects to the
     /// maintenance database.
-    pub(crate) async fn open(context: &Context, server: &mut ServerAddress) -> Result<Self, Fault> {
+    pub async fn open(context: &Context, server: &mut ServerAddress) -> Result<Self, Fault> {
         let is_anywhere = server.database.is_none() && server.origin("dbname").is_none();
         match Self::connect(context, server).await {
             Err(fault) if is_anywhere && fault.code == ErrorCode::NotFound => {
@@ -192,7 +189,7 @@ impl OpenServer {
     }
 
     /// Returns the databases that a backup of the whole server contains.
-    pub(crate) async fn databases(&self) -> Result<Vec<String>, Fault> {
+    pub async fn databases(&self) -> Result<Vec<String>, Fault> {
         let all = databases(&self.session).await?.into_iter();
         let held = all.filter(|database| database.is_ordinary() && !database.is_providers);
         Ok(held.map(|database| database.name).collect())
@@ -204,7 +201,7 @@ const PASSWORD_IS_SHOWN: &str = "note: others on this machine can read the passw
 
 /// Resolves a typed PostgreSQL address with this machine's settings, and chooses one server if it
 /// is a list. `password` is the password that was given separately.
-pub(crate) async fn read_server(
+pub async fn read_server(
     context: &Context,
     server: &RawAddress,
     password: Option<&RawAddress>,

@@ -4,8 +4,8 @@ mod hints;
 mod progress;
 mod table;
 
-pub(crate) use progress::ProgressDisplay;
-pub(crate) use table::Table;
+pub use progress::ProgressDisplay;
+pub use table::Table;
 
 use holdfast_types::{Fault, printable};
 use serde::Serialize;
@@ -13,7 +13,7 @@ use std::io::{IsTerminal, Write};
 
 /// The output format of this process.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Output {
+pub struct Output {
     json: bool,
 }
 
@@ -37,17 +37,17 @@ struct WarningDocument<'a> {
 }
 
 impl Output {
-    pub(crate) fn new(json: bool) -> Self {
+    pub fn new(json: bool) -> Self {
         Self { json }
     }
 
     /// Returns whether JSON output was requested.
-    pub(crate) fn is_json(self) -> bool {
+    pub fn is_json(self) -> bool {
         self.json
     }
 
     /// Prints a result: the value as a JSON document, or its text.
-    pub(crate) fn result<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) {
+    pub fn result<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) {
         let text = if self.json {
             serde_json::to_string_pretty(value).unwrap_or_default()
         } else {
@@ -57,7 +57,7 @@ impl Output {
     }
 
     /// Prints one of many results: the value as one line of JSON, or its text.
-    pub(crate) fn item<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) {
+    pub fn item<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) {
         let text = if self.json {
             serde_json::to_string(value).unwrap_or_default()
         } else {
@@ -67,14 +67,14 @@ impl Output {
     }
 
     /// Prints a note for the user. Prints nothing with `--json`.
-    pub(crate) fn note(self, text: impl AsRef<str>) {
+    pub fn note(self, text: impl AsRef<str>) {
         if !self.json {
             line_err(&printable_lines(text.as_ref()));
         }
     }
 
     /// Prints a warning that scripts must also see. With `--json` it is a document on stderr.
-    pub(crate) fn warning(self, text: &str) {
+    pub fn warning(self, text: &str) {
         line_err(&self.warning_text(text));
     }
 
@@ -87,7 +87,7 @@ impl Output {
     }
 
     /// Prints an error with its hint.
-    pub(crate) fn error(self, fault: &Fault) {
+    pub fn error(self, fault: &Fault) {
         line_err(&self.error_text(fault));
     }
 
@@ -108,19 +108,19 @@ impl Output {
     }
 
     /// Returns whether the user can be prompted.
-    pub(crate) fn can_ask(self) -> bool {
+    pub fn can_ask(self) -> bool {
         !self.json && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
     }
 
     /// Returns whether to show progress bars.
-    pub(crate) fn shows_bars(self) -> bool {
+    pub fn shows_bars(self) -> bool {
         !self.json && std::io::stderr().is_terminal()
     }
 }
 
 /// Escapes everything that a terminal would act on, except line breaks and tabs. All text passes
 /// through here, because any of it may quote a name that somebody else chose.
-pub(crate) fn printable_lines(text: &str) -> String {
+pub fn printable_lines(text: &str) -> String {
     let escape = |piece: &str| {
         let line = piece.trim_end_matches(['\n', '\t']);
         printable(line) + piece.strip_prefix(line).unwrap_or_default()

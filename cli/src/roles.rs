@@ -6,9 +6,9 @@ mod security;
 mod signals;
 mod sources;
 
-pub(crate) use audit_log::audit_sink;
-pub(crate) use security::{Security, keyed_net};
-pub(crate) use signals::interrupted;
+pub use audit_log::audit_sink;
+pub use security::{Security, keyed_net};
+pub use signals::interrupted;
 
 use holdfast_client::{ControlApi, Logins};
 use holdfast_collection::{StoreOptions, SystemStores};
@@ -39,86 +39,86 @@ const SINGLE_NODE_ELECTION_TIMEOUT: Duration = Duration::from_millis(40);
 const STATUS_AGAIN: Duration = Duration::from_millis(200);
 /// The free bytes below which such a node accepts no new work. It needs few, because its log is
 /// short.
-pub(crate) const RESERVE_ALONE: u64 = 64 << 20;
+pub const RESERVE_ALONE: u64 = 64 << 20;
 /// The bytes of log entries after which such a node takes a snapshot. Every command of a chain
 /// starts by replaying the entries since the last one.
 const SNAPSHOT_BYTES_ALONE: u64 = 1 << 20;
 
 /// The startup report of a process. With `--json` it is the first line of stdout.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct StartedView {
+pub struct StartedView {
     /// The listen address, if any.
-    pub(crate) address: Option<String>,
+    pub address: Option<String>,
     /// The SQL listen address, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) sql_address: Option<String>,
+    pub sql_address: Option<String>,
     /// The address of the Prometheus endpoint, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) metrics_address: Option<String>,
+    pub metrics_address: Option<String>,
     /// The address of the web console, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) http_address: Option<String>,
+    pub http_address: Option<String>,
 }
 
 /// A coordinator to start.
 #[derive(Debug)]
-pub(crate) struct CoordinatorRole {
-    pub(crate) node: u64,
-    pub(crate) listen: String,
+pub struct CoordinatorRole {
+    pub node: u64,
+    pub listen: String,
     /// The advertised address. `None` uses the listen address.
-    pub(crate) advertise: Option<String>,
-    pub(crate) data_dir: String,
-    pub(crate) key_file: String,
-    pub(crate) security: Security,
+    pub advertise: Option<String>,
+    pub data_dir: String,
+    pub key_file: String,
+    pub security: Security,
     /// The restrictions on store access.
-    pub(crate) stores: StoreOptions,
+    pub stores: StoreOptions,
     /// Where it also writes its audit entries.
-    pub(crate) audit_sink: Option<AuditSink>,
+    pub audit_sink: Option<AuditSink>,
     /// Whether this is a single-node cluster, which initialises itself.
-    pub(crate) alone: bool,
+    pub alone: bool,
     /// Whether no other process will ever connect, so that there is no leader to wait for.
-    pub(crate) for_good: bool,
+    pub for_good: bool,
 }
 
 /// A worker to start.
 #[derive(Debug)]
-pub(crate) struct WorkerRole {
-    pub(crate) id: WorkerId,
-    pub(crate) locality: Locality,
-    pub(crate) slots: u32,
-    pub(crate) coordinators: Vec<String>,
-    pub(crate) key_file: String,
-    pub(crate) security: Security,
+pub struct WorkerRole {
+    pub id: WorkerId,
+    pub locality: Locality,
+    pub slots: u32,
+    pub coordinators: Vec<String>,
+    pub key_file: String,
+    pub security: Security,
     /// The restrictions on store access.
-    pub(crate) stores: StoreOptions,
+    pub stores: StoreOptions,
     /// The directory for data that does not fit in memory. `None` uses one below the system's
     /// temporary directory.
-    pub(crate) work_dir: Option<String>,
+    pub work_dir: Option<String>,
     /// The directory to search first for PostgreSQL's programs.
-    pub(crate) pg_tools: Option<String>,
+    pub pg_tools: Option<String>,
     /// The network that reaches `mvcc` members, if they have another key than the worker.
-    pub(crate) member_net: Option<Arc<dyn Net>>,
+    pub member_net: Option<Arc<dyn Net>>,
 }
 
 /// A member of the embedded store to serve.
 #[derive(Debug)]
-pub(crate) struct MemberRole {
-    pub(crate) directory: String,
-    pub(crate) listen: String,
+pub struct MemberRole {
+    pub directory: String,
+    pub listen: String,
     /// Without a key, the member has no TLS.
-    pub(crate) key_file: Option<String>,
-    pub(crate) security: Security,
+    pub key_file: Option<String>,
+    pub security: Security,
     /// How long history is kept. `None` uses the store's own setting.
-    pub(crate) time_to_live: Option<Millis>,
+    pub time_to_live: Option<Millis>,
 }
 
 /// A running coordinator.
 #[derive(Debug)]
-pub(crate) struct RunningCoordinator {
+pub struct RunningCoordinator {
     /// The listen address.
-    pub(crate) address: String,
+    pub address: String,
     /// The control API, called directly without the network.
-    pub(crate) api: Arc<dyn ControlApi>,
+    pub api: Arc<dyn ControlApi>,
     /// Lets in the callers of the SQL port, the metrics port and the console.
     logins: Arc<dyn Logins>,
     tls: Tls,
@@ -127,12 +127,12 @@ pub(crate) struct RunningCoordinator {
 
 impl RunningCoordinator {
     /// Returns whether this coordinator is the leader and accepts workers.
-    pub(crate) fn is_leading(&self) -> bool {
+    pub fn is_leading(&self) -> bool {
         self.handle.is_leading()
     }
 
     /// Warns if other machines reach it without credentials.
-    pub(crate) fn warn_if_open(&self, output: Output) {
+    pub fn warn_if_open(&self, output: Output) {
         let address = &self.address;
         if !is_loopback(address) {
             self.warn_without_authentication(output, format!(
@@ -159,41 +159,41 @@ impl RunningCoordinator {
     }
 
     /// Waits until the coordinator stops serving, and returns the reason.
-    pub(crate) async fn ended(&self) -> Fault {
+    pub async fn ended(&self) -> Fault {
         self.handle.ended().await
     }
 
     /// Shuts the coordinator down gracefully.
-    pub(crate) async fn shutdown(self) {
+    pub async fn shutdown(self) {
         self.handle.shutdown().await;
     }
 }
 
 /// A running worker.
 #[derive(Debug)]
-pub(crate) struct RunningWorker(WorkerHandle);
+pub struct RunningWorker(WorkerHandle);
 
 impl RunningWorker {
     /// Waits until the worker has ended. An error gives the reason why it may not continue.
-    pub(crate) async fn ended(&self) -> Result<(), Fault> {
+    pub async fn ended(&self) -> Result<(), Fault> {
         self.0.ended().await
     }
 
     /// Shuts the worker down gracefully and returns its leases.
-    pub(crate) async fn shutdown(self) {
+    pub async fn shutdown(self) {
         self.0.shutdown().await;
     }
 }
 
 /// Reads the cluster key.
-pub(crate) async fn read_key(env: &Env, path: &str) -> Result<ClusterKey, Fault> {
+pub async fn read_key(env: &Env, path: &str) -> Result<ClusterKey, Fault> {
     let (disk, path) = (Arc::clone(&env.disk), path.to_owned());
     env.blocking(move || ClusterKey::read(disk.as_ref(), &path))
         .await
 }
 
 /// Creates the cluster key file if it does not exist.
-pub(crate) async fn make_key(env: &Env, path: &str) -> Result<(), Fault> {
+pub async fn make_key(env: &Env, path: &str) -> Result<(), Fault> {
     let (disk, entropy) = (Arc::clone(&env.disk), Arc::clone(&env.entropy));
     let path = path.to_owned();
     env.blocking(move || {
@@ -203,7 +203,7 @@ pub(crate) async fn make_key(env: &Env, path: &str) -> Result<(), Fault> {
 }
 
 /// Warns if the permissions of a cluster key file let every user of this machine read it.
-pub(crate) fn warn_of_public_key(output: Output, path: &str) {
+pub fn warn_of_public_key(output: Output, path: &str) {
     // Ignore errors here. The code that reads the file reports them.
     let is_public =
         std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0);
@@ -216,7 +216,7 @@ pub(crate) fn warn_of_public_key(output: Output, path: &str) {
 }
 
 /// Creates a directory that is private to the process's user.
-pub(crate) async fn make_directory(env: &Env, path: &str) -> Result<(), Fault> {
+pub async fn make_directory(env: &Env, path: &str) -> Result<(), Fault> {
     let (disk, directory) = (Arc::clone(&env.disk), path.to_owned());
     env.blocking(move || disk.create_dir_all(&directory))
         .await
@@ -224,7 +224,7 @@ pub(crate) async fn make_directory(env: &Env, path: &str) -> Result<(), Fault> {
 }
 
 /// Starts a coordinator.
-pub(crate) async fn start_coordinator(
+pub async fn start_coordinator(
     env: &Env,
     role: CoordinatorRole,
 ) -> Result<RunningCoordinator, Fault> {
@@ -265,7 +265,7 @@ pub(crate) async fn start_coordinator(
 }
 
 /// Listens for SQL on behalf of a coordinator.
-pub(crate) async fn start_sql(
+pub async fn start_sql(
     env: &Env,
     options: SqlOptions,
     coordinator: &RunningCoordinator,
@@ -276,7 +276,7 @@ pub(crate) async fn start_sql(
 }
 
 /// Serves a coordinator's metrics to Prometheus.
-pub(crate) async fn start_metrics(
+pub async fn start_metrics(
     env: &Env,
     listen: &str,
     coordinator: &RunningCoordinator,
@@ -289,7 +289,7 @@ pub(crate) async fn start_metrics(
 }
 
 /// Serves the web console on behalf of a coordinator.
-pub(crate) async fn start_console(
+pub async fn start_console(
     env: &Env,
     listen: &str,
     coordinator: &RunningCoordinator,
@@ -308,7 +308,7 @@ pub(crate) async fn start_console(
 }
 
 /// Starts a worker.
-pub(crate) async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningWorker, Fault> {
+pub async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningWorker, Fault> {
     let key = read_key(env, &role.key_file).await?;
     let work_dir = role.work_dir.unwrap_or_else(|| temporary(&key, &role.id));
     let tls = role.security.tls(env, &key, &[]).await?;
@@ -340,16 +340,16 @@ fn temporary(key: &ClusterKey, worker: &WorkerId) -> String {
 
 /// A running member of the embedded store.
 #[derive(Debug)]
-pub(crate) struct RunningMember(ServeHandle);
+pub struct RunningMember(ServeHandle);
 
 impl RunningMember {
     /// Returns the listen address.
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         self.0.address().to_owned()
     }
 
     /// Warns if other machines reach it, for a member that serves clients without the key.
-    pub(crate) fn warn_if_exposed(&self, output: Output, flag: &str) {
+    pub fn warn_if_exposed(&self, output: Output, flag: &str) {
         let address = self.0.address();
         if !is_loopback(address) {
             output.warning(&format!(
@@ -359,13 +359,13 @@ impl RunningMember {
     }
 
     /// Shuts the member down gracefully.
-    pub(crate) async fn shutdown(self) {
+    pub async fn shutdown(self) {
         self.0.shutdown().await;
     }
 }
 
 /// Serves a member of the embedded store.
-pub(crate) async fn start_member(env: &Env, role: MemberRole) -> Result<RunningMember, Fault> {
+pub async fn start_member(env: &Env, role: MemberRole) -> Result<RunningMember, Fault> {
     let plaintext = role.security.plaintext();
     let mut serving = env.clone();
     if let Some(path) = &role.key_file {

@@ -9,8 +9,8 @@ mod service_file;
 
 #[cfg(test)]
 pub(crate) use environment::TestEnvironment;
-pub(crate) use environment::{Environment, ProcessEnvironment};
-pub(crate) use server_list::ServerList;
+pub use environment::{Environment, ProcessEnvironment};
+pub use server_list::ServerList;
 
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::dsn::connection_string;
@@ -24,7 +24,7 @@ use std::fmt;
 use password_file::{PasswordFile, PasswordKey};
 
 /// The maintenance database, which every server has.
-pub(crate) const MAINTENANCE: &str = "postgres";
+pub const MAINTENANCE: &str = "postgres";
 
 /// PostgreSQL's default port.
 const DEFAULT_PORT: &str = "5432";
@@ -34,7 +34,7 @@ const LOGIN_KEYWORDS: [&str; 4] = ["host", "hostaddr", "port", "user"];
 
 /// The origin of a setting that was not typed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub enum Origin {
     /// A service of a service file.
     Service(String),
     /// An environment variable.
@@ -58,26 +58,26 @@ impl fmt::Display for Origin {
 
 /// A server, with everything needed to connect from any machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ServerAddress {
-    pub(crate) kind: SourceKind,
+pub struct ServerAddress {
+    pub kind: SourceKind,
     /// The address without the password. An address that was typed in full keeps its spelling.
-    pub(crate) address: String,
-    pub(crate) password: Option<Secret>,
+    pub address: String,
+    pub password: Option<Secret>,
     /// The database that the address or its service names. `PGDATABASE` only selects where to
     /// connect, and must not affect what is backed up.
-    pub(crate) database: Option<String>,
+    pub database: Option<String>,
     /// Warnings for the user about settings that were added or are unused.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// Identifies the server in the key of a job's state. Variables that only change how to
     /// connect, or to which database, do not affect it.
-    pub(crate) job_key: String,
+    pub job_key: String,
     /// The origins of the settings that were not typed, by keyword.
     origins: BTreeMap<String, Origin>,
 }
 
 impl ServerAddress {
     /// Creates the address of a member of the embedded store.
-    pub(crate) fn mvcc(address: &str) -> Self {
+    pub fn mvcc(address: &str) -> Self {
         Self {
             kind: SourceKind::Mvcc,
             address: address.to_owned(),
@@ -91,12 +91,12 @@ impl ServerAddress {
 
     /// Returns the origin of a setting, by its connection string keyword (`dbname`, `password`).
     /// Returns `None` if the setting was typed or is absent.
-    pub(crate) fn origin(&self, keyword: &str) -> Option<&Origin> {
+    pub fn origin(&self, keyword: &str) -> Option<&Origin> {
         self.origins.get(keyword)
     }
 
     /// Returns the address of another database with the same PostgreSQL server and role.
-    pub(crate) fn with_database(&self, database: &str) -> Self {
+    pub fn with_database(&self, database: &str) -> Self {
         // The address is a URL that has been parsed before.
         let mut settings = connection_string::parse(&self.address).unwrap_or_default();
         settings.insert("dbname".to_owned(), database.to_owned());
@@ -108,7 +108,7 @@ impl ServerAddress {
     }
 
     /// Returns the connection settings of the PostgreSQL server.
-    pub(crate) fn dsn(&self) -> Result<Dsn, Fault> {
+    pub fn dsn(&self) -> Result<Dsn, Fault> {
         Ok(Dsn {
             password: self.password.clone(),
             ..self.address.parse()?
@@ -116,7 +116,7 @@ impl ServerAddress {
     }
 
     /// Adds the origin of the offending setting to an error of the first connection.
-    pub(crate) fn explain(&self, fault: Fault) -> Fault {
+    pub fn explain(&self, fault: Fault) -> Fault {
         let why = match (fault.code, self.origin("dbname"), self.origin("password")) {
             (ErrorCode::NotFound, None, _) if self.database.is_none() => {
                 "no database was named, and none has the role's name: name a database".to_owned()
@@ -134,7 +134,7 @@ impl ServerAddress {
 }
 
 /// Returns whether `text` has the form of a PostgreSQL address: `postgres://…` or `host=… user=…`.
-pub(crate) fn is_server_address(text: &str) -> bool {
+pub fn is_server_address(text: &str) -> bool {
     let text = text.trim_start();
     let after_keyword = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
     let has_keyword = after_keyword.len() < text.len();
@@ -150,7 +150,7 @@ pub(crate) fn is_server_address(text: &str) -> bool {
 /// # Errors
 /// `InvalidArgument`, also if a shell variable in the command seems to be unset. The defaults would
 /// then lead to an unintended server.
-pub(crate) fn resolve(
+pub fn resolve(
     address: &str,
     password: Option<&Secret>,
     environment: &dyn Environment,

@@ -9,19 +9,19 @@ use super::{CollectionArg, times};
 /// How a command proves who it is. Every command takes these options, so only the help of `login`
 /// and `whoami` describes them. `crate::credentials` reads their environment variables.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct CredentialArgs {
+pub struct CredentialArgs {
     #[arg(long, global = true, hide = true, value_name = "FILE")]
-    pub(crate) key_file: Option<String>,
+    pub key_file: Option<String>,
     #[arg(long, global = true, hide = true, value_name = "DIR")]
-    pub(crate) certs_dir: Option<String>,
+    pub certs_dir: Option<String>,
     #[arg(long, global = true, hide = true, value_name = "FILE")]
-    pub(crate) ca_file: Option<String>,
+    pub ca_file: Option<String>,
     #[arg(long, global = true, hide = true, value_name = "NAME")]
-    pub(crate) user: Option<String>,
+    pub user: Option<String>,
     #[arg(long, global = true, hide = true, value_name = "TOKEN", value_parser = secret)]
-    pub(crate) token: Option<Secret>,
+    pub token: Option<Secret>,
     #[arg(long, global = true, hide = true, value_name = "FILE")]
-    pub(crate) token_file: Option<String>,
+    pub token_file: Option<String>,
 }
 
 fn secret(text: &str) -> Result<Secret, Infallible> {
@@ -29,23 +29,23 @@ fn secret(text: &str) -> Result<Secret, Infallible> {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct LoginArgs {
+pub struct LoginArgs {
     /// The user. Default: --user or HOLDFAST_USER
     #[arg(value_name = "USER")]
-    pub(crate) name: Option<String>,
+    pub name: Option<String>,
     /// A file whose first line is the password; `-` reads standard input. Asked for if left out
     #[arg(long, value_name = "FILE", env = "HOLDFAST_PASSWORD_FILE")]
-    pub(crate) password_file: Option<String>,
+    pub password_file: Option<String>,
     /// Trust the cluster's certificate authority if it has this fingerprint
     #[arg(long, value_name = "SHA256")]
-    pub(crate) ca_fingerprint: Option<String>,
+    pub ca_fingerprint: Option<String>,
     /// How long the login lasts, at most 30d
     #[arg(long, value_name = "AGE", value_parser = times::age, default_value = "12h")]
-    pub(crate) expires: Millis,
+    pub expires: Millis,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum TokenCommand {
+pub enum TokenCommand {
     /// Create a token, and print its secret once
     #[command(alias = "add")]
     Create {
@@ -77,19 +77,19 @@ pub(crate) enum TokenCommand {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct RoleArgs {
+pub struct RoleArgs {
     /// viewer, operator, restorer or admin
-    pub(crate) role: Role,
+    pub role: Role,
     /// The user
     #[arg(value_name = "USER")]
-    pub(crate) name: String,
+    pub name: String,
     /// Only on this source; on the whole cluster if left out
     #[arg(long, value_name = "NAME")]
-    pub(crate) source: Option<SourceName>,
+    pub source: Option<SourceName>,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum RoleCommand {
+pub enum RoleCommand {
     /// Give a user a role
     Grant(RoleArgs),
     /// Take a role from a user; open sessions lose it too
@@ -104,16 +104,16 @@ pub(crate) enum RoleCommand {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct AllowedStoreArgs {
+pub struct AllowedStoreArgs {
     /// external://NAME, or a URI without credentials; it covers everything below its path
-    pub(crate) prefix: CollectionArg,
+    pub prefix: CollectionArg,
     /// Only for roles that cover this source
     #[arg(long, value_name = "NAME")]
-    pub(crate) source: Option<SourceName>,
+    pub source: Option<SourceName>,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum StoreCommand {
+pub enum StoreCommand {
     /// Let users who are not admins name a store or a KMS key
     Allow(AllowedStoreArgs),
     /// Remove an allowed store or KMS key; running jobs and existing schedules continue
@@ -124,26 +124,26 @@ pub(crate) enum StoreCommand {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct AuditArgs {
+pub struct AuditArgs {
     /// Other commands have these words, so they are accepted here too.
     #[arg(hide = true, value_parser = ["list", "ls", "show"])]
     _verb: Option<String>,
     /// Only entries of this caller: a user, root or token:NAME
     #[arg(long, value_name = "NAME")]
-    pub(crate) by: Option<String>,
+    pub by: Option<String>,
     /// Only this action, such as SubmitRestore
     #[arg(long, value_name = "ACTION")]
-    pub(crate) action: Option<String>,
+    pub action: Option<String>,
     /// Only this result
     #[arg(long, value_parser = ["ok", "failed", "denied", "unauthenticated"])]
-    pub(crate) result: Option<String>,
+    pub result: Option<String>,
     /// Only entries about this source
     #[arg(long, value_name = "NAME")]
-    pub(crate) source: Option<SourceName>,
+    pub source: Option<SourceName>,
     /// Only entries since this time, or of this age (36h, 2026-11-24)
     #[arg(long, value_name = "TIME", value_parser = times::since)]
-    pub(crate) since: Option<String>,
+    pub since: Option<String>,
     /// The maximum number of entries to show, newest first
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
-    pub(crate) limit: u64,
+    pub limit: u64,
 }

@@ -8,119 +8,119 @@ use super::{CollectionArg, KeyArgs, times};
 
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
-pub(crate) struct VerifyArgs {
+pub struct VerifyArgs {
     /// The collection: a directory, or a URI
     #[arg(value_name = "COLLECTION", num_args = 0..=2, value_hint = ValueHint::AnyPath)]
-    pub(crate) words: Vec<String>,
+    pub words: Vec<String>,
     /// The collection; repeat to list all its stores, the default store first
     #[arg(long, value_name = "COLLECTION", required_unless_present = "words", value_hint = ValueHint::AnyPath)]
-    pub(crate) from: Vec<CollectionArg>,
+    pub from: Vec<CollectionArg>,
     /// The chain: LATEST, or a subdirectory as listed by `backups list`
     #[arg(long, default_value = "LATEST")]
-    pub(crate) subdir: String,
+    pub subdir: String,
     /// Only the layer that ends at this time, as shown by `backups show`
     #[arg(long, value_name = "TIME", value_parser = times::as_of)]
-    pub(crate) layer_end: Option<AsOf>,
+    pub layer_end: Option<AsOf>,
     /// Only check that every object exists and has the right length, without reading it
     #[arg(long)]
-    pub(crate) check_files: bool,
+    pub check_files: bool,
     /// Verify in this process, without a cluster
     #[arg(long)]
-    pub(crate) local: bool,
+    pub local: bool,
     #[command(flatten)]
-    pub(crate) keys: KeyArgs,
+    pub keys: KeyArgs,
     /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY", conflicts_with = "local", help_heading = CLUSTER)]
-    pub(crate) execution_locality: Option<Locality>,
+    pub execution_locality: Option<Locality>,
     /// Repeating a request with the same key gives the same job
     #[arg(long, value_name = "KEY", conflicts_with = "local", help_heading = CLUSTER)]
-    pub(crate) request_key: Option<String>,
+    pub request_key: Option<String>,
     /// Return as soon as the job is accepted
     #[arg(long, conflicts_with = "local", help_heading = CLUSTER)]
-    pub(crate) detach: bool,
+    pub detach: bool,
 }
 
 /// Arguments of `backups expire`. A chain expires only if all given rules allow it.
 #[derive(Debug, Args)]
-pub(crate) struct ExpireArgs {
+pub struct ExpireArgs {
     /// The collection: a directory, or a URI
     #[arg(value_hint = ValueHint::AnyPath)]
-    pub(crate) collection: CollectionArg,
+    pub collection: CollectionArg,
     /// Another store of the collection; may be repeated
     #[arg(long, value_name = "URI")]
-    pub(crate) also: Vec<CollectionArg>,
+    pub also: Vec<CollectionArg>,
     /// Expire chains that end before this age (30d, 2w, 12h) or time. Every later restore point is
     /// kept
     #[arg(long, value_name = "AGE", required_unless_present = "keep_fulls", value_parser = times::older_than)]
-    pub(crate) older_than: Option<String>,
+    pub older_than: Option<String>,
     /// Expire chains that have at least this many newer fulls of the same data
     #[arg(long, alias = "keep-last", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) keep_fulls: Option<u32>,
+    pub keep_fulls: Option<u32>,
     /// Only show which chains would be removed, and why the others are kept
     #[arg(long)]
-    pub(crate) dry_run: bool,
+    pub dry_run: bool,
     /// Remove the chains in this process, without a cluster
     #[arg(long, conflicts_with_all = ["detach", "request_key"])]
-    pub(crate) local: bool,
+    pub local: bool,
     #[command(flatten)]
-    pub(crate) keys: KeyArgs,
+    pub keys: KeyArgs,
     /// Repeating a request with the same key gives the same job
     #[arg(long, value_name = "KEY", help_heading = CLUSTER)]
-    pub(crate) request_key: Option<String>,
+    pub request_key: Option<String>,
     /// Return as soon as the job is accepted
     #[arg(long, conflicts_with = "dry_run", help_heading = CLUSTER)]
-    pub(crate) detach: bool,
+    pub detach: bool,
 }
 
 /// Arguments of `backups compact`.
 #[derive(Debug, Args)]
-pub(crate) struct CompactArgs {
+pub struct CompactArgs {
     /// All stores of the collection, the default store first
     #[arg(required = true, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
-    pub(crate) collections: Vec<CollectionArg>,
+    pub collections: Vec<CollectionArg>,
     /// The chain: LATEST, or a subdirectory as listed
     #[arg(long, default_value = "LATEST")]
-    pub(crate) subdir: String,
+    pub subdir: String,
     /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY")]
-    pub(crate) execution_locality: Option<Locality>,
+    pub execution_locality: Option<Locality>,
     /// Return as soon as the job is accepted
     #[arg(long)]
-    pub(crate) detach: bool,
+    pub detach: bool,
     /// Repeating a request with the same key gives the same job
     #[arg(long, value_name = "KEY")]
-    pub(crate) request_key: Option<String>,
+    pub request_key: Option<String>,
     #[command(flatten)]
-    pub(crate) keys: KeyArgs,
+    pub keys: KeyArgs,
 }
 
 /// Arguments of `backups list`.
 #[derive(Debug, Args)]
-pub(crate) struct ListArgs {
+pub struct ListArgs {
     /// The collection: a directory or a URI. Default: the one that the cluster's schedules write to
     #[arg(value_hint = ValueHint::AnyPath)]
-    pub(crate) collection: Option<CollectionArg>,
+    pub collection: Option<CollectionArg>,
     /// List every backup of each chain with its id; `restore` and `backups show` accept an id
     /// instead of a subdirectory
     #[arg(long)]
-    pub(crate) ids: bool,
+    pub ids: bool,
     /// Read the collection in this process, without a cluster
     #[arg(long)]
-    pub(crate) local: bool,
+    pub local: bool,
 }
 
 /// Arguments of `backups`. A collection without a subcommand means `list`.
 #[derive(Debug, Args)]
-pub(crate) struct BackupsArgs {
+pub struct BackupsArgs {
     #[command(subcommand)]
-    pub(crate) command: Option<BackupsCommand>,
+    pub command: Option<BackupsCommand>,
     /// List the backups in this collection
     #[arg(value_hint = ValueHint::AnyPath)]
-    pub(crate) collection: Option<CollectionArg>,
+    pub collection: Option<CollectionArg>,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum BackupsCommand {
+pub enum BackupsCommand {
     /// List the chains of a collection, newest first
     #[command(alias = "ls")]
     List(ListArgs),

@@ -6,7 +6,7 @@ use holdfast_types::{Millis, UserName};
 use super::times;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum CertCommand {
+pub enum CertCommand {
     /// Create a certificate authority: ca.crt and its key
     CreateCa {
         #[command(flatten)]
@@ -57,14 +57,14 @@ pub(crate) enum CertCommand {
 
 /// The files that a new certificate involves.
 #[derive(Debug, Args)]
-pub(crate) struct IssueArgs {
+pub struct IssueArgs {
     /// The directory with ca.crt, where new files go
     #[arg(long, value_name = "DIR", env = "HOLDFAST_CERTS_DIR")]
-    pub(crate) certs_dir: String,
+    pub certs_dir: String,
     /// The private key of the authority. Keep it off the cluster's machines
     #[arg(long, value_name = "FILE", env = "HOLDFAST_CA_KEY")]
-    pub(crate) ca_key: String,
+    pub ca_key: String,
     /// Replace existing files. A new authority is added to ca.crt, before the old ones
     #[arg(long)]
-    pub(crate) overwrite: bool,
+    pub overwrite: bool,
 }

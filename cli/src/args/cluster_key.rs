@@ -3,16 +3,16 @@
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]
-pub(crate) struct ClusterKeyArgs {
+pub struct ClusterKeyArgs {
     /// The cluster key file to show or change
     #[arg(long, global = true, value_name = "FILE", env = "HOLDFAST_KEY_FILE")]
-    pub(crate) key_file: Option<String>,
+    pub key_file: Option<String>,
     #[command(subcommand)]
-    pub(crate) command: ClusterKeyCommand,
+    pub command: ClusterKeyCommand,
 }
 
 #[derive(Debug, Clone, Copy, Subcommand)]
-pub(crate) enum ClusterKeyCommand {
+pub enum ClusterKeyCommand {
     /// Show the keys of each process, what still needs an old key, and the next step
     Status,
     /// Step 1: add a new key to the key file

@@ -17,7 +17,7 @@ const DIRECTORIES: [&str; 3] = [".", "..", "~"];
 /// A collection as the user typed it: a URI or a directory path. It may contain credentials, so it
 /// is never printed.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct CollectionArg(String);
+pub struct CollectionArg(String);
 
 impl From<String> for CollectionArg {
     fn from(text: String) -> Self {
@@ -33,17 +33,17 @@ impl fmt::Debug for CollectionArg {
 
 impl CollectionArg {
     /// Returns whether this is a path rather than a URI.
-    pub(crate) fn is_path(&self) -> bool {
+    pub fn is_path(&self) -> bool {
         !is_uri(&self.0)
     }
 
     /// Returns whether this refers to an external connection, which only a cluster can resolve.
-    pub(crate) fn is_external(&self) -> bool {
+    pub fn is_external(&self) -> bool {
         self.0.trim_start().starts_with("external:")
     }
 
     /// Returns the URI. A path is resolved on this machine.
-    pub(crate) fn uri(&self) -> Result<String, Fault> {
+    pub fn uri(&self) -> Result<String, Fault> {
         if is_server_address(&self.0) {
             return Err(invalid(
                 "expected a collection, but found the address of a server",
@@ -62,7 +62,7 @@ impl CollectionArg {
 
     /// Returns the URI to send to a cluster. A single word might be meant as a connection name, so
     /// it is accepted only if such a directory exists here.
-    pub(crate) fn uri_for_cluster(&self) -> Result<String, Fault> {
+    pub fn uri_for_cluster(&self) -> Result<String, Fault> {
         let word = self.0.as_str();
         let is_word = self.is_path() && !word.contains('/') && !DIRECTORIES.contains(&word);
         if is_word && !word.is_empty() && !Path::new(word).is_dir() {

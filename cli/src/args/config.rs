@@ -6,7 +6,7 @@ use clap::{Subcommand, ValueHint};
 const USUAL_FILE: &str = "/etc/holdfast/holdfast.toml";
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum ConfigCommand {
+pub enum ConfigCommand {
     /// Read a file as `start --config` does, and report all errors in it without starting anything
     Check {
         /// The configuration file

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand, ValueHint};
 use super::CollectionArg;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum ConnectionCommand {
+pub enum ConnectionCommand {
     /// Store a URI and its secrets under a name, for use as external://NAME/path
     #[command(alias = "add")]
     Create(ConnectionArgs),
@@ -38,17 +38,17 @@ pub(crate) enum ConnectionCommand {
 
 /// A connection's name and URI.
 #[derive(Debug, Args)]
-pub(crate) struct ConnectionArgs {
+pub struct ConnectionArgs {
     /// The connection's name
-    pub(crate) name: String,
+    pub name: String,
     /// The URI of a store, with all parameters, or a directory; other users of this machine can see
     /// this argument
     #[arg(value_name = "URI", conflicts_with_all = ["uri", "uri_file"], value_hint = ValueHint::AnyPath)]
-    pub(crate) store: Option<CollectionArg>,
+    pub store: Option<CollectionArg>,
     /// The URI or directory, given as an option
     #[arg(long = "as", value_name = "URI", required_unless_present_any = ["store", "uri_file"])]
-    pub(crate) uri: Option<CollectionArg>,
+    pub uri: Option<CollectionArg>,
     /// A file that contains the URI
     #[arg(long, value_name = "FILE", conflicts_with = "uri", value_hint = ValueHint::FilePath)]
-    pub(crate) uri_file: Option<String>,
+    pub uri_file: Option<String>,
 }

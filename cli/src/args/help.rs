@@ -201,7 +201,7 @@ Examples:
   holdfast audit --result denied --limit 1000 --json";
 
 /// Returns the command line definition, with the custom help template.
-pub(crate) fn command() -> Command {
+pub fn command() -> Command {
     let command = Cli::command();
     let template = template(&command);
     command.help_template(template)

@@ -10,11 +10,11 @@ use super::options::{BackupOptionArgs, RestoreOptionArgs};
 use super::{CollectionArg, KeyArgs, RawAddress, times};
 
 /// The default number of streams for a job that runs without a cluster.
-pub(crate) const DEFAULT_STREAMS: u32 = 4;
+pub const DEFAULT_STREAMS: u32 = 4;
 
 /// The chain that `--append` appends to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum AppendTo {
+pub enum AppendTo {
     Latest,
     Subdir(String),
 }
@@ -33,37 +33,37 @@ impl FromStr for AppendTo {
 
 /// The databases or tables to back up or restore. The default is everything.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct TargetArgs {
+pub struct TargetArgs {
     /// Only this database; may be repeated
     #[arg(long, value_name = "NAME", conflicts_with = "table")]
-    pub(crate) database: Vec<String>,
+    pub database: Vec<String>,
     /// Only this table; may be repeated
     #[arg(long, short_alias = 't', value_name = "DATABASE.TABLE")]
-    pub(crate) table: Vec<String>,
+    pub table: Vec<String>,
 }
 
 /// Options for running a job in this process, without a cluster.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = HERE)]
-pub(crate) struct OneShotArgs {
+pub struct OneShotArgs {
     /// The role's password, if the address has none; prefer PGPASSWORD or a password file
     #[arg(long, value_name = "PASSWORD")]
-    pub(crate) password: Option<RawAddress>,
+    pub password: Option<RawAddress>,
     /// The directory for the state needed to resume after a crash. Default: a directory in your
     /// home
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
-    pub(crate) state_dir: Option<String>,
+    pub state_dir: Option<String>,
     /// How many connections read or write at once
     #[arg(long, alias = "jobs", short_alias = 'j', value_name = "N", default_value_t = DEFAULT_STREAMS, value_parser = clap::value_parser!(u32).range(1..=64))]
-    pub(crate) streams: u32,
+    pub streams: u32,
     /// The directory to search first for pg_dump and pg_restore
     #[arg(long, value_name = "DIR", env = "HOLDFAST_PG_TOOLS", value_hint = ValueHint::DirPath)]
-    pub(crate) pg_tools: Option<String>,
+    pub pg_tools: Option<String>,
 }
 
 impl OneShotArgs {
     /// Rejects `--state-dir`, which applies only to a job that runs in this process.
-    pub(crate) fn refuse_state(&self) -> Result<(), Fault> {
+    pub fn refuse_state(&self) -> Result<(), Fault> {
         match &self.state_dir {
             None => Ok(()),
             Some(_) => Err(Fault::invalid("--state-dir requires the address of a server, as the source of a backup or as --to of a restore",
@@ -75,17 +75,17 @@ impl OneShotArgs {
 
 /// Arguments of `backup`.
 #[derive(Debug, Args)]
-pub(crate) struct BackupArgs {
+pub struct BackupArgs {
     /// The source: the address of a PostgreSQL server (backs up the database it names, or all), or
     /// a registered source. Then the collection: a directory or a URI
     #[arg(value_name = "SOURCE INTO COLLECTION", num_args = 0..=4, value_hint = ValueHint::AnyPath)]
-    pub(crate) words: Vec<String>,
+    pub words: Vec<String>,
     /// The collection; repeat for the stores of several localities, each with its HOLDFAST_LOCALITY
     #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
-    pub(crate) into: Vec<CollectionArg>,
+    pub into: Vec<CollectionArg>,
     /// Take a new full backup (the default)
     #[arg(long, conflicts_with = "append")]
-    pub(crate) full: bool,
+    pub full: bool,
     /// Append an incremental to the newest full that allows one, or to the named full
     #[arg(
         long,
@@ -94,26 +94,26 @@ pub(crate) struct BackupArgs {
         require_equals = true,
         default_missing_value = "latest"
     )]
-    pub(crate) append: Option<AppendTo>,
+    pub append: Option<AppendTo>,
     #[command(flatten)]
-    pub(crate) target: TargetArgs,
+    pub target: TargetArgs,
     /// The backup's end: a time, an exact position, or -10s. Default: now
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
-    pub(crate) as_of: Option<AsOf>,
+    pub as_of: Option<AsOf>,
     /// Keep every version of every row since the last backup of the chain
     #[arg(long)]
-    pub(crate) revision_history: bool,
+    pub revision_history: bool,
     /// Follow the log afterwards, as with --recovery-point 10s. Without a cluster, the
     /// command keeps running, and continues when it is run again
     #[arg(long, conflicts_with = "no_chain")]
-    pub(crate) follow: bool,
+    pub follow: bool,
     #[command(flatten)]
-    pub(crate) options: BackupOptionArgs,
+    pub options: BackupOptionArgs,
     #[command(flatten)]
-    pub(crate) keys: KeyArgs,
+    pub keys: KeyArgs,
     /// The function that derives a key from the passphrase of a new chain
     #[arg(long, value_name = "KDF", conflicts_with = "append", value_parser = ["argon2id", "pbkdf2-sha256"], help_heading = ENCRYPTION)]
-    pub(crate) kdf: Option<String>,
+    pub kdf: Option<String>,
     /// Back up all databases of this server, whichever one the address names. The address is parsed
     /// as in psql, and completed from PGHOST, services and .pgpass
     #[arg(
@@ -122,30 +122,30 @@ pub(crate) struct BackupArgs {
         conflicts_with_all = ["execution_locality", "request_key", "detach", "no_chain"],
         help_heading = HERE
     )]
-    pub(crate) server: Option<RawAddress>,
+    pub server: Option<RawAddress>,
     /// Retain the server's log from now on, so that incrementals can follow
     #[arg(long, conflicts_with = "append", help_heading = HERE)]
-    pub(crate) start_chain: bool,
+    pub start_chain: bool,
     #[command(flatten)]
-    pub(crate) one_shot: OneShotArgs,
+    pub one_shot: OneShotArgs,
     /// Take a PostgreSQL full that no incremental will follow, so the servers need not retain their
     /// log
     #[arg(long, conflicts_with = "append", help_heading = CLUSTER)]
-    pub(crate) no_chain: bool,
+    pub no_chain: bool,
     /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY", help_heading = CLUSTER)]
-    pub(crate) execution_locality: Option<Locality>,
+    pub execution_locality: Option<Locality>,
     /// Repeating a request with the same key gives the same job
     #[arg(long, value_name = "KEY", help_heading = CLUSTER)]
-    pub(crate) request_key: Option<String>,
+    pub request_key: Option<String>,
     /// Return as soon as the job is accepted
     #[arg(long, help_heading = CLUSTER)]
-    pub(crate) detach: bool,
+    pub detach: bool,
 }
 
 impl BackupArgs {
     /// Returns the first given option that requires a cluster.
-    pub(crate) fn option_of_cluster(&self) -> Option<&'static str> {
+    pub fn option_of_cluster(&self) -> Option<&'static str> {
         first_given([
             ("--no-chain", self.no_chain),
             ("--execution-locality", self.execution_locality.is_some()),
@@ -164,15 +164,15 @@ fn first_given<const N: usize>(options: [(&'static str, bool); N]) -> Option<&'s
 /// Arguments of `restore`.
 #[derive(Debug, Args)]
 #[command(mut_arg("globals_only", |flag| flag.conflicts_with_all(["database", "table"])))]
-pub(crate) struct RestoreArgs {
+pub struct RestoreArgs {
     /// The collection: a directory or a URI. With FROM, everything in it is restored. Without FROM,
     /// you are asked to choose if it has several databases
     #[arg(value_name = "[FROM] COLLECTION", num_args = 0..=5, value_hint = ValueHint::AnyPath)]
-    pub(crate) words: Vec<String>,
+    pub words: Vec<String>,
     /// The collection; repeat to list all its stores, the default store first. With a cluster, the
     /// default is the collection that has backups of the named objects
     #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
-    pub(crate) from: Vec<CollectionArg>,
+    pub from: Vec<CollectionArg>,
     /// Restore to this PostgreSQL server from this process, without a cluster. The address is
     /// parsed as in psql. The restored database takes the name in the address, if that name is free
     #[arg(
@@ -182,25 +182,25 @@ pub(crate) struct RestoreArgs {
         value_name = "postgres://ROLE@HOST/DATABASE",
         conflicts_with_all = ["local", "into_source", "execution_locality", "request_key", "detach"]
     )]
-    pub(crate) to: Option<RawAddress>,
+    pub to: Option<RawAddress>,
     /// The chain: LATEST, a subdirectory as listed by `backups list`, or a backup id as listed by
     /// `backups list --ids`
     #[arg(long, default_value = "LATEST")]
-    pub(crate) subdir: String,
+    pub subdir: String,
     #[command(flatten)]
-    pub(crate) target: TargetArgs,
+    pub target: TargetArgs,
     /// Any time that the chain covers, such as "2026-12-22 06:00", 06:00 or "10 minutes ago" in
     /// this machine's time zone, or an LSN of one PostgreSQL server, such as 16/B374D848. Default:
     /// the chain's end
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
-    pub(crate) as_of: Option<AsOf>,
+    pub as_of: Option<AsOf>,
     /// Restore only this member of the backup, to the member of the same name or to MEMBER; may be
     /// repeated
     #[arg(long, value_name = "NAME[=MEMBER]")]
-    pub(crate) only: Vec<String>,
+    pub only: Vec<String>,
     /// Change nothing; report for every object whether it can be restored, and if not, why
     #[arg(long, conflicts_with_all = ["local", "detach", "request_key", "state_dir"])]
-    pub(crate) dry_run: bool,
+    pub dry_run: bool,
     /// With --table: put the tables into this database, which must exist
     #[arg(
         long,
@@ -209,7 +209,7 @@ pub(crate) struct RestoreArgs {
         conflicts_with = "database",
         help_heading = NAMES
     )]
-    pub(crate) into_db: Option<String>,
+    pub into_db: Option<String>,
     /// With one --database: restore it under this name
     #[arg(
         long,
@@ -218,67 +218,67 @@ pub(crate) struct RestoreArgs {
         conflicts_with = "table",
         help_heading = NAMES
     )]
-    pub(crate) new_db_name: Option<String>,
+    pub new_db_name: Option<String>,
     /// PostgreSQL, with --table: put the tables into this schema
     #[arg(long, value_name = "NAME", requires = "table", help_heading = NAMES)]
-    pub(crate) into_schema: Option<String>,
+    pub into_schema: Option<String>,
     /// PostgreSQL, with one --table: restore it under this name
     #[arg(long, value_name = "NAME", requires = "table", help_heading = NAMES)]
-    pub(crate) new_table_name: Option<String>,
+    pub new_table_name: Option<String>,
     /// PostgreSQL, with --table: fail if a table of that name exists. Without this option or
     /// --strict, the restored tables then get unused names, such as orders_20261222_0600
     #[arg(long, help_heading = NAMES)]
-    pub(crate) fail_if_exists: bool,
+    pub fail_if_exists: bool,
     #[command(flatten)]
-    pub(crate) options: RestoreOptionArgs,
+    pub options: RestoreOptionArgs,
     /// PostgreSQL: restore everything except the rows
     #[arg(long, help_heading = LEFT_OUT)]
-    pub(crate) schema_only: bool,
+    pub schema_only: bool,
     /// PostgreSQL, with --schema-only: read and verify all rows as a restore would, but write none
     #[arg(long, requires = "schema_only", help_heading = LEFT_OUT)]
-    pub(crate) verify_backup_table_data: bool,
+    pub verify_backup_table_data: bool,
     /// PostgreSQL: skip foreign keys to tables that do not exist and are not restored
     #[arg(long, help_heading = LEFT_OUT)]
-    pub(crate) skip_missing_foreign_keys: bool,
+    pub skip_missing_foreign_keys: bool,
     /// PostgreSQL, with --table: skip defaults that use a sequence that does not exist and is not
     /// restored
     #[arg(long, requires = "table", help_heading = LEFT_OUT)]
-    pub(crate) skip_missing_sequences: bool,
+    pub skip_missing_sequences: bool,
     /// PostgreSQL, with --table: restore a sequence that another table owns, without its owner
     #[arg(long, requires = "table", help_heading = LEFT_OUT)]
-    pub(crate) skip_missing_sequence_owners: bool,
+    pub skip_missing_sequence_owners: bool,
     /// PostgreSQL: make the restoring role the owner of everything
     #[arg(long, help_heading = LEFT_OUT)]
-    pub(crate) no_owner: bool,
+    pub no_owner: bool,
     /// PostgreSQL: give objects of missing roles to the restoring role; skip the policies and user
     /// mappings of such roles
     #[arg(long, help_heading = LEFT_OUT)]
-    pub(crate) skip_missing_roles: bool,
+    pub skip_missing_roles: bool,
     /// PostgreSQL: grant no privileges; by default, those of existing roles are granted
     #[arg(long, help_heading = LEFT_OUT)]
-    pub(crate) no_grants: bool,
+    pub no_grants: bool,
     #[command(flatten)]
-    pub(crate) keys: KeyArgs,
+    pub keys: KeyArgs,
     #[command(flatten)]
-    pub(crate) one_shot: OneShotArgs,
+    pub one_shot: OneShotArgs,
     /// Run the restore in this process, into the given members
     #[arg(long, requires = "member", help_heading = HERE)]
-    pub(crate) local: bool,
+    pub local: bool,
     /// With --local: a member to restore into, named as in the backup; may be repeated
     #[arg(long, value_name = "NAME=ADDRESS", requires = "local", help_heading = HERE)]
-    pub(crate) member: Vec<RawAddress>,
+    pub member: Vec<RawAddress>,
     /// The registered source to restore into. Default: the one that was backed up
     #[arg(long, value_name = "SOURCE", conflicts_with = "local", help_heading = CLUSTER)]
-    pub(crate) into_source: Option<String>,
+    pub into_source: Option<String>,
     /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY", conflicts_with = "local", help_heading = CLUSTER)]
-    pub(crate) execution_locality: Option<Locality>,
+    pub execution_locality: Option<Locality>,
     /// Repeating a request with the same key gives the same job
     #[arg(long, value_name = "KEY", conflicts_with = "local", help_heading = CLUSTER)]
-    pub(crate) request_key: Option<String>,
+    pub request_key: Option<String>,
     /// Return as soon as the job is accepted
     #[arg(long, conflicts_with = "local", help_heading = CLUSTER)]
-    pub(crate) detach: bool,
+    pub detach: bool,
     /// Open an encrypted chain with the keys that this schedule stores
     #[arg(
         long,
@@ -286,12 +286,12 @@ pub(crate) struct RestoreArgs {
         conflicts_with_all = ["local", "to", "passphrase", "passphrase_file", "kms", "kms_file"],
         help_heading = CLUSTER
     )]
-    pub(crate) schedule_keys: Option<std::num::NonZeroU64>,
+    pub schedule_keys: Option<std::num::NonZeroU64>,
 }
 
 impl RestoreArgs {
     /// Returns the first given option that does not apply to a restore to a server address.
-    pub(crate) fn option_of_cluster(&self) -> Option<&'static str> {
+    pub fn option_of_cluster(&self) -> Option<&'static str> {
         first_given([
             ("--local", self.local),
             ("--into-source", self.into_source.is_some()),
@@ -304,7 +304,7 @@ impl RestoreArgs {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum JobCommand {
+pub enum JobCommand {
     /// List jobs, unfinished ones first
     #[command(alias = "ls")]
     List {

@@ -9,13 +9,13 @@ use super::{CollectionArg, RawAddress};
 /// help heading unless they set their own.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = ENCRYPTION)]
-pub(crate) struct KeyArgs {
+pub struct KeyArgs {
     /// A file whose first line is the passphrase; `-` reads it from standard input
     #[arg(long, value_name = "FILE", conflicts_with = "passphrase", value_hint = ValueHint::FilePath)]
-    pub(crate) passphrase_file: Option<String>,
+    pub passphrase_file: Option<String>,
     /// Ask for the passphrase on the terminal
     #[arg(long)]
-    pub(crate) passphrase: bool,
+    pub passphrase: bool,
     /// The passphrase, from the environment only
     #[arg(
         long = "passphrase-of-environment",
@@ -23,49 +23,49 @@ pub(crate) struct KeyArgs {
         hide = true,
         hide_env_values = true
     )]
-    pub(crate) environment: Option<RawAddress>,
+    pub environment: Option<RawAddress>,
     /// A key in a key management service (aws:///…, gs:///…, azure-kms:///…, vault://…); may be
     /// repeated, and any one of them opens the chain
     #[arg(long, value_name = "URI")]
-    pub(crate) kms: Vec<RawAddress>,
+    pub kms: Vec<RawAddress>,
     /// A file of such URIs, one per line, which keeps their credentials out of the process list
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    pub(crate) kms_file: Option<String>,
+    pub kms_file: Option<String>,
 }
 
 /// The keys to add to a chain.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct NewKeyArgs {
+pub struct NewKeyArgs {
     /// A file whose first line is an additional passphrase; `-` reads it from standard input
     #[arg(long, value_name = "FILE")]
-    pub(crate) new_passphrase_file: Option<String>,
+    pub new_passphrase_file: Option<String>,
     /// An additional key in a key management service; may be repeated
     #[arg(long, value_name = "URI")]
-    pub(crate) new_kms: Vec<RawAddress>,
+    pub new_kms: Vec<RawAddress>,
     /// A file of such URIs, one per line
     #[arg(long, value_name = "FILE")]
-    pub(crate) new_kms_file: Option<String>,
+    pub new_kms_file: Option<String>,
     /// The function that derives a key from the new passphrase
     #[arg(long, value_name = "KDF", value_parser = ["argon2id", "pbkdf2-sha256"])]
-    pub(crate) new_kdf: Option<String>,
+    pub new_kdf: Option<String>,
 }
 
 /// The chain that a `keys` command works on, and whether to use a cluster.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct ChainArgs {
+pub struct ChainArgs {
     /// The collection: a directory, or a URI
     #[arg(value_hint = ValueHint::AnyPath)]
-    pub(crate) collection: CollectionArg,
+    pub collection: CollectionArg,
     /// The chain: LATEST, or a subdirectory as listed
     #[arg(default_value = "LATEST")]
-    pub(crate) subdir: String,
+    pub subdir: String,
     /// Use the collection from this process, without a cluster
     #[arg(long)]
-    pub(crate) local: bool,
+    pub local: bool,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum KeysCommand {
+pub enum KeysCommand {
     /// List the keys that open a chain; this needs no key
     #[command(aliases = ["list", "ls"])]
     Show {

@@ -8,22 +8,22 @@ use std::fmt;
 use crate::server_address::{Environment, ServerAddress, ServerList, is_server_address, resolve};
 
 /// The member name used for a source that consists of one server.
-pub(crate) const ONLY_MEMBER: &str = "server";
+pub const ONLY_MEMBER: &str = "server";
 
 /// The hint that shows the syntax of a member.
 const FORM: &str = "write NAME=HOST:PORT[@LOCALITY], NAME=postgres://ROLE@HOST[:PORT]/DATABASE[@LOCALITY], or NAME=\"host=HOST user=ROLE\"";
 
 /// A member on the command line: `NAME=ADDRESS[@LOCALITY]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct MemberAddress {
-    pub(crate) name: MemberName,
-    pub(crate) server: ServerAddress,
-    pub(crate) locality: Locality,
+pub struct MemberAddress {
+    pub name: MemberName,
+    pub server: ServerAddress,
+    pub locality: Locality,
 }
 
 impl MemberAddress {
     /// Creates a member without a locality.
-    pub(crate) fn nowhere(name: MemberName, server: ServerAddress) -> Self {
+    pub fn nowhere(name: MemberName, server: ServerAddress) -> Self {
         Self {
             name,
             server,
@@ -32,7 +32,7 @@ impl MemberAddress {
     }
 
     /// Converts the member to its protocol form.
-    pub(crate) fn wire(&self) -> v1::Member {
+    pub fn wire(&self) -> v1::Member {
         let password = self.server.password.as_ref();
         v1::Member {
             name: self.name.to_string(),
@@ -49,7 +49,7 @@ impl MemberAddress {
 /// An unparsed connection string argument. It may contain a password, so it is never printed, and
 /// is parsed only where errors do not echo it.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct RawAddress(String);
+pub struct RawAddress(String);
 
 impl From<String> for RawAddress {
     fn from(text: String) -> Self {
@@ -66,7 +66,7 @@ impl fmt::Debug for RawAddress {
 impl RawAddress {
     /// Parses a member, `NAME=ADDRESS[@LOCALITY]`. `password` applies to a PostgreSQL server whose
     /// address has none.
-    pub(crate) fn member(
+    pub fn member(
         &self,
         password: Option<&Secret>,
         environment: &dyn Environment,
@@ -80,7 +80,7 @@ impl RawAddress {
     }
 
     /// Parses the only member of a source: `ADDRESS[@LOCALITY]`.
-    pub(crate) fn only_member(
+    pub fn only_member(
         &self,
         password: Option<&Secret>,
         environment: &dyn Environment,
@@ -90,12 +90,12 @@ impl RawAddress {
     }
 
     /// Returns the raw text, for passing on.
-    pub(crate) fn expose(&self) -> &str {
+    pub fn expose(&self) -> &str {
         &self.0
     }
 
     /// Returns the text as a password, or `None` if it is empty.
-    pub(crate) fn secret(&self) -> Option<Secret> {
+    pub fn secret(&self) -> Option<Secret> {
         (!self.0.is_empty()).then(|| Secret::new(self.0.as_str()))
     }
 }

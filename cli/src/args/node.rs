@@ -5,14 +5,11 @@ use clap::{Args, Subcommand, ValueEnum};
 use holdfast_types::{AsOf, Locality, Millis, SourceName, TableName, WorkerId};
 use std::str::FromStr;
 
-use super::{
-    CollectionArg, DEFAULT_COORDINATOR, DEFAULT_MEMBER, FollowBenchArgs, RawAddress, StoreArgs,
-    times,
-};
+use super::{CollectionArg, DEFAULT_COORDINATOR, DEFAULT_MEMBER, RawAddress, StoreArgs, times};
 
 /// The roles that a process runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum NodeRole {
+pub enum NodeRole {
     Coordinator,
     Worker,
     Both,
@@ -20,9 +17,9 @@ pub(crate) enum NodeRole {
 
 /// A coordinator on the command line: `ID=HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NodeAddress {
-    pub(crate) node: u64,
-    pub(crate) address: String,
+pub struct NodeAddress {
+    pub node: u64,
+    pub address: String,
 }
 
 impl FromStr for NodeAddress {
@@ -47,10 +44,10 @@ impl FromStr for NodeAddress {
 
 /// An mvcc member to serve: `NAME=DIR[@HOST:PORT]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct MvccMember {
-    pub(crate) name: SourceName,
-    pub(crate) directory: String,
-    pub(crate) listen: String,
+pub struct MvccMember {
+    pub name: SourceName,
+    pub directory: String,
+    pub listen: String,
 }
 
 impl FromStr for MvccMember {
@@ -71,157 +68,157 @@ impl FromStr for MvccMember {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct StartArgs {
+pub struct StartArgs {
     /// A TOML file with these options as keys. Flags and environment variables override it
     #[arg(long, value_name = "FILE")]
-    pub(crate) config: Option<String>,
+    pub config: Option<String>,
     /// The role of this process
     #[arg(long, value_enum, default_value = "both")]
-    pub(crate) role: NodeRole,
+    pub role: NodeRole,
     /// Run a whole cluster in this process: a coordinator and a worker. Creates a key file if there
     /// is none
     #[arg(long, conflicts_with_all = ["role", "join", "node_id"])]
-    pub(crate) single: bool,
+    pub single: bool,
     /// This coordinator's number, which must never be reused in a cluster
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
-    pub(crate) node_id: u64,
+    pub node_id: u64,
     /// The coordinator's listen address; port 0 picks a free port
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_COORDINATOR)]
-    pub(crate) listen: String,
+    pub listen: String,
     /// The address at which others reach the coordinator, if it differs from the listen address
     #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) advertise: Option<String>,
+    pub advertise: Option<String>,
     /// The coordinators to connect to, for a process that is only a worker
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
-    pub(crate) join: Vec<String>,
+    pub join: Vec<String>,
     /// The directory for the coordinator's log; required for coordinators
     #[arg(long, value_name = "DIR", required_if_eq_any = [("role", "coordinator"), ("role", "both")])]
-    pub(crate) data_dir: Option<String>,
+    pub data_dir: Option<String>,
     /// The cluster key that all processes share; with --single, created in the data directory if
     /// omitted
     #[arg(long, value_name = "FILE", env = "HOLDFAST_KEY_FILE")]
-    pub(crate) key_file: Option<String>,
+    pub key_file: Option<String>,
     /// Require authentication for everything, and never talk to another process without TLS
     #[arg(long, env = "HOLDFAST_SECURE", value_parser = BoolishValueParser::new())]
-    pub(crate) secure: bool,
+    pub secure: bool,
     /// Your own certificates: ca.crt, node.crt and node.key. They are read again when they change
     #[arg(long, value_name = "DIR", env = "HOLDFAST_CERTS_DIR")]
-    pub(crate) certs_dir: Option<String>,
+    pub certs_dir: Option<String>,
     /// The locality of this process: region=eu,zone=b
     #[arg(long, value_name = "LOCALITY", default_value = "")]
-    pub(crate) locality: Locality,
+    pub locality: Locality,
     /// How many tasks the worker runs at once
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1024))]
-    pub(crate) slots: u32,
+    pub slots: u32,
     /// The worker's name, unique in the cluster. If the process is also a coordinator, the default
     /// is w followed by its number
     #[arg(long, value_name = "NAME", required_if_eq("role", "worker"))]
-    pub(crate) worker_id: Option<WorkerId>,
+    pub worker_id: Option<WorkerId>,
     /// The worker's directory for data that does not fit in memory; emptied at startup. Default:
     /// below --data-dir, or a temporary directory
     #[arg(long, value_name = "DIR")]
-    pub(crate) work_dir: Option<String>,
+    pub work_dir: Option<String>,
     /// The directory that the worker searches first for pg_dump and pg_restore
     #[arg(long, value_name = "DIR", env = "HOLDFAST_PG_TOOLS")]
-    pub(crate) pg_tools: Option<String>,
+    pub pg_tools: Option<String>,
     #[command(flatten)]
-    pub(crate) stores: StoreArgs,
+    pub stores: StoreArgs,
     /// Also serve a member of the embedded store; with --single it is registered as a source of
     /// that name
     #[arg(long, value_name = "NAME=DIR[@HOST:PORT]")]
-    pub(crate) mvcc: Vec<MvccMember>,
+    pub mvcc: Vec<MvccMember>,
     /// The coordinator's listen address for SQL over the PostgreSQL protocol; port 0 picks a free
     /// port. Disabled if omitted
     #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) sql_addr: Option<String>,
+    pub sql_addr: Option<String>,
     /// Let everybody who connects from this machine run SQL, under any name and without a password,
     /// until authentication is required
     #[arg(long, requires = "sql_addr")]
-    pub(crate) sql_trust_loopback: bool,
+    pub sql_trust_loopback: bool,
     /// The PEM certificate for encrypting SQL connections; reloaded when it changes
     #[arg(long, value_name = "FILE", requires = "sql_addr", requires = "sql_key")]
-    pub(crate) sql_cert: Option<String>,
+    pub sql_cert: Option<String>,
     /// The private key of --sql-cert, as PEM
     #[arg(long, value_name = "FILE", requires = "sql_cert")]
-    pub(crate) sql_key: Option<String>,
+    pub sql_key: Option<String>,
     /// Allow unencrypted SQL from other machines. Anyone on the network path can then read and
     /// change statements, including URIs with secrets
     #[arg(long, requires = "sql_addr")]
-    pub(crate) sql_allow_plaintext: bool,
+    pub sql_allow_plaintext: bool,
     /// The coordinator's listen address for Prometheus metrics, at /metrics; port 0 picks a free
     /// port. Disabled if omitted
     #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) metrics_addr: Option<String>,
+    pub metrics_addr: Option<String>,
     /// Serve the web console here; port 0 picks a free one. Other machines need https and a login
     #[arg(long, value_name = "HOST:PORT", env = "HOLDFAST_HTTP_ADDR")]
-    pub(crate) http_addr: Option<String>,
+    pub http_addr: Option<String>,
     /// Also append this coordinator's audit entries to a file, as JSON lines; `-` is stderr
     #[arg(long, value_name = "FILE")]
-    pub(crate) audit_log: Option<String>,
+    pub audit_log: Option<String>,
     /// Log as JSON lines
     #[arg(long)]
-    pub(crate) log_json: bool,
+    pub log_json: bool,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct InitArgs {
+pub struct InitArgs {
     /// All coordinators of the new cluster. Default: only the coordinator that receives the request
     #[arg(long, value_name = "ID=HOST:PORT", value_delimiter = ',')]
-    pub(crate) members: Vec<NodeAddress>,
+    pub members: Vec<NodeAddress>,
     /// Require authentication from the start
     #[arg(long)]
-    pub(crate) secure: bool,
+    pub secure: bool,
     /// By itself: only create a new cluster key file at this path. With --members or
     /// --secure: the cluster key to authenticate with
     #[arg(long, value_name = "FILE")]
-    pub(crate) key_file: Option<String>,
+    pub key_file: Option<String>,
     /// A collection; other backup tools require it to be initialised
     #[arg(hide = true, conflicts_with_all = ["members", "key_file", "secure"])]
-    pub(crate) collection: Option<CollectionArg>,
+    pub collection: Option<CollectionArg>,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct SourceArgs {
+pub struct SourceArgs {
     /// The source's name
-    pub(crate) name: String,
+    pub name: String,
     /// The kind of source, mvcc or postgres. Default: inferred from the members' addresses
     #[arg(long)]
-    pub(crate) kind: Option<String>,
+    pub kind: Option<String>,
     /// The source's only member: HOST:PORT, postgres://ROLE@HOST[:PORT]/DATABASE, or any other form
     /// that psql accepts
     #[arg(value_name = "ADDRESS[@LOCALITY]", conflicts_with = "member")]
-    pub(crate) address: Option<RawAddress>,
+    pub address: Option<RawAddress>,
     /// A member of the source; may be repeated
     #[arg(
         long,
         required_unless_present = "address",
         value_name = "NAME=ADDRESS[@LOCALITY]"
     )]
-    pub(crate) member: Vec<RawAddress>,
+    pub member: Vec<RawAddress>,
     /// The password of members whose address has none; prefer PGPASSWORD or a password file
     #[arg(long, value_name = "PASSWORD")]
-    pub(crate) password: Option<RawAddress>,
+    pub password: Option<RawAddress>,
     #[command(flatten)]
-    pub(crate) limits: LimitArgs,
+    pub limits: LimitArgs,
 }
 
 /// Resource limits for backups of each PostgreSQL member that the command names.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct LimitArgs {
+pub struct LimitArgs {
     /// PostgreSQL: how many sessions of one worker read rows at once; 0 for the default
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=64))]
-    pub(crate) streams: Option<u32>,
+    pub streams: Option<u32>,
     /// PostgreSQL: how many MiB of rows one worker reads per second; 0 for no limit
     #[arg(long = "max-rate-mib", value_name = "N", value_parser = clap::value_parser!(u64).range(0..=1_048_576).map(|mib| mib << 20))]
-    pub(crate) bytes_per_second: Option<u64>,
+    pub bytes_per_second: Option<u64>,
     /// PostgreSQL: how many GiB of WAL a hold may retain on the server before it is dropped; 0 for
     /// the default
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(0..=1_048_576))]
-    pub(crate) wal_budget_gib: Option<u64>,
+    pub wal_budget_gib: Option<u64>,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum SourceCommand {
+pub enum SourceCommand {
     /// Register a source
     #[command(alias = "create")]
     Add(SourceArgs),
@@ -259,7 +256,7 @@ pub(crate) enum SourceCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum HoldCommand {
+pub enum HoldCommand {
     /// List all holds on the history of sources
     #[command(alias = "ls")]
     List,
@@ -281,18 +278,18 @@ pub(crate) enum HoldCommand {
 
 /// Arguments of `holdfast health`.
 #[derive(Debug, Args)]
-pub(crate) struct HealthArgs {
+pub struct HealthArgs {
     /// Also report sources whose newest backup is older than this (30d, 36h, 90min)
     #[arg(long, value_name = "AGE", value_parser = times::age)]
-    pub(crate) max_age: Option<Millis>,
+    pub max_age: Option<Millis>,
     /// Behave as a plugin for Nagios, Icinga and similar tools: print one line, with exit codes 0
     /// OK, 1 WARNING, 2 CRITICAL
     #[arg(long)]
-    pub(crate) nagios: bool,
+    pub nagios: bool,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum WorkerCommand {
+pub enum WorkerCommand {
     /// List the workers, including missing ones
     #[command(alias = "ls")]
     List,
@@ -312,7 +309,7 @@ pub(crate) enum WorkerCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum MemberCommand {
+pub enum MemberCommand {
     /// List the coordinators
     #[command(alias = "ls")]
     List,
@@ -344,7 +341,7 @@ pub(crate) enum MemberCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum SettingCommand {
+pub enum SettingCommand {
     /// List all settings and their values
     #[command(alias = "ls")]
     List,
@@ -364,7 +361,7 @@ pub(crate) enum SettingCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum MvccCommand {
+pub enum MvccCommand {
     /// Serve a member until SIGTERM or Ctrl-C
     Serve {
         /// The data directory; created if it does not exist
@@ -455,121 +452,21 @@ pub(crate) enum MvccCommand {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct MemberArg {
+pub struct MemberArg {
     /// The member's address
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_MEMBER)]
-    pub(crate) member: String,
+    pub member: String,
     /// The cluster key, for a member that has one; the file in HOLDFAST_KEY_FILE if left out
     #[arg(long, value_name = "FILE")]
-    pub(crate) key_file: Option<String>,
+    pub key_file: Option<String>,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct DemoArgs {
+pub struct DemoArgs {
     /// Use real child processes, killed with kill -9, instead of threads
     #[arg(long)]
-    pub(crate) processes: bool,
+    pub processes: bool,
     /// How many accounts each of the three members has
     #[arg(long, default_value_t = 60_000, value_parser = clap::value_parser!(u32).range(1000..))]
-    pub(crate) accounts: u32,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum BenchCommand {
-    /// Compare backup and restore of an embedded store with copying the same bytes
-    Copy {
-        /// Size of the data, in MiB
-        #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u64).range(1..))]
-        size_mib: u64,
-        /// The directory for the data and the collection. Default: a temporary directory
-        #[arg(long, value_name = "DIR")]
-        directory: Option<String>,
-    },
-    /// Measure the lag and the cost of following a PostgreSQL server's log under pgbench
-    Follow(FollowBenchArgs),
-    /// Kill leaders and workers with kill -9 during backups, and measure a job's idle time and
-    /// repeated work
-    Kills {
-        /// How many times each is killed
-        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
-        rounds: u32,
-        /// Size of the data, in MiB
-        #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u64).range(1..))]
-        size_mib: u64,
-        /// Size of a part, in KiB
-        #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u64).range(1..=1_048_576))]
-        part_kib: u64,
-        /// The directory for all files. Default: a temporary directory
-        #[arg(long, value_name = "DIR")]
-        directory: Option<String>,
-    },
-    /// Measure a worker's peak memory while it backs up and restores tables of different sizes
-    Memory {
-        /// Sizes of the table, in MiB
-        #[arg(long, value_delimiter = ',', default_values_t = [64, 256, 1024], value_parser = clap::value_parser!(u64).range(1..))]
-        sizes_mib: Vec<u64>,
-        /// How many tasks the worker runs at once
-        #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1024))]
-        slots: u32,
-        /// The directory for all files. Default: a temporary directory
-        #[arg(long, value_name = "DIR")]
-        directory: Option<String>,
-    },
-    /// Compare backup and restore of a PostgreSQL server with COPY, pg_dump, pg_restore and
-    /// pgBackRest, on generated databases
-    Postgres {
-        /// A server on which the role may create databases. The address is parsed as in psql
-        #[arg(long, value_name = "postgres://ROLE@HOST/DATABASE")]
-        server: RawAddress,
-        /// The role's password, if the address has none; prefer PGPASSWORD or a password file
-        #[arg(long, value_name = "PASSWORD")]
-        password: Option<RawAddress>,
-        /// Size of the data, in MiB
-        #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u64).range(1..))]
-        size_mib: u64,
-        /// The number of 20-row tables in a separate database, measured along with a database of 10
-        /// MB in 50 tables; 0 skips both
-        #[arg(long, value_name = "N", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(..=100_000))]
-        small_tables: u32,
-        /// How many times each measurement is taken; medians are shown
-        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
-        rounds: u32,
-        /// The directory for dumps and collections. Default: a temporary directory
-        #[arg(long, value_name = "DIR")]
-        directory: Option<String>,
-    },
-    /// Measure the cost of TLS for a backup, for checkpoints and for submitting a job
-    Tls {
-        /// Size of the data, in MiB
-        #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u64).range(1..=1_048_576))]
-        size_mib: u64,
-        /// How many checkpoints are sent
-        #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-        spans: u32,
-        /// How often each is measured; the medians are shown
-        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
-        rounds: u32,
-        /// The directory for all files. Default: a temporary directory
-        #[arg(long, value_name = "DIR")]
-        directory: Option<String>,
-    },
-    /// Run a job with very many spans, with coordinators as separate processes and workers that
-    /// only pretend to work
-    Spans {
-        /// How many spans the job has
-        #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
-        spans: u32,
-        /// The number of coordinators
-        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=5))]
-        coordinators: u64,
-        /// The number of workers
-        #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1024))]
-        workers: u32,
-        /// How many tasks each worker runs at once
-        #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=1024))]
-        slots: u32,
-        /// The directory for all files. Default: a temporary directory
-        #[arg(long, value_name = "DIR")]
-        directory: Option<String>,
-    },
+    pub accounts: u32,
 }

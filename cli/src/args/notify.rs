@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand, ValueHint};
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum NotifyCommand {
+pub enum NotifyCommand {
     /// Create a channel, or replace one
     #[command(alias = "create")]
     Add(Box<ChannelArgs>),
@@ -25,34 +25,34 @@ pub(crate) enum NotifyCommand {
 
 /// A channel's definition.
 #[derive(Debug, Args)]
-pub(crate) struct ChannelArgs {
+pub struct ChannelArgs {
     /// The channel's name
-    pub(crate) name: String,
+    pub name: String,
     /// webhook, slack, alertmanager or mail
-    pub(crate) kind: String,
+    pub kind: String,
     /// The receiver; for mail, smtp:// (STARTTLS), smtps:// or smtp+plain://. Other users of this
     /// machine can see this argument
     #[arg(required_unless_present = "url_file", value_hint = ValueHint::Url)]
-    pub(crate) url: Option<String>,
+    pub url: Option<String>,
     /// A file that contains the URL
     #[arg(long, value_name = "FILE", conflicts_with = "url", value_hint = ValueHint::FilePath)]
-    pub(crate) url_file: Option<String>,
+    pub url_file: Option<String>,
     /// A file with the webhook's signing secret or the SMTP password; - for standard input
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    pub(crate) secret_file: Option<String>,
+    pub secret_file: Option<String>,
     /// The sender of mail
     #[arg(long, value_name = "ADDRESS")]
-    pub(crate) from: Option<String>,
+    pub from: Option<String>,
     /// A recipient of mail; may be repeated
     #[arg(long, value_name = "ADDRESS")]
-    pub(crate) to: Vec<String>,
+    pub to: Vec<String>,
     /// A file with the receiver's certificate authority, if the system does not trust it
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    pub(crate) receiver_ca: Option<String>,
+    pub receiver_ca: Option<String>,
     /// Send only the problems of this source
     #[arg(long, value_name = "NAME")]
-    pub(crate) source: Option<String>,
+    pub source: Option<String>,
     /// Replace the channel of this name, and keep its undelivered messages
     #[arg(long)]
-    pub(crate) replace: bool,
+    pub replace: bool,
 }

@@ -16,10 +16,10 @@ pub(crate) type AlterOptionArgs = OptionArgs<false, true>;
 
 /// The job options on a command line.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct OptionArgs<const RESTORE: bool, const ALTER: bool> {
+pub struct OptionArgs<const RESTORE: bool, const ALTER: bool> {
     /// As a request carries them; `None` if no flag was given.
-    pub(crate) wire: Option<v1::JobOptions>,
-    pub(crate) parsed: JobOptions,
+    pub wire: Option<v1::JobOptions>,
+    pub parsed: JobOptions,
 }
 
 impl<const RESTORE: bool, const ALTER: bool> OptionArgs<RESTORE, ALTER> {

@@ -8,7 +8,7 @@ use super::{CollectionArg, KeyArgs, NewKeyArgs, TargetArgs, times};
 
 /// The subcommands of `schedule`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ScheduleCommand {
+pub enum ScheduleCommand {
     /// Create a schedule for recurring backups of a source
     #[command(alias = "add")]
     Create(Box<CreateScheduleArgs>),
@@ -56,71 +56,71 @@ pub(crate) enum ScheduleCommand {
 
 /// Arguments of `schedule create`.
 #[derive(Debug, Args)]
-pub(crate) struct CreateScheduleArgs {
+pub struct CreateScheduleArgs {
     /// The registered source, and the collection unless it is given with --into
     #[arg(value_name = "SOURCE INTO COLLECTION", num_args = 0..=4, value_hint = ValueHint::AnyPath)]
-    pub(crate) words: Vec<String>,
+    pub words: Vec<String>,
     /// The collection: a directory that all workers share, or a URI; repeat for the stores of
     /// several localities
     #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
-    pub(crate) into: Vec<CollectionArg>,
+    pub into: Vec<CollectionArg>,
     /// When to run, in UTC: minute, hour, day of the month, month, day of the week; or @hourly,
     /// @daily, @weekly, @monthly, @yearly
     #[arg(long, value_name = "CRON")]
-    pub(crate) recurring: String,
+    pub recurring: String,
     /// When full backups are taken, or ALWAYS. Default: daily, weekly or every time, depending on
     /// --recurring
     #[arg(long, value_name = "CRON|ALWAYS")]
-    pub(crate) full_backup: Option<String>,
+    pub full_backup: Option<String>,
     /// When the first full is taken: now, or a time (in this machine's time zone if it has no
     /// offset)
     #[arg(long, value_name = "TIME|now", value_parser = times::first_run)]
-    pub(crate) first_run: Option<String>,
+    pub first_run: Option<String>,
     /// A name for the schedule
     #[arg(long)]
-    pub(crate) label: Option<String>,
+    pub label: Option<String>,
     /// Do nothing if a schedule with that label exists
     #[arg(long, requires = "label")]
-    pub(crate) if_not_exists: bool,
+    pub if_not_exists: bool,
     #[command(flatten)]
-    pub(crate) target: TargetArgs,
+    pub target: TargetArgs,
     #[command(flatten)]
-    pub(crate) options: BackupOptionArgs,
+    pub options: BackupOptionArgs,
     /// Keep every version of every row between the backups
     #[arg(long)]
-    pub(crate) revision_history: bool,
+    pub revision_history: bool,
     /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY")]
-    pub(crate) execution_locality: Option<Locality>,
+    pub execution_locality: Option<Locality>,
     /// After a failure: retry (soon), reschedule (at the next regular time), or pause
     #[arg(long, value_name = "WHAT", default_value_t)]
-    pub(crate) on_execution_failure: OnFailure,
+    pub on_execution_failure: OnFailure,
     /// If a full is due while another is running: start, skip or wait; incrementals always wait
     #[arg(long, value_name = "WHAT", default_value_t)]
-    pub(crate) on_previous_running: OnPrevious,
+    pub on_previous_running: OnPrevious,
     /// Allow a collection that already contains backups
     #[arg(long)]
-    pub(crate) ignore_existing_backups: bool,
+    pub ignore_existing_backups: bool,
     /// Remove old backups, but keep everything restorable for this long (30d; w, d, h or min)
     #[arg(long, value_name = "AGE")]
-    pub(crate) keep: Option<String>,
+    pub keep: Option<String>,
     /// Remove old backups, but keep this many fulls with their incrementals; with --keep, both must
     /// allow the removal
     #[arg(long, value_name = "NUMBER")]
-    pub(crate) keep_fulls: Option<u32>,
+    pub keep_fulls: Option<u32>,
     /// Test regularly that the newest backup restores: daily, weekly, monthly, or a cron
     /// expression. A test restores it into scratch databases, checks them and drops them
     #[arg(long, value_name = "WHEN")]
-    pub(crate) prove: Option<String>,
+    pub prove: Option<String>,
     /// The registered source that gets the scratch databases. Default: the source that is backed
     /// up, whose servers then need space for a second copy
     #[arg(long, value_name = "SOURCE", requires = "prove")]
-    pub(crate) prove_into: Option<String>,
+    pub prove_into: Option<String>,
     #[command(flatten)]
-    pub(crate) keys: KeyArgs,
+    pub keys: KeyArgs,
     /// The function that derives a key from the passphrase
     #[arg(long, value_name = "KDF", value_parser = ["argon2id", "pbkdf2-sha256"])]
-    pub(crate) kdf: Option<String>,
+    pub kdf: Option<String>,
 }
 
 /// Changes to a schedule. New keys are not read from the environment, where a stray passphrase
@@ -128,53 +128,53 @@ pub(crate) struct CreateScheduleArgs {
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true)
     .args(["new_passphrase_file", "new_kms", "new_kms_file"]))]
-pub(crate) struct AlterScheduleArgs {
+pub struct AlterScheduleArgs {
     /// The schedule's number (either half of a pair), or its label
-    pub(crate) schedule: String,
+    pub schedule: String,
     /// A name for the schedule
     #[arg(long, group = "changes")]
-    pub(crate) label: Option<String>,
+    pub label: Option<String>,
     /// When to run; for a pair, when incrementals are taken
     #[arg(long, value_name = "CRON", group = "changes")]
-    pub(crate) recurring: Option<String>,
+    pub recurring: Option<String>,
     /// When full backups are taken, or ALWAYS, which drops the incremental schedule
     #[arg(long, value_name = "CRON|ALWAYS", group = "changes")]
-    pub(crate) full_backup: Option<String>,
+    pub full_backup: Option<String>,
     /// The collection; repeat for the stores of several localities. Incrementals wait until it has
     /// a full
     #[arg(long, value_name = "URI", group = "changes")]
-    pub(crate) into: Vec<String>,
+    pub into: Vec<String>,
     /// Whether every version of every row is kept between the backups
     #[arg(long, value_name = "true|false", group = "changes")]
-    pub(crate) revision_history: Option<bool>,
+    pub revision_history: Option<bool>,
     /// Use only workers in this locality, from the next run on; empty allows all
     #[arg(long, value_name = "LOCALITY", group = "changes")]
-    pub(crate) execution_locality: Option<Locality>,
+    pub execution_locality: Option<Locality>,
     #[command(flatten)]
-    pub(crate) options: AlterOptionArgs,
+    pub options: AlterOptionArgs,
     /// After a failure: retry, reschedule or pause
     #[arg(long, value_name = "WHAT", group = "changes")]
-    pub(crate) on_execution_failure: Option<OnFailure>,
+    pub on_execution_failure: Option<OnFailure>,
     /// If a full is due while another is running: start, skip or wait
     #[arg(long, value_name = "WHAT", group = "changes")]
-    pub(crate) on_previous_running: Option<OnPrevious>,
+    pub on_previous_running: Option<OnPrevious>,
     /// How long everything stays restorable, or forever; applies from the next successful run
     #[arg(long, value_name = "AGE|forever", group = "changes")]
-    pub(crate) keep: Option<String>,
+    pub keep: Option<String>,
     /// How many fulls to keep, with their incrementals; 0 removes this rule
     #[arg(long, value_name = "NUMBER", group = "changes")]
-    pub(crate) keep_fulls: Option<u32>,
+    pub keep_fulls: Option<u32>,
     /// When to test that the newest backup restores: daily, weekly, monthly, a cron expression, or
     /// never
     #[arg(long, value_name = "WHEN|never", group = "changes")]
-    pub(crate) prove: Option<String>,
+    pub prove: Option<String>,
     /// The registered source that gets the scratch databases of restore tests; empty for the source
     /// that is backed up
     #[arg(long, value_name = "SOURCE", group = "changes")]
-    pub(crate) prove_into: Option<String>,
+    pub prove_into: Option<String>,
     // The complete set of keys for future chains. Incrementals continue the existing chain.
     #[command(flatten)]
-    pub(crate) keys: NewKeyArgs,
+    pub keys: NewKeyArgs,
 }
 
 #[cfg(test)]

@@ -10,40 +10,40 @@ use crate::text_file::read_file;
 
 /// Options that control a process's access to stores.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct StoreArgs {
+pub struct StoreArgs {
     /// The root directory of nodelocal://self/; must be the same file system for all processes
     #[arg(long, value_name = "DIR")]
-    pub(crate) external_io_dir: Option<String>,
+    pub external_io_dir: Option<String>,
     /// Another directory that may hold collections once authentication is required; may be repeated
     #[arg(long, value_name = "DIR")]
-    pub(crate) external_io_allow_dir: Vec<String>,
+    pub external_io_allow_dir: Vec<String>,
     /// A file, or a directory of files, that requests may name once authentication is required
     /// (sslrootcert, sslkey, VAULT_CACERT and the like); may be repeated
     #[arg(long, value_name = "FILE")]
-    pub(crate) external_io_allow_file: Vec<String>,
+    pub external_io_allow_file: Vec<String>,
     /// A link-local or cloud metadata address, or a range, that the endpoints of stores and key
     /// management services may have; may be repeated
     #[arg(long, value_name = "IP[/BITS]")]
-    pub(crate) external_io_allow_address: Vec<AddressRange>,
+    pub external_io_allow_address: Vec<AddressRange>,
     /// Refuse AUTH=implicit, so that no URI can use the credentials of this process's environment
     /// or machine
     #[arg(long)]
-    pub(crate) external_io_disable_implicit_credentials: bool,
+    pub external_io_disable_implicit_credentials: bool,
     /// Refuse store endpoints other than the providers' own
     #[arg(long)]
-    pub(crate) external_io_disable_http: bool,
+    pub external_io_disable_http: bool,
     /// PEM certificates to trust for stores, in addition to those of the system
     #[arg(long, value_name = "FILE")]
-    pub(crate) store_ca: Option<String>,
+    pub store_ca: Option<String>,
     /// This process's maximum rate per second across all stores of one kind; may be repeated
     #[arg(long, value_name = "s3:write=50MiB")]
-    pub(crate) store_limit: Vec<StoreLimit>,
+    pub store_limit: Vec<StoreLimit>,
 }
 
 impl StoreArgs {
     /// Returns `env` with the addresses and paths that these flags allow. Call it once for each
     /// role: a coordinator and a worker learn separately that authentication is required.
-    pub(crate) fn restrict(&self, env: &Env) -> Env {
+    pub fn restrict(&self, env: &Env) -> Env {
         let directories = (self.external_io_dir.iter()).chain(&self.external_io_allow_dir);
         let files = self.external_io_allow_file.clone();
         Env {
@@ -54,7 +54,7 @@ impl StoreArgs {
     }
 
     /// Converts the arguments to store options.
-    pub(crate) async fn options(&self, env: &Env) -> Result<StoreOptions, Fault> {
+    pub async fn options(&self, env: &Env) -> Result<StoreOptions, Fault> {
         let certificates: Option<Arc<[u8]>> = match self.store_ca.clone() {
             None => None,
             Some(path) => Some(without_mark(&read_file(env, path).await?).into()),

@@ -4,20 +4,20 @@ use clap::{Args, Subcommand};
 
 /// A user, and where to read the password from.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct UserArgs {
+pub struct UserArgs {
     /// The user's name, as clients send it; case-sensitive
-    pub(crate) name: String,
+    pub name: String,
     /// A file whose first line is the password; `-` reads it from standard input. If omitted, you
     /// are prompted on the terminal
     #[arg(long, value_name = "FILE")]
-    pub(crate) password_file: Option<String>,
+    pub password_file: Option<String>,
     /// Give the user no password; the user logs in with a client certificate
     #[arg(long, conflicts_with = "password_file")]
-    pub(crate) no_password: bool,
+    pub no_password: bool,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum UserCommand {
+pub enum UserCommand {
     /// Create a user; `holdfast role grant` gives it rights
     #[command(alias = "create")]
     Add(UserArgs),

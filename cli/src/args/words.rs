@@ -15,7 +15,7 @@ use crate::server_address::is_server_address;
 pub(crate) type BackupOperands = (Option<String>, Option<String>);
 
 /// The URI of a collection's default store, and the URIs of its other stores.
-pub(crate) type StoreUris = (String, Vec<String>);
+pub type StoreUris = (String, Vec<String>);
 
 /// The keyword before an operand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,7 @@ fn put(part: &mut Option<String>, word: &str, what: &str) -> Result<(), Fault> {
 }
 
 /// Parses `[SOURCE] [INTO COLLECTION]`.
-pub(crate) fn read_backup(words: &[String]) -> Result<BackupOperands, Fault> {
+pub fn read_backup(words: &[String]) -> Result<BackupOperands, Fault> {
     const FORM: &str =
         "write SOURCE INTO COLLECTION: postgres://postgres@localhost/shop INTO /backups/shop";
     let (mut source, mut collection): BackupOperands = (None, None);
@@ -91,23 +91,23 @@ pub(crate) fn read_backup(words: &[String]) -> Result<BackupOperands, Fault> {
 
 /// The positional arguments of a restore.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct RestoreOperands {
+pub struct RestoreOperands {
     /// The database to restore, or a table qualified by its database.
-    pub(crate) what: Option<String>,
+    pub what: Option<String>,
     /// The chain.
-    pub(crate) subdir: Option<String>,
+    pub subdir: Option<String>,
     /// The collection.
-    pub(crate) from: Option<String>,
+    pub from: Option<String>,
     /// Whether `FROM` precedes the collection. If so, everything in it is restored unless an object
     /// is named.
-    pub(crate) says_from: bool,
+    pub says_from: bool,
     /// The target of the restore.
-    pub(crate) to: Option<String>,
+    pub to: Option<String>,
 }
 
 impl RestoreOperands {
     /// Parses `[DATABASE] [FROM] COLLECTION [SUBDIR] [TO SERVER]`.
-    pub(crate) fn read(words: &[String]) -> Result<Self, Fault> {
+    pub fn read(words: &[String]) -> Result<Self, Fault> {
         const FORM: &str = "write FROM COLLECTION TO SERVER: FROM /backups/shop TO postgres://postgres@localhost/shop";
         let mut read = Self::default();
         for (keyword, word) in clauses(words).map_err(|fault| fault.hint(FORM))? {
@@ -133,7 +133,7 @@ fn is_subdir(word: &str) -> bool {
 }
 
 /// Parses `[FROM] COLLECTION`.
-pub(crate) fn read_collection(words: &[String]) -> Result<Option<String>, Fault> {
+pub fn read_collection(words: &[String]) -> Result<Option<String>, Fault> {
     let mut collection = None;
     for (_, word) in clauses(words)? {
         put(&mut collection, word, "the collection")?;
@@ -143,7 +143,7 @@ pub(crate) fn read_collection(words: &[String]) -> Result<Option<String>, Fault>
 
 /// Returns all stores of a collection: the positional one, then those from options. Fails if there
 /// is none.
-pub(crate) fn stores(
+pub fn stores(
     options: Vec<CollectionArg>,
     word: Option<String>,
     hint: &str,
@@ -159,7 +159,7 @@ pub(crate) fn stores(
 }
 
 /// Splits the URIs into the default store, which comes first, and the others.
-pub(crate) fn first_and_others(uris: Vec<String>) -> StoreUris {
+pub fn first_and_others(uris: Vec<String>) -> StoreUris {
     let mut uris = uris.into_iter();
     (uris.next().unwrap_or_default(), uris.collect())
 }

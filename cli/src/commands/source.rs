@@ -158,7 +158,10 @@ fn report_setting_origins(context: &Context, members: &[MemberAddress]) {
     }
 }
 
-fn read_source_members(context: &Context, source: &SourceArgs) -> Result<Vec<MemberAddress>, Fault> {
+fn read_source_members(
+    context: &Context,
+    source: &SourceArgs,
+) -> Result<Vec<MemberAddress>, Fault> {
     let (address, password) = (source.address.as_ref(), source.password.as_ref());
     read_members(context, &source.member, address, password)
 }

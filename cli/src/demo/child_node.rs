@@ -15,20 +15,19 @@ const STARTS_WITHIN: Duration = Duration::from_secs(20);
 
 /// A node in a child process. Dropping it kills it.
 #[derive(Debug)]
-pub(crate) struct ChildNode {
+pub struct ChildNode {
     child: Child,
 }
 
 impl ChildNode {
     /// Starts the binary with these arguments and its log in a file, and waits until it prints its
     /// listen address on stdout.
-    pub(crate) async fn start(
+    pub async fn start(
         name: &str,
         directory: &Path,
         arguments: &[String],
     ) -> Result<(Self, String), Fault> {
-        let own =
-            std::env::current_exe().map_err(|error| local_error("find this binary", &error))?;
+        let own = crate::programs::find_holdfast()?;
         let log = std::fs::File::create(directory.join(format!("{name}.log")))
             .map_err(|error| local_error("make a log file", &error))?;
         let mut child = Command::new(own)
@@ -66,18 +65,18 @@ impl ChildNode {
     }
 
     /// Returns the process id, or `None` once the process is known to have exited.
-    pub(crate) fn id(&self) -> Option<u32> {
+    pub fn id(&self) -> Option<u32> {
         self.child.id()
     }
 
     /// Kills the process with `kill -9`, without waiting.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         // An error means that the process has already exited.
         let _ = self.child.start_kill();
     }
 
     /// Waits until the killed process has exited.
-    pub(crate) async fn gone(&mut self) {
+    pub async fn gone(&mut self) {
         let _ = self.child.wait().await;
     }
 }

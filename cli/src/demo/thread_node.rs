@@ -19,19 +19,18 @@ const BLOCKING_WORK_ENDS: Duration = Duration::from_secs(5);
 pub(crate) type RoleHandle = (String, Box<dyn Any>);
 
 /// The function that starts a role on its thread.
-pub(crate) type Start =
-    Box<dyn FnOnce(Env) -> LocalBoxFuture<'static, Result<RoleHandle, Fault>> + Send>;
+pub type Start = Box<dyn FnOnce(Env) -> LocalBoxFuture<'static, Result<RoleHandle, Fault>> + Send>;
 
 /// A node on a thread of its own. Dropping it kills it.
 #[derive(Debug)]
-pub(crate) struct ThreadNode {
+pub struct ThreadNode {
     kill: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl ThreadNode {
     /// Starts a role, waits until it listens, and returns its address.
-    pub(crate) async fn start(name: &str, start: Start) -> Result<(Self, String), Fault> {
+    pub async fn start(name: &str, start: Start) -> Result<(Self, String), Fault> {
         let (kill, killed) = oneshot::channel();
         let (ready, started) = oneshot::channel();
         #[expect(

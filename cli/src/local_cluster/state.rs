@@ -13,7 +13,7 @@ const NAME_DIGITS: usize = 16;
 
 /// The state directory of an in-process cluster.
 #[derive(Debug)]
-pub(crate) enum StateDirectory {
+pub enum StateDirectory {
     /// A directory that is removed when the process ends.
     Temporary(TempDir),
     /// A directory that is kept until [`StateDirectory::remove`].
@@ -29,7 +29,7 @@ const PROCESS: &str = "process";
 
 impl StateDirectory {
     /// Creates a directory that is removed when the process ends.
-    pub(crate) fn temporary() -> Result<Self, Fault> {
+    pub fn temporary() -> Result<Self, Fault> {
         let mut builder = tempfile::Builder::new();
         let made = builder.prefix("holdfast-local-").tempdir();
         made.map(Self::Temporary).map_err(|error| {
@@ -40,11 +40,7 @@ impl StateDirectory {
 
     /// Opens the directory of a job, which the same command finds again. `given` is the path that
     /// the user specified, if any.
-    pub(crate) async fn of_job(
-        env: &Env,
-        given: Option<String>,
-        what: &[&str],
-    ) -> Result<Self, Fault> {
+    pub async fn of_job(env: &Env, given: Option<String>, what: &[&str]) -> Result<Self, Fault> {
         let directory = given.unwrap_or_else(|| {
             let mut name = Digest::of(what.join("\n").as_bytes()).to_string();
             name.truncate(NAME_DIGITS);
@@ -60,7 +56,7 @@ impl StateDirectory {
     }
 
     /// Returns the path of `name` in this directory.
-    pub(crate) fn path(&self, name: &str) -> String {
+    pub fn path(&self, name: &str) -> String {
         match self {
             Self::Temporary(directory) => {
                 directory.path().join(name).to_string_lossy().into_owned()
@@ -70,7 +66,7 @@ impl StateDirectory {
     }
 
     /// Removes the directory and its contents.
-    pub(crate) async fn remove(self, env: &Env) {
+    pub async fn remove(self, env: &Env) {
         let directory = match self {
             // Ignore errors. Any leftovers are in the system's temporary directory, and contain
             // only the log of a finished job.

@@ -14,14 +14,14 @@ const BAR_STEPS: u64 = 10_000;
 
 /// Shows the progress of one job.
 #[derive(Debug)]
-pub(crate) struct ProgressDisplay {
+pub struct ProgressDisplay {
     output: Output,
     bar: ProgressBar,
     last: String,
 }
 
 impl ProgressDisplay {
-    pub(crate) fn new(output: Output) -> Self {
+    pub fn new(output: Output) -> Self {
         let target = if output.shows_bars() {
             ProgressDrawTarget::stderr()
         } else {
@@ -39,7 +39,7 @@ impl ProgressDisplay {
     }
 
     /// Shows the job's current state.
-    pub(crate) fn show(&mut self, job: &Job) {
+    pub fn show(&mut self, job: &Job) {
         self.bar.set_prefix(format!("{} {}", job.kind, job.id));
         self.bar
             .set_position((job.fraction_completed.clamp(0.0, 1.0) * BAR_STEPS as f64) as u64);
@@ -65,7 +65,7 @@ impl ProgressDisplay {
     }
 
     /// Clears the bar.
-    pub(crate) fn finish(&self) {
+    pub fn finish(&self) {
         self.bar.finish_and_clear();
     }
 }

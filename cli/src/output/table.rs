@@ -6,23 +6,23 @@ use std::fmt;
 
 /// Rows under a header.
 #[derive(Debug)]
-pub(crate) struct Table {
+pub struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    pub(crate) fn new(header: &[&str]) -> Self {
+    pub fn new(header: &[&str]) -> Self {
         Self {
             rows: vec![header.iter().map(|cell| cell.to_uppercase()).collect()],
         }
     }
 
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         self.cells(cells);
     }
 
     /// Adds a row with any number of cells.
-    pub(crate) fn cells(&mut self, cells: impl IntoIterator<Item = String>) {
+    pub fn cells(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows.push(
             cells
                 .into_iter()
@@ -38,10 +38,7 @@ impl Table {
     }
 
     /// Adds a column for each name that occurs in `rows`, which has one map per row.
-    pub(crate) fn named_columns<'a>(
-        &mut self,
-        rows: impl Iterator<Item = &'a BTreeMap<String, String>>,
-    ) {
+    pub fn named_columns<'a>(&mut self, rows: impl Iterator<Item = &'a BTreeMap<String, String>>) {
         let maps: Vec<_> = rows.collect();
         let names: BTreeSet<&String> = maps.iter().flat_map(|map| map.keys()).collect();
         let mut rows = self.rows.iter_mut();
@@ -56,7 +53,7 @@ impl Table {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.rows.len() <= 1
     }
 }

@@ -10,7 +10,7 @@ use crate::output::Output;
 
 /// Returns a sink that appends to a file, or to stderr for `-`. It opens the file for each line, so
 /// the file can be rotated by renaming it.
-pub(crate) fn audit_sink(path: &str, output: Output) -> Result<AuditSink, Fault> {
+pub fn audit_sink(path: &str, output: Output) -> Result<AuditSink, Fault> {
     let path = path.to_owned();
     append(&path, "")?;
     Ok(AuditSink::new(move |line: &str| {

@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 /// The options that all roles of a process share.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Security {
+pub struct Security {
     /// Never use or serve plaintext. A coordinator also requires authentication.
-    pub(crate) secure: bool,
+    pub secure: bool,
     /// A directory with the process's own certificates.
-    pub(crate) certs_dir: Option<String>,
+    pub certs_dir: Option<String>,
 }
 
 impl Security {
     /// Returns the options of a member with a process of its own: its key file makes it secure.
-    pub(crate) fn for_member(has_key: bool) -> Self {
+    pub fn for_member(has_key: bool) -> Self {
         Self {
             secure: has_key,
             certs_dir: None,
@@ -62,7 +62,7 @@ impl Security {
 }
 
 /// Returns the network on which a client with this key file reaches members, only over TLS.
-pub(crate) async fn keyed_net(env: &Env, key_file: &str) -> Result<Arc<dyn Net>, Fault> {
+pub async fn keyed_net(env: &Env, key_file: &str) -> Result<Arc<dyn Net>, Fault> {
     let key = super::read_key(env, key_file).await?;
     Ok(Tls::of_key(env, &key).net(PlaintextPolicy::refused()))
 }

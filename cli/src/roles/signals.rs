@@ -4,7 +4,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Catches SIGTERM and Ctrl-C from now on, and returns a future that waits for either. A service
 /// calls this before it reports that it is ready, or a prompt signal would kill it.
-pub(crate) fn interrupted() -> impl Future<Output = ()> {
+pub fn interrupted() -> impl Future<Output = ()> {
     let terminate = catch(SignalKind::terminate());
     let interrupt = catch(SignalKind::interrupt());
     async {

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 /// The environment variables and the user of a command. Tests substitute their own.
-pub(crate) trait Environment {
+pub trait Environment {
     /// Returns a variable. `HOME` has a value even if it is not set.
     fn variable(&self, name: &str) -> Option<String>;
 
@@ -14,7 +14,7 @@ pub(crate) trait Environment {
 
 /// The environment of this process.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ProcessEnvironment;
+pub struct ProcessEnvironment;
 
 impl Environment for ProcessEnvironment {
     fn variable(&self, name: &str) -> Option<String> {
@@ -60,8 +60,8 @@ pub(super) fn default_host(port: &str) -> &'static str {
 #[cfg(test)]
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct TestEnvironment<'a> {
-    pub(crate) variables: &'a [(&'a str, &'a str)],
-    pub(crate) user: Option<&'a str>,
+    pub variables: &'a [(&'a str, &'a str)],
+    pub user: Option<&'a str>,
 }
 
 #[cfg(test)]

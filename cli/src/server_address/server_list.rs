@@ -43,7 +43,7 @@ impl RequiredRole {
 
 /// The servers that an address names. There is at least one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ServerList {
+pub struct ServerList {
     pub(super) servers: Vec<ServerAddress>,
     /// `target_session_attrs`.
     pub(super) target: Option<String>,
@@ -51,7 +51,7 @@ pub(crate) struct ServerList {
 
 impl ServerList {
     /// Returns the only server, or fails if there are several.
-    pub(crate) fn single(self) -> Result<ServerAddress, Fault> {
+    pub fn single(self) -> Result<ServerAddress, Fault> {
         let mut servers = self.servers.into_iter();
         match (servers.next(), servers.next()) {
             (Some(server), None) => Ok(server),
@@ -64,7 +64,7 @@ impl ServerList {
 
     /// Chooses one server for the whole job, because all its sessions must use the same one. A
     /// single server is returned without connecting to it.
-    pub(crate) async fn choose(self, env: &Env) -> Result<ServerAddress, Fault> {
+    pub async fn choose(self, env: &Env) -> Result<ServerAddress, Fault> {
         if self.servers.len() == 1 {
             return self.single();
         }

@@ -63,7 +63,7 @@ pub(crate) struct PackageArguments {
     /// The kinds to build; all by default
     #[arg(value_enum)]
     kinds: Vec<Kind>,
-    /// Package this program instead of building one
+    /// Package this program, and holdfast-bench beside it, instead of building them
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
     /// Install each package in a fresh Debian system, then use, upgrade and remove it as

@@ -1,5 +1,6 @@
 //! The contents that the Debian package and the archive share.
 
+use super::program::BENCH;
 use super::{Release, copy, notices, output, run_command, write};
 use crate::Result;
 use std::fs;
@@ -13,9 +14,13 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "share/zsh/site-functions/_holdfast"),
 ];
 
-/// Installs the program, its notices, manual pages and completions under a prefix.
+/// Installs the programs, their notices, manual pages and completions under a prefix.
 pub(super) fn install(release: &Release, prefix: &Path) -> Result<()> {
     copy(&release.program, &prefix.join("bin/holdfast"))?;
+    copy(
+        &release.program.with_file_name(BENCH),
+        &prefix.join("bin").join(BENCH),
+    )?;
     let documents = prefix.join("share/doc/holdfast");
     write(&documents.join(notices::FILE), &notices::collect()?)?;
     let program = || Command::new(&release.program);

@@ -39,7 +39,9 @@ pub(super) fn run(release: &Release) -> Result<()> {
             .arg("--extract")
             .args([&package, &scratch]),
     )?;
-    run_command(Command::new(scratch.join("usr/bin/holdfast")).arg("version"))
+    let program = || Command::new(scratch.join("usr/bin/holdfast"));
+    run_command(program().arg("version"))?;
+    run_command(program().args(["bench", "copy", "--size-mib", "1"]))
 }
 
 /// Returns a changelog with only this version. Debian sorts a version with a `~` suffix before the

@@ -6,6 +6,9 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// The program behind `holdfast bench`, which is installed beside `holdfast`.
+pub(super) const BENCH: &str = "holdfast-bench";
+
 /// Builds the release binary.
 pub(super) fn build() -> Result<PathBuf> {
     let target = tree::target_directory();
@@ -33,6 +36,11 @@ pub(super) fn strip(program: &Path, release: &Release) -> Result<()> {
         Command::new("objcopy")
             .args(["--only-keep-debug", "--compress-debug-sections"])
             .args([program, &debug]),
+    )?;
+    run_command(
+        Command::new("objcopy")
+            .arg("--strip-all")
+            .args([program, &release.program].map(|path| path.with_file_name(BENCH))),
     )?;
     let mut link = OsString::from("--add-gnu-debuglink=");
     link.push(&debug);

@@ -1,5 +1,6 @@
 //! The Python wheel, which installs the program as a script of its environment.
 
+use super::program::BENCH;
 use super::{Release, VERSION, copy, notices, only, run_command, write};
 use crate::Result;
 use std::env::consts::ARCH;
@@ -12,10 +13,13 @@ const PACKER: &str = "wheel==0.48.0";
 pub(super) fn build(release: &Release) -> Result<()> {
     let name = format!("holdfast-{}", version(VERSION));
     let scratch = release.scratch("wheel")?.join(&name);
-    copy(
-        &release.program,
-        &scratch.join(format!("{name}.data/scripts/holdfast")),
-    )?;
+    let scripts = scratch.join(format!("{name}.data/scripts"));
+    for program in ["holdfast", BENCH] {
+        copy(
+            &release.program.with_file_name(program),
+            &scripts.join(program),
+        )?;
+    }
     let information = scratch.join(format!("{name}.dist-info"));
     copy(
         &release.source("LICENSE"),

@@ -18,8 +18,8 @@ use super::cluster::{BenchCluster, SOURCE};
 use super::data::MIB;
 use super::fake_worker::{FakeWorkerContext, serve};
 use super::scratch;
-use crate::context::Context;
-use crate::exit::Exit;
+use holdfast_cli::context::Context;
+use holdfast_cli::exit::Exit;
 
 /// The number of members in the source. Each has its own planning task.
 const MEMBERS: u32 = 4;

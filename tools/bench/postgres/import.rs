@@ -7,7 +7,7 @@ use super::export::{backup, file_name};
 use super::figures::{Sample, Series, interleave};
 use super::program::Program;
 use super::{Bench, removed};
-use crate::args::DEFAULT_STREAMS;
+use holdfast_cli::args::DEFAULT_STREAMS;
 
 /// The database that is restored into.
 const TARGET: &str = "target";

@@ -1,4 +1,4 @@
-//! `holdfast bench`: benchmarks of this machine. Results are ratios against the simplest way to do
+//! The program behind `holdfast bench`: benchmarks of this machine. Results are ratios against the simplest way to do
 //! the same work, or against a limit.
 
 mod cluster;
@@ -14,13 +14,18 @@ mod tls;
 
 use holdfast_types::Fault;
 use std::fmt::Display;
+use std::process::ExitCode;
 use tempfile::TempDir;
 
-use crate::args::BenchCommand;
-use crate::context::Context;
-use crate::exit::Exit;
+use holdfast_cli::args::BenchCommand;
+use holdfast_cli::context::Context;
+use holdfast_cli::exit::Exit;
 
-pub(super) async fn run(context: &Context, command: BenchCommand) -> Result<Exit, Fault> {
+fn main() -> ExitCode {
+    holdfast_cli::run_bench(run)
+}
+
+async fn run(context: &Context, command: BenchCommand) -> Result<Exit, Fault> {
     match command {
         BenchCommand::Copy {
             size_mib,

@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use super::cluster::{BenchCluster, SOURCE};
 use super::data::{MIB, fill};
-use crate::context::Context;
-use crate::exit::Exit;
+use holdfast_cli::context::Context;
+use holdfast_cli::exit::Exit;
 
 /// The source that is restored into.
 const TARGET: &str = "to";

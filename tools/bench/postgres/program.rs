@@ -50,10 +50,9 @@ impl Program {
         }
     }
 
-    /// Prepares to run this binary.
+    /// Prepares to run `holdfast`.
     pub(super) fn of_holdfast() -> Result<Self, Fault> {
-        let own =
-            std::env::current_exe().map_err(|error| local_error("find this binary", &error))?;
+        let own = holdfast_cli::programs::find_holdfast()?;
         let mut program = Self::new(own);
         program.is_own = true;
         program

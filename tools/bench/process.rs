@@ -4,7 +4,7 @@ use holdfast_types::{ByteCount, Fault};
 use std::path::{Path, PathBuf};
 
 use super::local_error;
-use crate::demo::ChildNode;
+use holdfast_cli::demo::ChildNode;
 
 /// The listen address used until a process has reported its actual address.
 pub(super) const ANY_PORT: &str = "127.0.0.1:0";

@@ -8,7 +8,7 @@ use super::figures::{Sample, Series, interleave};
 use super::pgbackrest::PgBackRest;
 use super::program::Program;
 use super::{Bench, removed, size_of};
-use crate::args::DEFAULT_STREAMS;
+use holdfast_cli::args::DEFAULT_STREAMS;
 
 /// A way to export the data.
 #[derive(Debug)]

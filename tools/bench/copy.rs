@@ -14,10 +14,10 @@ use std::time::Duration;
 use super::cluster::{SOURCE, backup_request, source_request, succeeded};
 use super::data::{MIB, fill, value};
 use super::{local_error, scratch};
-use crate::context::Context;
-use crate::exit::Exit;
-use crate::local_cluster::LocalCluster;
-use crate::roles::{self, MemberRole, RunningMember, Security};
+use holdfast_cli::context::Context;
+use holdfast_cli::exit::Exit;
+use holdfast_cli::local_cluster::LocalCluster;
+use holdfast_cli::roles::{self, MemberRole, RunningMember, Security};
 
 /// The source that is backed up, and the source that is restored into.
 const SOURCES: [&str; 2] = [SOURCE, "to"];

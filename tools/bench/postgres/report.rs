@@ -8,7 +8,7 @@ use super::figures::{Medians, Sample, Series};
 use super::incremental::{Chains, GROWTH};
 use super::small::SmallTablesResult;
 use super::{Bench, processor};
-use crate::args::DEFAULT_STREAMS;
+use holdfast_cli::args::DEFAULT_STREAMS;
 
 /// The tolerated growth of a figure that should be independent of the data size. Two medians differ
 /// by this much anyway.

@@ -27,11 +27,11 @@ use self::server::Server;
 use self::small::DatabaseShape;
 use super::data::MIB;
 use super::{local_error, scratch};
-use crate::args::RawAddress;
-use crate::context::Context;
-use crate::exit::Exit;
-use crate::one_shot::read_server;
-use crate::roles::interrupted;
+use holdfast_cli::args::RawAddress;
+use holdfast_cli::context::Context;
+use holdfast_cli::exit::Exit;
+use holdfast_cli::one_shot::read_server;
+use holdfast_cli::roles::interrupted;
 
 /// The options of the benchmark.
 #[derive(Debug)]

@@ -8,10 +8,10 @@ use tempfile::TempDir;
 
 use super::process::{ANY_PORT, Process};
 use super::scratch;
-use crate::context::Context;
-use crate::follow::{WaitCondition, follow};
-use crate::output::Output;
-use crate::roles;
+use holdfast_cli::context::Context;
+use holdfast_cli::follow::{WaitCondition, follow};
+use holdfast_cli::output::Output;
+use holdfast_cli::roles;
 
 /// How long the cluster may take to elect a leader.
 const CLUSTER_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);

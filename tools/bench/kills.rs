@@ -13,8 +13,8 @@ use super::cluster::{BenchCluster, SOURCE};
 use super::data::{MIB, fill};
 use super::local_error;
 use super::process::Process;
-use crate::context::Context;
-use crate::exit::Exit;
+use holdfast_cli::context::Context;
+use holdfast_cli::exit::Exit;
 
 const COORDINATORS: u64 = 3;
 const WORKERS: [&str; 2] = ["one", "two"];

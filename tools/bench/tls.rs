@@ -20,12 +20,12 @@ use super::data::{MIB, fill};
 use super::fake_worker::{FakeWorkerContext, serve};
 use super::process::usage;
 use super::scratch;
-use crate::context::Context;
-use crate::demo::{Start, ThreadNode};
-use crate::exit::Exit;
-use crate::local_cluster::LocalCluster;
-use crate::output::{Output, Table};
-use crate::roles::{self, CoordinatorRole, Security};
+use holdfast_cli::context::Context;
+use holdfast_cli::demo::{Start, ThreadNode};
+use holdfast_cli::exit::Exit;
+use holdfast_cli::local_cluster::LocalCluster;
+use holdfast_cli::output::{Output, Table};
+use holdfast_cli::roles::{self, CoordinatorRole, Security};
 
 /// The workers that send checkpoints, and the tasks that each has at once.
 const WORKERS: (u32, u32) = (16, 256);

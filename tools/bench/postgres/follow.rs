@@ -10,11 +10,11 @@ use super::export::{backup, backup_program};
 use super::program::Program;
 use super::server::Server;
 use super::{Bench, local_error, processor, size_of, with_bench};
-use crate::args::FollowBenchArgs;
-use crate::context::Context;
-use crate::exit::Exit;
-use crate::one_shot::read_server;
-use crate::output::Table;
+use holdfast_cli::args::FollowBenchArgs;
+use holdfast_cli::context::Context;
+use holdfast_cli::exit::Exit;
+use holdfast_cli::one_shot::read_server;
+use holdfast_cli::output::Table;
 
 /// The interval between checks of the slot and of the collection.
 const POLL: Duration = Duration::from_secs(1);
@@ -64,10 +64,7 @@ struct StoredSegment {
     written: Timestamp,
 }
 
-pub(in crate::commands::bench) async fn run(
-    context: &Context,
-    arguments: FollowBenchArgs,
-) -> Result<Exit, Fault> {
+pub(crate) async fn run(context: &Context, arguments: FollowBenchArgs) -> Result<Exit, Fault> {
     let server = read_server(context, &arguments.server, arguments.password.as_ref()).await?;
     let measuring = async |bench: &Bench<'_>| {
         use Protection::{Chain, Follow, Nothing, ReceiveWal};

@@ -4,8 +4,8 @@ use holdfast_mvcc::{Mutation, MvccClient};
 use holdfast_types::{ByteCount, Fault, TableName};
 use std::sync::Arc;
 
-use crate::context::Context;
-use crate::roles;
+use holdfast_cli::context::Context;
+use holdfast_cli::roles;
 
 /// Bytes in a MiB.
 pub(super) const MIB: u64 = 1024 * 1024;

@@ -1,0 +1,91 @@
+//! The `holdfast` program: all roles of a cluster, and all commands for operators.
+//!
+//! It is a library so that `holdfast-bench` can use its parts. No other program should.
+
+#![expect(missing_docs, reason = "only our two programs use this library")]
+
+pub mod args;
+mod collection_api;
+mod command_line;
+mod commands;
+mod config_file;
+pub mod context;
+mod credentials;
+pub mod demo;
+pub mod exit;
+pub mod follow;
+mod keys;
+pub mod local_cluster;
+pub mod one_shot;
+pub mod output;
+mod password;
+mod profile;
+pub mod programs;
+pub mod roles;
+mod rows;
+pub mod server_address;
+mod server_identity;
+mod table_name;
+mod text_file;
+mod typed_line;
+mod views;
+
+use holdfast_env::Env;
+use holdfast_types::Fault;
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use args::{BenchCommand, Command};
+use context::Context;
+use exit::Exit;
+use output::Output;
+
+/// Runs the command that this process was started with.
+#[must_use]
+pub fn run() -> ExitCode {
+    run_command(async |context, command| Box::pin(commands::run(context, command)).await)
+}
+
+/// Runs the benchmark that this process was started with. `holdfast bench` passes on its own
+/// arguments.
+pub fn run_bench(run: impl AsyncFnOnce(&Context, BenchCommand) -> Result<Exit, Fault>) -> ExitCode {
+    run_command(async |context, command| match command {
+        Command::Bench(command) => Box::pin(run(context, command)).await,
+        _ => {
+            Err(Fault::invalid("this program only runs benchmarks")
+                .hint("see `holdfast bench --help`"))
+        }
+    })
+}
+
+fn run_command(run: impl AsyncFnOnce(&Context, Command) -> Result<Exit, Fault>) -> ExitCode {
+    let arguments: Vec<OsString> = std::env::args_os().collect();
+    let cli = match command_line::read(&arguments) {
+        Ok(cli) => cli,
+        Err(exit) => return exit.into(),
+    };
+    let output = Output::new(cli.globals.json);
+    // actix requires one thread and one LocalSet. Blocking work runs on tokio's pool.
+    let exit = actix_rt::System::new().block_on(async move {
+        let mut context = Context::new(Env::system(), output, cli.globals.coordinator);
+        context.credentials = cli.globals.credentials;
+        if context.credentials.token.is_some() {
+            output.warning(
+                "other users of this machine can see a token in a command line: use HOLDFAST_TOKEN or --token-file",
+            );
+        }
+        context.credentials = context.credentials.with_environment();
+        // A worker must not join the cluster of a person's profile.
+        if !matches!(cli.command, Command::Start(_) | Command::Login(_)) {
+            Box::pin(context.choose_credentials()).await;
+        }
+        match run(&context, cli.command).await {
+            Ok(exit) => exit,
+            Err(fault) => {
+                output.error(&fault);
+                Exit::of(&fault)
+            }
+        }
+    });
+    exit.into()
+}
