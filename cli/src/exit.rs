@@ -1,4 +1,4 @@
-//! Exit codes. `docs/COMMANDS.md` lists them; scripts rely on them.
+//! Exit codes. `docs/reference/COMMANDS.md` lists them; scripts rely on them.
 
 use holdfast_client::Level;
 use holdfast_types::{ErrorCode, Fault};

@@ -2,7 +2,7 @@
 //! and production alike.
 //!
 //! [`check`] judges a state by itself; [`Witness`] judges the step from one state to the next.
-//! `docs/INVARIANTS.md` lists them for people.
+//! `docs/internals/INVARIANTS.md` lists them for people.
 
 mod access;
 mod checkpoints;

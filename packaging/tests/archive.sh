@@ -1,4 +1,4 @@
-# Tests the archive in a fresh system. $documented holds the commands of docs/INSTALL.md, one file
+# Tests the archive in a fresh system. $documented holds the commands of docs/guides/INSTALL.md, one file
 # per section.
 . "$documented/install-the-archive"
 systemd-analyze verify holdfast.service holdfast@worker.service

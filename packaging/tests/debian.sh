@@ -1,4 +1,4 @@
-# Tests the Debian package in a fresh system. $documented holds the commands of docs/INSTALL.md, one
+# Tests the Debian package in a fresh system. $documented holds the commands of docs/guides/INSTALL.md, one
 # file per section.
 . "$documented/install"
 systemd-analyze verify holdfast.service

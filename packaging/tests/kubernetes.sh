@@ -1,5 +1,5 @@
 # Runs all pods of the manifests in one fresh system. $documented holds the commands of
-# docs/INSTALL.md, one file per section.
+# docs/guides/INSTALL.md, one file per section.
 apt-get install ./holdfast_*.deb
 cd "$HOME"
 kubectl() {

@@ -1,4 +1,4 @@
-# Tests the wheel in a fresh system. $documented holds the commands of docs/INSTALL.md, one file per
+# Tests the wheel in a fresh system. $documented holds the commands of docs/guides/INSTALL.md, one file per
 # section.
 packages=$PWD
 cd "$HOME"

@@ -1,5 +1,5 @@
-//! The checks that run after every sample of the coordinators. `docs/INVARIANTS.md` states the
-//! invariants.
+//! The checks that run after every sample of the coordinators. `docs/internals/INVARIANTS.md`
+//! states the invariants.
 
 use holdfast_ledger::{Ledger, invariants};
 use holdfast_types::{Digest, Epoch, JobId, JobState, RequestKey, TaskId};

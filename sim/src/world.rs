@@ -45,7 +45,7 @@ use coordinators::{CoordinatorHost, newest_first};
 use hosts::Host;
 use moments::PastTriggers;
 
-/// The invariant in `docs/INVARIANTS.md` that the stages' time limits enforce.
+/// The invariant in `docs/internals/INVARIANTS.md` that the stages' time limits enforce.
 const ENDS_IN_TIME: &str = "L1";
 
 /// The simulated time between two checks of the coordinators.

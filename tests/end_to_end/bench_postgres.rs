@@ -1,5 +1,5 @@
 //! Runs `holdfast bench postgres` on very little data. Checks that the measurements in
-//! `docs/BENCHMARKS.md` can be repeated and leave nothing on the server.
+//! `docs/reference/BENCHMARKS.md` can be repeated and leave nothing on the server.
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::run;

@@ -13,7 +13,7 @@ const SHOP: &str = "CREATE TABLE customers (id int PRIMARY KEY, name text); INSE
     CREATE VIEW unpaid AS SELECT * FROM orders WHERE status <> 'paid';
     CREATE SCHEMA audit; GRANT USAGE ON SCHEMA audit TO app; CREATE TABLE audit.log (id int PRIMARY KEY); INSERT INTO audit.log VALUES (1)";
 
-/// Starts a server with the database `shop` and the backup role from docs/POSTGRES.md.
+/// Starts a server with the database `shop` and the backup role from docs/reference/POSTGRES.md.
 fn shop() -> Server {
     let server = Server::start(Options::default());
     server.psql(

@@ -1,7 +1,7 @@
 //! Tests SQL over the PostgreSQL wire protocol, with `psql` and a real cluster.
 //!
-//! The golden file is `docs/SQL.md` itself. Every statement in it is run, and the output must
-//! match. With `HOLDFAST_WRITE_DOCS=1`, the test writes the actual output into the document
+//! The golden file is `docs/reference/SQL.md` itself. Every statement in it is run, and the output
+//! must match. With `HOLDFAST_WRITE_DOCS=1`, the test writes the actual output into the document
 //! instead.
 
 mod document;

@@ -172,7 +172,11 @@ grep "nothing to remove" ~/expire.log
 fn the_first_backup_runs() {
     let server = shop();
     let port = server.port().to_string();
-    run("docs/FIRST_BACKUP.md", FIRST_BACKUP, &[("PGPORT", port)]);
+    run(
+        "docs/guides/FIRST_BACKUP.md",
+        FIRST_BACKUP,
+        &[("PGPORT", port)],
+    );
 }
 
 const EMERGENCY: &[Event] = &[
@@ -296,7 +300,7 @@ fn every_command_of_the_emergency_page_runs() {
         ("NEW_PORT", new.port().to_string()),
         ("HOLDFAST_COORDINATOR", address()),
     ];
-    run("docs/EMERGENCY.md", EMERGENCY, &variables);
+    run("docs/guides/EMERGENCY.md", EMERGENCY, &variables);
 }
 
 const TOUR: &[Event] = &[
@@ -323,5 +327,5 @@ fn address() -> String {
 #[test]
 fn the_tour_runs() {
     let addresses = [("HOLDFAST_COORDINATOR", address()), ("MEMBER", address())];
-    run("docs/TOUR.md", TOUR, &addresses);
+    run("docs/guides/TOUR.md", TOUR, &addresses);
 }

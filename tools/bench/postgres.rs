@@ -1,6 +1,6 @@
 //! `holdfast bench postgres`: compares our backups and restores of a real server with other tools.
-//! All run on the same rows, in turn, each in its own processes. `docs/BENCHMARKS.md` lists the
-//! targets.
+//! All run on the same rows, in turn, each in its own processes. `docs/reference/BENCHMARKS.md`
+//! lists the targets.
 
 mod data;
 mod export;

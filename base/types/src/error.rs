@@ -6,7 +6,7 @@ use std::fmt;
 
 use crate::party::Party;
 
-/// A stable error code. `docs/ERRORS.md` describes each one.
+/// A stable error code. `docs/reference/ERRORS.md` describes each one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ErrorCode {

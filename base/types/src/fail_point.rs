@@ -1,8 +1,8 @@
 //! Fail points: named places where the simulator can switch on a deliberate bug.
 //!
-//! The simulator owns the names (`sim/src/mutant.rs`), and `docs/SIMULATOR.md` lists them. Fail
-//! points work only in builds with debug assertions. In a release, [`is_active`] is the constant
-//! `false`, so the compiler removes the bugs.
+//! The simulator owns the names (`sim/src/mutant.rs`), and `docs/internals/SIMULATOR.md` lists
+//! them. Fail points work only in builds with debug assertions. In a release, [`is_active`] is the
+//! constant `false`, so the compiler removes the bugs.
 
 use std::sync::OnceLock;
 

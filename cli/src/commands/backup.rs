@@ -184,7 +184,8 @@ async fn run_here(
     if start_chain && !is_kept && matches!(done, Ok(Exit::Ok | Exit::Problems)) {
         context.output.note(
             "no chain was started: the server does not support logical decoding (check \
-             wal_level, and see snapshot mode in docs/POSTGRES.md), so every backup of it must \
+             wal_level, and see snapshot mode in docs/reference/POSTGRES.md), so every \
+             backup of it must \
              be a full backup",
         );
     }

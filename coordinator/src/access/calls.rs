@@ -1,5 +1,5 @@
 //! The rule of every call. `ControlApi` has no default methods, so a new call does not compile
-//! until it has one here. `docs/SECURITY.md` shows the rules as a table.
+//! until it has one here. `docs/reference/SECURITY.md` shows the rules as a table.
 
 use async_trait::async_trait;
 use futures::StreamExt;

@@ -63,7 +63,7 @@ pub enum InvariantId {
 }
 
 impl InvariantId {
-    /// Returns its name, as in `docs/INVARIANTS.md`.
+    /// Returns its name, as in `docs/internals/INVARIANTS.md`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -188,12 +188,12 @@ fn is_implicit(parameters: &Parameters, given: &[&str]) -> Result<bool, Fault> {
 /// Builds the error for a valid URI that lacks credentials.
 fn missing(uri: &CollectionUri, needed: &str) -> Fault {
     Fault::precondition(format!("{uri} has no credentials: {needed}"))
-        .hint("docs/STORAGE.md explains how to give credentials, and which ones AUTH=implicit uses")
+        .hint("docs/reference/STORAGE.md explains how to give credentials, and which ones AUTH=implicit uses")
 }
 
 /// Converts an error of an `object_store` builder. Such errors name settings, but never their
 /// values.
 fn refused(uri: &CollectionUri, error: &object_store::Error) -> Fault {
     Fault::invalid(format!("{uri} cannot be opened: {error}"))
-        .hint("docs/STORAGE.md lists every scheme with its parameters")
+        .hint("docs/reference/STORAGE.md lists every scheme with its parameters")
 }

@@ -3,7 +3,8 @@
 //! A chain is first marked with an object that records when it expired and by which job. From then
 //! on, readers no longer treat it as a backup, and writers do not extend it. A removal may
 //! therefore be interrupted at any point: the next expiry finds the mark and finishes it.
-//! `docs/FORMAT.md` (2.5) explains why the order is also safe for readers that ignore marks.
+//! `docs/internals/FORMAT.md` (2.5) explains why the order is also safe for readers that ignore
+//! marks.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};

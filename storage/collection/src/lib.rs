@@ -1,7 +1,7 @@
 //! Access to collections over any `object_store` back end, with write-once objects and verified
 //! reads. This is the only crate that builds object keys.
 //!
-//! Purpose: implements the layout of `docs/FORMAT.md` on a store.
+//! Purpose: implements the layout of `docs/internals/FORMAT.md` on a store.
 //!
 //! Invariants: an object is only written to a key that does not exist, and is never overwritten. An
 //! object that a manifest names is trusted only after its length and digest are checked. Deletion

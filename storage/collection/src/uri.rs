@@ -19,7 +19,7 @@ use parameters::{Parameters, invalid, name};
 /// The hint that lists the schemes supported by this build.
 const SCHEMES: &str = "use s3://BUCKET/PATH, gs://BUCKET/PATH, azure-blob://CONTAINER/PATH, \
     file:///PATH, nodelocal://self/PATH, external://CONNECTION/PATH or memory://NAME; \
-    docs/STORAGE.md lists their parameters";
+    docs/reference/STORAGE.md lists their parameters";
 
 /// The kind of store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

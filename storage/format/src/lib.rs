@@ -1,6 +1,6 @@
 //! The storage format of a Holdfast collection: span files, tuple files, catalog files, parts,
-//! manifests, the rules of a chain, the merging of layers, and encryption. `docs/FORMAT.md`
-//! describes every byte.
+//! manifests, the rules of a chain, the merging of layers, and encryption.
+//! `docs/internals/FORMAT.md` describes every byte.
 //!
 //! The crate only converts between bytes and values. It has no I/O, clock, async or concurrency:
 //! every value belongs to one task. It makes nothing durable; a layer exists once its manifest

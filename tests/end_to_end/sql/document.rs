@@ -1,4 +1,4 @@
-//! Runs every statement in `docs/SQL.md`.
+//! Runs every statement in `docs/reference/SQL.md`.
 //!
 //! In a `console` block, a line that begins with the prompt `bank=> ` starts a statement, and lines
 //! that begin with `bank-> ` continue it. The following lines are the output of `psql`. `JOB`
@@ -22,7 +22,7 @@ const LONG: usize = 3;
 const DIGEST: usize = 32;
 
 fn path() -> PathBuf {
-    workspace_path("docs/SQL.md")
+    workspace_path("docs/reference/SQL.md")
 }
 
 /// A part of the document: a line of text, or a statement with its output.

@@ -67,7 +67,7 @@ pub(crate) struct PackageArguments {
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
     /// Install each package in a fresh Debian system, then use, upgrade and remove it as
-    /// docs/INSTALL.md describes; requires root
+    /// docs/guides/INSTALL.md describes; requires root
     #[arg(long, conflicts_with = "kinds")]
     test: bool,
 }
@@ -234,8 +234,11 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
 fn copy_all(from: &Path, to: &Path) -> Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        if entry.file_type()?.is_file() {
-            copy(&entry.path(), &to.join(entry.file_name()))?;
+        let target = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            copy_all(&entry.path(), &target)?;
+        } else {
+            copy(&entry.path(), &target)?;
         }
     }
     Ok(())

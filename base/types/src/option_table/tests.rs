@@ -113,7 +113,10 @@ fn the_manual_lists_every_option() {
         let (flag, jobs, help) = (option.flag, jobs.join(", "), option.help);
         table += &format!("| `{sql}` | `--{flag}` | {jobs} | {help} |\n");
     }
-    let manual = include_str!("../../../../docs/SQL.md");
+    let manual = include_str!("../../../../docs/reference/SQL.md");
     let is_there = manual.contains(&format!("{table}\n"));
-    assert!(is_there, "docs/SQL.md must have this table:\n\n{table}");
+    assert!(
+        is_there,
+        "docs/reference/SQL.md must have this table:\n\n{table}"
+    );
 }

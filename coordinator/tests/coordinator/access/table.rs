@@ -136,7 +136,7 @@ fn the_table_and_the_manual_have_every_call_of_the_service() {
     let methods = services.filter(|it| it.name() == "Control");
     let methods = BTreeSet::from_iter(methods.flat_map(|it| &it.method).map(|it| it.name()));
     assert_eq!(methods, calls().iter().map(|call| call.0).collect());
-    let manual = include_str!("../../../../docs/SECURITY.md");
+    let manual = include_str!("../../../../docs/reference/SECURITY.md");
     for method in methods {
         assert!(manual.contains(&format!("`{method}`")), "{method}");
     }

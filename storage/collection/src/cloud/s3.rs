@@ -302,7 +302,7 @@ fn environment(
         Fault::precondition(format!(
             "{uri}: no AWS credentials were found in this process's environment: {error}"
         ))
-        .hint("docs/STORAGE.md lists the credentials that AUTH=implicit uses")
+        .hint("docs/reference/STORAGE.md lists the credentials that AUTH=implicit uses")
     })?;
     Ok(Arc::clone(found.credentials()))
 }

@@ -347,7 +347,7 @@ fn is(scheme: Scheme, name: &str, what: impl Fn(&ParameterSpec) -> bool) -> bool
 }
 
 pub(crate) fn invalid(message: String) -> Fault {
-    Fault::invalid(message).hint("docs/STORAGE.md lists every scheme with its parameters")
+    Fault::invalid(message).hint("docs/reference/STORAGE.md lists every scheme with its parameters")
 }
 
 fn unknown(scheme: Scheme, given: &str) -> Fault {

@@ -6,7 +6,7 @@ use url::Url;
 
 /// The hint for invalid URIs.
 const FORMS: &str = "write aws:///KEY?REGION=R&…, gs:///projects/P/locations/L/keyRings/R/cryptoKeys/K?…, \
-azure-kms:///KEY/VERSION?…, vault://HOST:PORT/transit/KEY?… or pkcs11:token=T;object=KEY?module-path=/L.so&…; docs/ENCRYPTION.md has the parameters";
+azure-kms:///KEY/VERSION?…, vault://HOST:PORT/transit/KEY?… or pkcs11:token=T;object=KEY?module-path=/L.so&…; docs/reference/ENCRYPTION.md has the parameters";
 
 /// Builds the error for an invalid URI. It never quotes a value.
 pub(super) fn invalid(message: impl Into<String>) -> Fault {

@@ -1,5 +1,5 @@
 //! Tests packages in fresh Debian systems that run systemd. Each package has a script in
-//! `packaging/tests/`, which runs the commands of `docs/INSTALL.md`.
+//! `packaging/tests/`, which runs the commands of `docs/guides/INSTALL.md`.
 
 use super::{Release, VERSION, copy_all, kubernetes, only, run_command, write};
 use crate::servers::{self, Software};
@@ -34,7 +34,7 @@ pub(super) fn test(release: &Release) -> Result<()> {
     servers::install_packages(&release.root, &TOOLS)?;
     let check = release.scratch("check")?;
     copy_all(&release.source("packaging/tests"), &check)?;
-    let document = fs::read_to_string(release.source("docs/INSTALL.md"))?;
+    let document = fs::read_to_string(release.source("docs/guides/INSTALL.md"))?;
     for (section, commands) in commands(&document) {
         write(&check.join("documented").join(section), &commands)?;
     }

@@ -40,7 +40,7 @@ mod tests {
         for path in [
             "packaging/kubernetes/coordinators.yaml",
             "packaging/kubernetes/workers.yaml",
-            "docs/INSTALL.md",
+            "docs/guides/INSTALL.md",
         ] {
             let text = std::fs::read_to_string(root().join(path)).expect("a text");
             assert!(text.contains(&format!("holdfast:{VERSION}\n")), "{path}");

@@ -1,5 +1,5 @@
 //! Checks the dependencies between crates. The table defines the architecture. A new edge is a
-//! design decision, and must be added here and in `docs/ARCHITECTURE.md`.
+//! design decision, and must be added here and in `docs/internals/ARCHITECTURE.md`.
 
 use super::Finding;
 use crate::Result;

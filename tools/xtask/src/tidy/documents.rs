@@ -147,7 +147,10 @@ mod tests {
             ["sim/src/main.rs", "sim/src/lib.rs"]
         );
         assert_eq!(own_paths("sim/src/*.rs", &top), ["sim/src"]);
-        assert_eq!(own_paths("docs/FORMAT.md,", &top), ["docs/FORMAT.md"]);
+        assert_eq!(
+            own_paths("docs/internals/FORMAT.md,", &top),
+            ["docs/internals/FORMAT.md"]
+        );
         assert!(own_paths("data/one/two", &top).is_empty());
         assert!(own_paths("sim/<seed>/x", &top).is_empty());
         assert!(own_paths("sim", &top).is_empty());

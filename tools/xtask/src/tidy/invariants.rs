@@ -1,5 +1,5 @@
-//! Checks that every invariant id in the code is listed in `docs/INVARIANTS.md`, and that every
-//! listed one is checked somewhere.
+//! Checks that every invariant id in the code is listed in `docs/internals/INVARIANTS.md`, and that
+//! every listed one is checked somewhere.
 
 use super::Finding;
 use super::documents::{code_spans, documents};
@@ -7,7 +7,7 @@ use crate::Result;
 use crate::tree::Tree;
 use std::collections::BTreeMap;
 
-const DOCUMENT: &str = "docs/INVARIANTS.md";
+const DOCUMENT: &str = "docs/internals/INVARIANTS.md";
 /// The letters that ids begin with: raft, jobs, collections, data, schedules, answers, liveness,
 /// bounds, holds, computed state.
 const LETTERS: &str = "RJCDSALBHK";

@@ -1,4 +1,5 @@
-//! Keeps retired type names and phrases out of the code. docs/GLOSSARY.md lists the words to use.
+//! Keeps retired type names and phrases out of the code. docs/reference/GLOSSARY.md lists the words
+//! to use.
 
 use super::Finding;
 use crate::Result;
@@ -42,7 +43,7 @@ fn check_file(file: &TextFile) -> Vec<Finding> {
 fn check_line(line: &str) -> Option<String> {
     if let Some(name) = defined_type(line).filter(|name| is_retired(name)) {
         return Some(format!(
-            "`{name}` is retired: name the type for what it holds (see docs/GLOSSARY.md)"
+            "`{name}` is retired: name the type for what it holds (see docs/reference/GLOSSARY.md)"
         ));
     }
     let line = line.to_lowercase();
@@ -135,6 +136,6 @@ mod tests {
         };
         assert_eq!(lines("a.rs"), [2]);
         assert_eq!(lines("a.proto"), [2]);
-        assert!(lines("docs/GLOSSARY.md").is_empty() && lines(OWN_PATH).is_empty());
+        assert!(lines("docs/reference/GLOSSARY.md").is_empty() && lines(OWN_PATH).is_empty());
     }
 }

@@ -101,7 +101,7 @@ pub async fn try_connection(tool: &DumpTool, dsn: &Dsn) -> Result<(), Fault> {
     match program.output(MAX_ARCHIVE_BYTES).await {
         Err(fault) if !fault.message.contains("schemas") => Err(fault
             .context("pg_dump cannot connect to the server")
-            .hint("pg_dump reads the schema with the same connection string; see \"Connection strings\" in docs/POSTGRES.md")),
+            .hint("pg_dump reads the schema with the same connection string; see \"Connection strings\" in docs/reference/POSTGRES.md")),
         Ok(_) | Err(_) => Ok(()),
     }
 }

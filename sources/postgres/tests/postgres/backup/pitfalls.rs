@@ -1,4 +1,4 @@
-//! The pitfalls in docs/POSTGRES_INTERNALS.md that no other file covers.
+//! The pitfalls in docs/internals/POSTGRES_INTERNALS.md that no other file covers.
 
 use holdfast_postgres::layer::catalog::{Content, RelationEntry};
 use holdfast_postgres::server::layout::{DefinitionReason, Handling};
