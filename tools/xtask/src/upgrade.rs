@@ -1,5 +1,5 @@
-//! `cargo xtask upgrade` upgrades a cluster from the last release to the current build while jobs
-//! run. CI runs the same test with only the current binary.
+//! `cargo xtask upgrade` upgrades a cluster from each release to the current build while jobs run.
+//! CI runs the same test with only the current binary.
 
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -9,23 +9,35 @@ use crate::package::run_command;
 use crate::step::succeeds;
 use crate::{Result, end_to_end, tree};
 
-/// The commit of the last release.
-const RELEASED: &str = "312a2e43981dd02cef01fb171495a829dbbb2f80";
+/// The releases, with their commits.
+const RELEASES: [(&str, &str); 2] = [
+    ("0.1.0", "312a2e43981dd02cef01fb171495a829dbbb2f80"),
+    ("0.2.0", "bc069faef6c73fea5141ce6e6800397a1d3e8bc7"),
+];
 
 /// Selects the version to upgrade from.
 #[derive(Debug, Args)]
 pub(crate) struct UpgradeArguments {
-    /// The commit to start the cluster with, instead of the last release; its first build takes
-    /// about ten minutes
-    #[arg(long, value_name = "COMMIT", default_value = RELEASED)]
-    from: String,
+    /// The release or commit to start the cluster with, instead of each release in turn; its first
+    /// build takes about ten minutes
+    #[arg(long, value_name = "RELEASE")]
+    from: Option<String>,
 }
 
-/// Builds the release and tests the upgrade from it.
+/// Builds the releases and tests the upgrade from each.
 pub(crate) fn run(arguments: &UpgradeArguments) -> Result<()> {
-    let binary = build(&tree::root(), &arguments.from)?;
-    let binary = binary.display().to_string();
-    end_to_end::run("upgrade", &[("HOLDFAST_RELEASED_BIN", binary)])
+    let commits = match arguments.from.as_deref() {
+        None => RELEASES.map(|(_, commit)| commit).to_vec(),
+        Some(from) => {
+            let release = RELEASES.iter().find(|(version, _)| *version == from);
+            vec![release.map_or(from, |(_, commit)| commit)]
+        }
+    };
+    for commit in commits {
+        let binary = build(&tree::root(), commit)?.display().to_string();
+        end_to_end::run("upgrade", &[("HOLDFAST_RELEASED_BIN", binary)])?;
+    }
+    Ok(())
 }
 
 /// Builds a commit in its own worktree, and returns the binary.

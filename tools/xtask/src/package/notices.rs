@@ -51,10 +51,12 @@ fn linked_crates() -> Result<Vec<Package>> {
             .args(["--edges", "normal,no-proc-macro", "--prefix", "none"])
             .current_dir(tree::root()),
     )?;
-    let linked = BTreeSet::from_iter(listed.lines().map(|it| it.trim_end_matches(" (*)")));
+    let linked = BTreeSet::from_iter(listed.lines().map(|line| line.trim_end_matches(" (*)")));
     let mut metadata = MetadataCommand::new();
     let mut packages = metadata.current_dir(tree::root()).exec()?.packages;
-    packages.retain(|it| linked.contains(format!("{} v{}", it.name, it.version).as_str()));
+    packages.retain(|package| {
+        linked.contains(format!("{} v{}", package.name, package.version).as_str())
+    });
     Ok(packages)
 }
 

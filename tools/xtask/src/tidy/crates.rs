@@ -39,7 +39,6 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 29] = [
             "collection",
             "env",
             "format",
-            "mvcc",
             "node",
             "proto",
             "source",

@@ -1,4 +1,4 @@
-//! Checks that every project path that a document mentions in code or links to exists.
+//! Checks that the paths in a document's code exist, and the pages and headings that it links to.
 
 use super::Finding;
 use crate::Result;
@@ -32,24 +32,51 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
             }
         }
         for (line, target) in links(&file.text) {
-            let target = target.split('#').next().unwrap_or_default();
-            if !target.is_empty() && !target.contains("://") {
-                let path = if directory.is_empty() {
-                    target.to_owned()
-                } else {
-                    format!("{directory}/{target}")
-                };
-                if !tree.exists(&path) {
-                    findings.push(Finding::line(
-                        &file.path,
-                        line,
-                        format!("links to `{target}`, which does not exist"),
-                    ));
-                }
+            if !target.contains("://") && !is_link_target(tree, &file.path, &target) {
+                let message = format!("links to `{target}`, which does not exist");
+                findings.push(Finding::line(&file.path, line, message));
             }
         }
     }
     Ok(findings)
+}
+
+/// Whether a link on the page `from` leads to a file, and to one of its headings if it names one.
+fn is_link_target(tree: &Tree, from: &str, link: &str) -> bool {
+    let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let path = resolve_path(from, path);
+    if anchor.is_empty() {
+        return tree.exists(&path);
+    }
+    let mut pages = documents(tree).filter(|page| page.path == path);
+    pages.any(|page| list_anchors(&page.text).any(|heading| heading == anchor))
+}
+
+/// Turns a path that is relative to the page `from` into one from the root.
+fn resolve_path(from: &str, path: &str) -> String {
+    if path.is_empty() {
+        return from.to_owned();
+    }
+    let mut parts: Vec<&str> = from.split('/').collect();
+    parts.pop();
+    for part in path.split('/') {
+        if part == ".." {
+            parts.pop();
+        } else {
+            parts.push(part);
+        }
+    }
+    parts.join("/")
+}
+
+/// Returns the anchors of a page's headings, as GitHub spells them.
+fn list_anchors(text: &str) -> impl Iterator<Item = String> {
+    let headings = text.lines().filter(|line| line.starts_with('#'));
+    headings.map(|heading| {
+        let title = heading.trim_start_matches('#').trim().to_lowercase();
+        let kept = title.replace(|c: char| !c.is_alphanumeric() && !"-_ ".contains(c), "");
+        kept.replace(' ', "-")
+    })
 }
 
 /// Returns the documents to check.
@@ -162,5 +189,15 @@ mod tests {
             links("[a](b.md) [c](d#e)"),
             [(1, "b.md".to_owned()), (1, "d#e".to_owned())]
         );
+    }
+
+    #[test]
+    fn a_link_is_resolved_to_a_page_and_a_heading() {
+        let from = "docs/guides/A.md";
+        assert_eq!(resolve_path(from, "../../README.md"), "README.md");
+        assert_eq!(resolve_path(from, "B.md"), "docs/guides/B.md");
+        assert_eq!(resolve_path(from, ""), from);
+        let anchors: Vec<_> = list_anchors("# One\ntext\n### 2.5 `pg_dump`, again").collect();
+        assert_eq!(anchors, ["one", "25-pg_dump-again"]);
     }
 }
