@@ -172,7 +172,8 @@ impl ConfigFile {
             match error.kind() {
                 ErrorKind::ArgumentConflict => {
                     // Blame the later of two mutually exclusive settings.
-                    if let Some(index) = settings.rposition(|it| named.contains(&it.key)) {
+                    if let Some(index) = settings.rposition(|setting| named.contains(&setting.key))
+                    {
                         let setting = self.settings.remove(index);
                         errors.push(self.conflict(&setting, &named));
                         exclusive.extend(named);
@@ -181,7 +182,8 @@ impl ConfigFile {
                 }
                 ErrorKind::MissingRequiredArgument => {
                     // The requirements of two mutually exclusive settings may not apply.
-                    self.settings.retain(|it| !exclusive.contains(&it.key));
+                    self.settings
+                        .retain(|setting| !exclusive.contains(&setting.key));
                     errors.extend(unmet(arguments, &self.settings, &named));
                 }
                 _ => {}
@@ -204,7 +206,7 @@ impl ConfigFile {
             [] => &[],
         };
         let name = |flag: &String| {
-            if self.settings.iter().any(|it| it.key == *flag) {
+            if self.settings.iter().any(|setting| setting.key == *flag) {
                 flag.clone()
             } else {
                 format!("--{flag}")
@@ -411,7 +413,11 @@ mod tests {
         });
         let file = read(&lines.collect::<Vec<_>>().join("\n"));
         assert!(file.errors.is_empty(), "{:?}", file.errors);
-        let mut keys: Vec<&str> = file.settings.iter().map(|it| it.key.as_str()).collect();
+        let mut keys: Vec<&str> = file
+            .settings
+            .iter()
+            .map(|setting| setting.key.as_str())
+            .collect();
         keys.sort_unstable();
         let command = StartArgs::augment_args(Command::new("start"));
         let flags = command.get_arguments().filter_map(Arg::get_long);

@@ -67,7 +67,8 @@ impl CredentialArgs {
         };
         if let Some(token) = token {
             let text = token.expose().trim();
-            if !text.starts_with(TOKEN_PREFIX) || !text.bytes().all(|it| it.is_ascii_graphic()) {
+            if !text.starts_with(TOKEN_PREFIX) || !text.bytes().all(|byte| byte.is_ascii_graphic())
+            {
                 return Err(Fault::invalid(format!(
                     "this is not a token: tokens begin with {TOKEN_PREFIX}"
                 ))

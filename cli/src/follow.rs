@@ -4,7 +4,7 @@ use futures::StreamExt;
 use holdfast_client::ControlApi;
 use holdfast_client::v1::Job;
 use holdfast_proto::wire_to_fault;
-use holdfast_types::{Fault, JobState, NEXT_STEP};
+use holdfast_types::{Fault, JobState};
 
 use crate::context::Context;
 use crate::exit::Exit;
@@ -18,13 +18,6 @@ pub enum WaitCondition {
     Ended,
     /// A pause, or the end.
     Paused,
-}
-
-/// Parses a job's state from its name.
-pub fn state_of(job: &Job) -> Option<JobState> {
-    JobState::ALL
-        .into_iter()
-        .find(|state| state.as_str() == job.state)
 }
 
 /// Follows a job with a progress bar. Returns `None` if the user pressed Ctrl-C, which does not
@@ -52,8 +45,8 @@ pub async fn follow(
             break;
         };
         progress.show(&job);
-        let paused = until == WaitCondition::Paused && state_of(&job) == Some(JobState::Paused);
-        let ended = state_of(&job).is_some_and(JobState::is_terminal);
+        let paused = until == WaitCondition::Paused && job.is_in(JobState::Paused);
+        let ended = job.has_ended();
         last = Some(job);
         if paused || ended {
             break;
@@ -98,11 +91,13 @@ pub fn report_stored(context: &Context, job: Job, stored: Option<StoredView>) ->
     }
     let mut view = JobView::from(job);
     view.stored = stored;
-    let notes = view.notes_text().into_iter();
-    let (next, notes): (Vec<_>, Vec<_>) = notes.partition(|note| note.starts_with(NEXT_STEP));
-    notes.into_iter().for_each(|note| context.output.note(note));
+    for note in view.notes_text() {
+        context.output.note(note);
+    }
     context.output.result(&view, || view.summary());
-    next.into_iter().for_each(|step| context.output.note(step));
+    for step in view.next_steps_text() {
+        context.output.note(step);
+    }
     // Print the problems last, where they are noticed.
     if let Some(problems) = view.problems_text() {
         context.output.note(problems);
@@ -116,7 +111,7 @@ fn failure(job: &Job) -> Option<Fault> {
 }
 
 pub fn exit_of(job: &Job) -> Exit {
-    match state_of(job) {
+    match job.state() {
         Some(JobState::Succeeded) if !job.problems.is_empty() => Exit::Problems,
         Some(JobState::Succeeded | JobState::Paused) => Exit::Ok,
         _ => failure(job).map_or(Exit::Failed, |fault| Exit::of_job(&fault)),

@@ -2,8 +2,6 @@
 //!
 //! It is a library so that `holdfast-bench` can use its parts. No other program should.
 
-#![expect(missing_docs, reason = "only our two programs use this library")]
-
 pub mod args;
 mod collection_api;
 mod command_line;

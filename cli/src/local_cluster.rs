@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::follow::{WaitCondition, follow, report, state_of};
+use crate::follow::{WaitCondition, follow, report};
 use crate::roles::{
     self, CoordinatorRole, RunningCoordinator, RunningWorker, Security, WorkerRole,
 };
@@ -209,7 +209,7 @@ impl LocalCluster {
         // A follow job is never finished, and runs beside the command's own job.
         let follow_kind = JobKind::Follow.to_string();
         for job in jobs.into_iter().filter(|job| job.kind != follow_kind) {
-            match state_of(&job) {
+            match job.state() {
                 Some(state) if state.is_terminal() => {}
                 Some(JobState::Pending | JobState::Running) => unfinished = Some(job.id),
                 Some(JobState::Paused | JobState::PauseRequested) => {
@@ -332,12 +332,12 @@ impl LocalCluster {
         let (mut is_notified, mut is_given_up) = (false, false);
         loop {
             let jobs = self.api().list_jobs(v1::ListJobsRequest::default()).await?;
-            let is_over = |job: &v1::Job| state_of(job).is_some_and(JobState::is_terminal);
+            let is_over = |job: &v1::Job| job.has_ended();
             if !jobs.jobs.iter().all(is_over) {
                 return Ok(true);
             }
             let holds = self.api().cluster_status().await?.holds;
-            if !holds.iter().any(|hold| hold.state == "releasing") {
+            if !holds.iter().any(v1::Hold::is_releasing) {
                 return Ok(!holds.is_empty());
             }
             let waited = context.env.clock.monotonic().saturating_sub(begun);
@@ -375,7 +375,7 @@ impl LocalCluster {
             match self.api().cluster_status().await {
                 // A retained state still lists the previous process's worker.
                 Ok(status) => {
-                    Ok(status.leader != 0 && status.workers.iter().any(|it| it.connected))
+                    Ok(status.leader != 0 && status.workers.iter().any(|worker| worker.connected))
                 }
                 Err(fault) if fault.is_retryable() => Ok(false),
                 Err(fault) => Err(fault),

@@ -39,7 +39,6 @@ pub enum Origin {
     Service(String),
     /// An environment variable.
     Variable(&'static str),
-    /// A password file.
     PasswordFile(String),
     /// The default, which is the same as in PostgreSQL's clients.
     Default,

@@ -65,7 +65,10 @@ impl HoldStatuses {
     pub(crate) fn of(&self, hold: HoldId) -> Vec<v1::HoldStanding> {
         let all = lock(&self.holds);
         let members = all.get(&hold).into_iter().flat_map(BTreeMap::values);
-        members.flat_map(|it| &it.statuses).cloned().collect()
+        members
+            .flat_map(|member| &member.statuses)
+            .cloned()
+            .collect()
     }
 
     /// Returns the members on which the last check did not find a hold.

@@ -142,7 +142,7 @@ pub(crate) fn manifest_of(
 pub(crate) fn nothing_held(manifest: &Manifest) -> Option<Fault> {
     let is_of_tables = matches!(manifest.target, Target::Tables(_));
     let members = || manifest.members.iter();
-    let is_held = members().flat_map(|it| &it.relations).any(|held| {
+    let is_held = members().flat_map(|member| &member.relations).any(|held| {
         let relation = &held.relation;
         relation.dropped_at.is_none() && relation.name.is_database() != is_of_tables
     });

@@ -35,7 +35,6 @@ pub struct LayerRecord {
     pub job: JobId,
     /// Digest of its manifest.
     pub manifest: Digest,
-    /// Length of its manifest.
     pub manifest_length: ByteCount,
     /// Rows (versions) in its objects.
     pub rows: RowCount,

@@ -90,7 +90,6 @@ pub enum Action {
         worker: WorkerId,
         /// The incarnation of its process.
         incarnation: Incarnation,
-        /// Its locality.
         locality: Locality,
         /// Its maximum number of concurrent tasks.
         slots: u32,
@@ -143,10 +142,7 @@ pub enum Action {
 
     /// Leases tasks. An individual grant is refused if its task is not ready, or its worker is gone
     /// or full.
-    GrantLeases {
-        /// The grants.
-        grants: Vec<Grant>,
-    },
+    GrantLeases { grants: Vec<Grant> },
     /// Workers' reports, in order of arrival. Each is accepted or refused individually.
     Reports {
         /// The reports.
@@ -169,7 +165,6 @@ pub enum Action {
         job: JobId,
         /// Digest of the manifest.
         manifest: Digest,
-        /// Its length.
         length: ByteCount,
     },
     /// A member has released a hold.
@@ -220,7 +215,6 @@ pub enum Action {
     AlterSchedule {
         /// The schedule to change; either of a pair.
         schedule: ScheduleId,
-        /// The changes.
         change: Box<ScheduleChange>,
     },
     /// Pauses, resumes, runs or drops a schedule.
@@ -254,7 +248,6 @@ pub enum Action {
     /// Creates or replaces a connection. Creation is refused if the name is taken. The address can
     /// change only while no job uses the connection.
     PutConnection {
-        /// The connection.
         connection: ConnectionRecord,
         /// Whether to replace an existing connection. If not, the name must be new.
         alter: bool,
@@ -267,7 +260,6 @@ pub enum Action {
     /// Creates a user or changes a password. Creation is refused if the name is taken. An existing
     /// user keeps its creation time.
     PutUser {
-        /// The user.
         user: UserRecord,
         /// Whether to change an existing user. If not, the name must be new.
         alter: bool,
@@ -315,7 +307,6 @@ pub enum Action {
     /// A hold was released on a member's former server, or that server is the member's current one
     /// under another address.
     FormerHoldReleased {
-        /// The hold.
         hold: HoldId,
         /// The member that left the server.
         member: MemberName,
@@ -393,7 +384,6 @@ impl Action {
 /// A lease to grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The task.
     pub task: TaskId,
     /// The worker that gets the lease.
     pub worker: WorkerId,
@@ -404,7 +394,6 @@ pub struct Grant {
 /// A worker's report about a task that it holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// The task.
     pub task: TaskId,
     /// The epoch of the lease. The report is refused unless it is current.
     pub epoch: Epoch,
@@ -462,10 +451,7 @@ pub enum ReportBody {
     },
     /// A batch of a settling span's relations, when they do not fit in one report. They count only
     /// once the last checkpoint delivers the rest.
-    Held {
-        /// The relations.
-        relations: Vec<Relation>,
-    },
+    Held { relations: Vec<Relation> },
     /// The task failed. Its job waits for the responsible party, unless waiting cannot help.
     FailedBy {
         /// The responsible party, if the worker knows it.

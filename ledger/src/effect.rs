@@ -29,7 +29,6 @@ pub enum Effect {
     /// epoch is no longer current. Reverting, the sweep and the release of holds wait until the
     /// worker reports `Released` or expires, so that no write can race with them.
     StopTask {
-        /// The task.
         task: TaskId,
         /// The lease's epoch.
         epoch: Epoch,
@@ -54,19 +53,14 @@ pub enum Effect {
     ReleaseHold {
         /// The hold.
         hold: HoldId,
-        /// The source.
         source: SourceName,
-        /// The member.
         member: MemberName,
     },
     /// Release a hold on a member's former server, unless the new address leads to the same server.
     /// Then propose `FormerHoldReleased`.
     ReleaseFormerHold {
-        /// The hold.
         hold: HoldId,
-        /// The source.
         source: SourceName,
-        /// The member.
         member: MemberName,
         /// The member's former address.
         address: String,
@@ -78,7 +72,6 @@ pub enum Effect {
         hold: HoldId,
         /// The source.
         source: SourceName,
-        /// The member.
         member: MemberName,
         /// The chain's newest layer.
         layer: LayerPath,

@@ -23,7 +23,6 @@ pub struct ManifestEntry {
     pub from: SealedBytes,
     /// The exclusive end of that range.
     pub to: SealedBytes,
-    /// The object.
     pub object: ObjectRef,
 }
 

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 /// and then forgotten.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldRecord {
-    /// Its id.
     pub id: HoldId,
     /// The backup that needs the hold. For a chain's hold, the last one that used it.
     pub job: JobId,

@@ -52,7 +52,6 @@ impl ChannelDefinition {
 /// A channel and the state of its deliveries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelRecord {
-    /// Its definition.
     pub definition: ChannelDefinition,
     /// When it was created or last replaced.
     pub changed_at: Timestamp,
@@ -144,7 +143,8 @@ impl Ledger {
 
     /// Iterates over the notifications whose problem lasts, the oldest first.
     pub fn open_notifications(&self) -> impl Iterator<Item = &Notification> {
-        self.notifications().filter(|it| it.resolved.is_none())
+        self.notifications()
+            .filter(|notification| notification.resolved.is_none())
     }
 
     /// Returns a notification.

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 /// The result of a command. A refusal changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Done.
     Done,
     /// The requested state already held.
     NoOp,
@@ -54,7 +53,9 @@ impl Outcome {
             Self::Refused(fault) => Self::Refused(map(fault)),
             Self::Leases(leases) => Self::Leases(leases.iter().map(lease).collect()),
             Self::Reports(reports) => Self::Reports(reports.iter().map(report).collect()),
-            Self::Batch(parts) => Self::Batch(parts.iter().map(|it| it.map_faults(map)).collect()),
+            Self::Batch(parts) => {
+                Self::Batch(parts.iter().map(|part| part.map_faults(map)).collect())
+            }
             Self::Done | Self::NoOp | Self::Job { .. } | Self::State(_) => self.clone(),
         }
     }

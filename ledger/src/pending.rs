@@ -156,11 +156,8 @@ pub(crate) enum LeasableTasks {
     Idle,
     /// The plans.
     Plans,
-    /// The spans.
     Spans,
-    /// The finishes.
     Finishes,
-    /// The reverts.
     Reverts,
 }
 

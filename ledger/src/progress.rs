@@ -12,9 +12,7 @@ use crate::queries::segment_of;
 /// The progress of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobProgress {
-    /// Its state.
     pub state: JobState,
-    /// Its phase.
     pub phase: Phase,
     /// Its progress in millionths. It never decreases, and reaches a million exactly when the job
     /// succeeds.

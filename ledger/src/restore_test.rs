@@ -43,7 +43,6 @@ pub struct RestoreTestResult {
 /// A summary of a restore test's job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestedRestore {
-    /// The job.
     pub job: JobId,
     /// The time from the job's start to its end.
     pub duration: Millis,

@@ -25,7 +25,6 @@ const MAX_DOUBLINGS: u32 = 6;
 /// A schedule of fulls, or of their incrementals.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleRecord {
-    /// Its id.
     pub id: ScheduleId,
     /// Its user-visible name.
     pub label: String,

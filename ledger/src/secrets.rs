@@ -48,8 +48,11 @@ impl Ledger {
         let credential = |address: &str| SealPurpose::Credential(address.to_owned());
         let password = |member: &MemberRecord| credential(&member.address);
 
-        let members = self.sources.values_mut().flat_map(|it| &mut it.members);
-        for member in members.chain(self.former_holds.values_mut().map(|it| &mut it.member)) {
+        let members = self
+            .sources
+            .values_mut()
+            .flat_map(|source| &mut source.members);
+        for member in members.chain(self.former_holds.values_mut().map(|hold| &mut hold.member)) {
             visit(password(member), member.secret.as_mut());
         }
         for (name, connection) in &mut self.connections {
@@ -66,7 +69,7 @@ impl Ledger {
             let template = Arc::make_mut(&mut schedule.template);
             let uris = template.access.sealed.as_mut();
             visit(credential(&template.collection), uris);
-            let former = schedule.former_keys.iter_mut().map(|it| &mut it.keys);
+            let former = schedule.former_keys.iter_mut().map(|key| &mut key.keys);
             for keys in former.chain([&mut template.keys]).flatten() {
                 visit(SealPurpose::ScheduleKeys, Some(&mut keys.sealed));
             }
@@ -95,7 +98,10 @@ impl Job {
         let of_spans = segments.flat_map(|segment| {
             let starts = (0..segment.len()).filter_map(|slot| segment.start(slot));
             let checkpoints = segment.active().flat_map(|(_, span)| {
-                let entries = span.entries.iter().flat_map(|it| [&it.from, &it.to]);
+                let entries = span
+                    .entries
+                    .iter()
+                    .flat_map(|entry| [&entry.from, &entry.to]);
                 entries.chain([&span.frontier])
             });
             starts.chain(checkpoints.cloned())

@@ -12,11 +12,9 @@ use serde::{Deserialize, Serialize};
 /// A registered worker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerRecord {
-    /// Its id.
     pub id: WorkerId,
     /// The incarnation of its process; [`Incarnation::NONE`] if it is missing.
     pub incarnation: Incarnation,
-    /// Its locality.
     pub locality: Locality,
     /// Its maximum number of concurrent tasks.
     pub slots: u32,

@@ -1,8 +1,11 @@
 //! The wire protocol: generated messages and services, conversions to and from [`holdfast_types`],
 //! and the transport that carries gRPC over a real or simulated [`holdfast_env::Net`].
 
+#![warn(missing_docs)]
+
 mod convert;
 mod fault;
+mod fields;
 mod json;
 mod peer;
 #[cfg(test)]
@@ -15,6 +18,7 @@ pub use convert::{
     planned_to_wire, sealed_to_wire, to_json, wire_to_sealed,
 };
 pub use fault::{CallKind, fault_to_status, fault_to_wire, status_to_fault, wire_to_fault};
+pub use fields::{RestorableTimes, parse_instant};
 pub use peer::{NodesOnly, Peer};
 pub use transport::{ChannelOptions, IncomingSocket, channel, incoming};
 

@@ -71,7 +71,6 @@ pub(crate) enum ForwardReply {
     Outcomes(Vec<Result<Bytes, Fault>>),
     /// A log index.
     Index(u64),
-    /// Done.
     Done,
     /// The node's status report.
     Report(NodeReport),

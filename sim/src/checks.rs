@@ -10,7 +10,6 @@ use crate::outcome::Failure;
 /// One running coordinator, as the driver sees it between two turns.
 #[derive(Debug)]
 pub(crate) struct CoordinatorSample {
-    /// Its host.
     pub(crate) host: String,
     /// The host's incarnation, which increases with every crash.
     pub(crate) life: u64,

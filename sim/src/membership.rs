@@ -66,7 +66,11 @@ impl MembershipOperator {
 
     async fn change(&mut self, next: &mut u64, last: u64) -> Result<(), Fault> {
         let status = self.client.cluster_status().await?;
-        let members: Vec<u64> = status.coordinators.iter().map(|it| it.node).collect();
+        let members: Vec<u64> = status
+            .coordinators
+            .iter()
+            .map(|coordinator| coordinator.node)
+            .collect();
         if members.contains(next) {
             // An earlier request lost its response, or was only partly applied.
             let voter = |it: &v1::Coordinator| it.node == *next && it.voter;

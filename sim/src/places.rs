@@ -56,7 +56,6 @@ pub(crate) fn coordinator(node: u64) -> String {
     format!("coord-{node}")
 }
 
-/// The address of a coordinator.
 pub(crate) fn coordinator_address(node: u64) -> String {
     format!("{}:{COORDINATOR_PORT}", coordinator(node))
 }

@@ -103,8 +103,8 @@ impl LogPromises {
     /// one.
     pub(crate) fn restorable(&self, collection: &str) -> Vec<(String, Timestamp)> {
         let common = |chain: &ChainPromise| {
-            let from = chain.members.values().map(|it| it.from).max()?;
-            let until = chain.members.values().map(|it| it.until).min()?;
+            let from = chain.members.values().map(|member| member.from).max()?;
+            let until = chain.members.values().map(|member| member.until).min()?;
             let is_common = from < until && chain.members.len() == chain.member_count;
             is_common.then(|| (chain.full.clone(), until))
         };

@@ -261,7 +261,8 @@ impl Script {
         request.roles.push(role("operator", ""));
         for (source, collections) in sources {
             request.roles.push(role("admin", source));
-            let further = (collections.iter()).flat_map(|it| self.config.further_stores(it));
+            let further =
+                (collections.iter()).flat_map(|collection| self.config.further_stores(collection));
             for prefix in further.chain(collections.iter().map(ToString::to_string)) {
                 let source = source.to_owned();
                 let store = v1::AllowedStore { prefix, source };

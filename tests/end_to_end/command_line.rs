@@ -53,7 +53,10 @@ impl Cli {
         }
         // A followed job prints its own lines before the error.
         assert!(
-            output.stderr.lines().any(|it| it.starts_with("error: ")),
+            output
+                .stderr
+                .lines()
+                .any(|line| line.starts_with("error: ")),
             "{line}: {}",
             output.stderr
         );

@@ -43,7 +43,7 @@ fn findings(output: &Output, level: &str) -> Vec<String> {
     let findings = members
         .iter()
         .flat_map(|member| member["check"]["findings"].as_array().expect("findings"));
-    let found = findings.filter(|it| it["level"] == level);
+    let found = findings.filter(|finding| finding["level"] == level);
     found
         .map(|it| it["object"].as_str().unwrap_or_default().to_owned())
         .collect()
@@ -62,7 +62,7 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
     // Restoring a single database restores no roles.
     let output = run(&[&named[..], &["--dry-run"]].concat());
     assert_eq!(output.code, 4, "{}\n{}", output.stdout, output.stderr);
-    let first = output.stdout.lines().find(|it| it.contains("REFUSED"));
+    let first = output.stdout.lines().find(|line| line.contains("REFUSED"));
     let first = first.expect("what stands in the way");
     assert!(
         first.contains("orders") && first.contains("skip_missing_roles"),

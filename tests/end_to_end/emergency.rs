@@ -45,7 +45,10 @@ fn ok(output: &Output) {
 
 /// Returns the name under which a table was restored next to the live one.
 fn new_name(output: &Output) -> &str {
-    let line = output.stdout.lines().find(|it| it.starts_with("restored:"));
+    let line = output
+        .stdout
+        .lines()
+        .find(|line| line.starts_with("restored:"));
     let (_, name) = line.and_then(|it| it.split_once(" as ")).expect("a name");
     name.split(':').next().unwrap_or_default()
 }
@@ -91,7 +94,10 @@ fn one_command_without_a_cluster() {
     ok(&output);
     let name = new_name(&output);
     assert!(name.starts_with("shop.public.orders_20"), "{name}");
-    let mut lines = output.stderr.lines().filter(|it| it.starts_with("next: "));
+    let mut lines = output
+        .stderr
+        .lines()
+        .filter(|line| line.starts_with("next: "));
     let copy = lines.find_map(|line| line.find("INSERT INTO ").and_then(|at| line.get(at..)));
     server.psql("shop", copy.expect("a statement"));
     let lost = "SELECT count(*) FROM orders WHERE status = 'lost'";

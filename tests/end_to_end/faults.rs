@@ -173,7 +173,11 @@ async fn a_coordinator_with_a_damaged_log_stays_down_and_is_replaced() {
         cluster.client().add_member(request.clone()).await.ok()
     })
     .await;
-    let voters: Vec<u64> = members.coordinators.iter().map(|it| it.node).collect();
+    let voters: Vec<u64> = members
+        .coordinators
+        .iter()
+        .map(|coordinator| coordinator.node)
+        .collect();
     assert!(
         voters.contains(&4) && !voters.contains(&(victim as u64 + 1)),
         "{voters:?}"

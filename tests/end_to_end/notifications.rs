@@ -73,7 +73,11 @@ async fn create_schedule(cluster: &Cluster) -> u64 {
 }
 
 fn logs(cluster: &Cluster) -> String {
-    cluster.coordinators.iter().map(|it| it.log()).collect()
+    cluster
+        .coordinators
+        .iter()
+        .map(|coordinator| coordinator.log())
+        .collect()
 }
 
 /// Checks that a webhook has accepted one firing and one resolved message of the same notification.

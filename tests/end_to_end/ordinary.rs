@@ -97,7 +97,7 @@ fn every_file_says_what_it_needs() {
     for Database { name, needs, .. } in databases() {
         let plain = |word: &String| {
             word.chars()
-                .all(|it| it.is_alphanumeric() || "_-".contains(it))
+                .all(|letter| letter.is_alphanumeric() || "_-".contains(letter))
         };
         assert!(needs.iter().all(plain), "{name}: {needs:?}");
     }

@@ -204,7 +204,7 @@ async fn a_chain_is_compacted_under_kills_and_expires_whole() {
     let kinds: Vec<_> = chain
         .layers
         .iter()
-        .map(|it| it.backup_type.as_str())
+        .map(|layer| layer.backup_type.as_str())
         .collect();
     let plain_one = "incremental";
     assert_eq!(

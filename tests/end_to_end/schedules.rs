@@ -65,7 +65,10 @@ impl World {
 
     async fn schedule(&self, id: u64) -> Option<v1::Schedule> {
         let listed = self.cluster.client().list_schedules().await.ok()?;
-        listed.schedules.into_iter().find(|it| it.id == id)
+        listed
+            .schedules
+            .into_iter()
+            .find(|schedule| schedule.id == id)
     }
 
     async fn control(&self, schedule: u64, verb: &str) -> v1::ControlScheduleResponse {

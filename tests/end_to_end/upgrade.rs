@@ -1,6 +1,6 @@
 //! Replaces the processes of one release with those of another while jobs run.
 //!
-//! `cargo xtask upgrade` starts the cluster with the last release, whose binary is in
+//! `cargo xtask upgrade` starts the cluster with a release, whose binary is in
 //! `HOLDFAST_RELEASED_BIN`. Without that variable, every process uses the current build and is only
 //! restarted.
 
@@ -137,7 +137,10 @@ impl World {
         let client = self.client_of(index);
         eventually("a coordinator has caught up", || async {
             let status = client.cluster_status().await.ok()?;
-            let leader = status.coordinators.iter().find(|it| it.leader)?;
+            let leader = status
+                .coordinators
+                .iter()
+                .find(|coordinator| coordinator.leader)?;
             // The leader's index is unknown until the leader responds.
             let index = leader.matched_index;
             (index > 0 && status.applied_index + MAX_LOG_LAG >= index).then_some(())
@@ -199,8 +202,7 @@ impl World {
         assert!(self.refuses_plaintext(0).await);
     }
 
-    /// Returns a request to change the schedule's execution locality, which earlier releases do not
-    /// support.
+    /// Returns a request to change the schedule's execution locality, which 0.1.0 does not support.
     fn new_change(&self) -> v1::AlterScheduleRequest {
         v1::AlterScheduleRequest {
             schedule: self.schedule,
@@ -228,6 +230,11 @@ impl World {
     }
 }
 
+fn read_version(binary: &Path) -> String {
+    let output = std::process::Command::new(binary).arg("--version").output();
+    String::from_utf8_lossy(&output.expect("the binary runs").stdout).into_owned()
+}
+
 fn target(database: &str) -> Option<v1::Target> {
     Some(v1::Target {
         databases: vec![database.to_owned()],
@@ -241,6 +248,7 @@ async fn jobs_go_on_while_every_process_is_replaced() {
     let released = std::env::var_os("HOLDFAST_RELEASED_BIN").map(PathBuf::from);
     let is_upgrade = released.is_some();
     let before = released.unwrap_or_else(|| today.clone());
+    let is_from_first_release = read_version(&before).contains("0.1.0");
     let rate = if is_upgrade {
         ARCHIVE_RATE
     } else {
@@ -260,7 +268,7 @@ async fn jobs_go_on_while_every_process_is_replaced() {
         if is_upgrade {
             world.write_and_back_up().await;
         }
-        if is_upgrade && index == 1 {
+        if is_from_first_release && index == 1 {
             let refused = world.client_of(0).alter_schedule(world.new_change()).await;
             let fault = refused.expect_err("coordinator 3 does not know it");
             assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
@@ -268,7 +276,8 @@ async fn jobs_go_on_while_every_process_is_replaced() {
         }
     }
     if is_upgrade {
-        assert!(!world.refuses_plaintext(0).await, "the workers need it");
+        let allows_plaintext = !world.refuses_plaintext(0).await;
+        assert_eq!(allows_plaintext, is_from_first_release);
         eventually(
             "it is told that the workers are of another release",
             || async {
@@ -300,5 +309,6 @@ async fn jobs_go_on_while_every_process_is_replaced() {
         (world.cluster.command(&["health"]).code == 0).then_some(())
     })
     .await;
-    world.assert_only_tls(is_upgrade.then_some(&before)).await;
+    let without_tls = is_from_first_release.then_some(before.as_path());
+    world.assert_only_tls(without_tls).await;
 }

@@ -298,7 +298,7 @@ async fn a_followed_store_is_restored_exactly_although_its_workers_are_killed() 
     writers.stop().await;
     // Positions have the same number of digits, so they compare as text.
     let end = world.accounts.now().await;
-    let has_end = |job: &v1::Job| job.followed.iter().all(|it| it.position > end);
+    let has_end = |job: &v1::Job| job.followed.iter().all(|database| database.position > end);
     let what = "the log has every transfer";
     world.cluster.until(follower.id, what, has_end).await;
     for (number, at) in instants.iter().enumerate() {

@@ -1,7 +1,7 @@
 //! A benchmark's cluster: real processes on loopback, in a directory that is removed afterwards.
 
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, JobState};
 use std::path::Path;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -235,7 +235,7 @@ pub(super) async fn succeeded(
     job: u64,
 ) -> Result<v1::Job, Fault> {
     match follow(context, api, job, WaitCondition::Ended).await? {
-        Some(job) if job.state == "succeeded" => Ok(job),
+        Some(job) if job.is_in(JobState::Succeeded) => Ok(job),
         Some(job) => {
             let why = job.error.map(|fault| fault.message).unwrap_or_default();
             Err(Fault::internal(format!(

@@ -211,7 +211,7 @@ impl KeyFile {
         let mut file = Self::of_first(first.clone());
         match last_line {
             Some((cluster, revision)) => (file.cluster, file.revision) = (*cluster, revision),
-            None if keys.len() == 1 && !text.lines().any(|it| it.starts_with("current")) => {}
+            None if keys.len() == 1 && !text.lines().any(|line| line.starts_with("current")) => {}
             None => return Err("its last line, which begins with `cluster`, is missing".to_owned()),
         }
         Ok(Self {

@@ -269,7 +269,7 @@ impl ExclusionPatterns {
     #[must_use]
     pub fn has_schema(&self, database: &str, schema: &str) -> bool {
         let name = [database, schema];
-        self.schemas.iter().any(|it| it.matches(&name))
+        self.schemas.iter().any(|schema| schema.matches(&name))
     }
 
     /// Returns whether a table is excluded directly or through its schema, ignoring database
@@ -277,7 +277,7 @@ impl ExclusionPatterns {
     #[must_use]
     pub fn has_table(&self, database: &str, schema: &str, table: &str) -> bool {
         let name = [database, schema, table];
-        self.tables.iter().any(|it| it.matches(&name)) || self.has_schema(database, schema)
+        self.tables.iter().any(|table| table.matches(&name)) || self.has_schema(database, schema)
     }
 }
 

@@ -5,7 +5,7 @@
 //! Every number that crosses a crate boundary is a newtype, so that a job id cannot be passed as an
 //! epoch, or bytes as rows.
 
-#![warn(missing_debug_implementations)]
+#![warn(missing_debug_implementations, missing_docs)]
 
 mod access;
 pub mod added;
@@ -17,6 +17,7 @@ mod end_point;
 mod error;
 pub mod fail_point;
 mod findings;
+mod hint;
 mod ids;
 mod interval;
 mod job;
@@ -61,6 +62,7 @@ pub use digest::{Digest, Hasher};
 pub use end_point::EndPointHash;
 pub use error::{ErrorCode, Fault};
 pub use findings::Findings;
+pub use hint::{HintAction, HintCommand, HintPart, split_hint};
 pub use ids::{
     ChannelName, ClusterId, ConnectionName, Epoch, HoldId, Incarnation, JobId, MemberName, NodeId,
     RelationId, RequestKey, ScheduleId, SourceName, TaskId, TokenName, WorkerId,

@@ -233,7 +233,11 @@ impl JobOption {
                 _ => {}
             },
             Field::Patterns(field) => {
-                *field(options) = values.iter().filter(|it| !it.is_empty()).cloned().collect();
+                *field(options) = values
+                    .iter()
+                    .filter(|value| !value.is_empty())
+                    .cloned()
+                    .collect();
                 options.exclude.read()?;
             }
             Field::Duration(field) => {
@@ -254,7 +258,7 @@ impl JobOption {
     fn sql(&self, values: &[String]) -> String {
         let quoted = values
             .iter()
-            .map(|it| format!("'{}'", it.replace('\'', "''")));
+            .map(|value| format!("'{}'", value.replace('\'', "''")));
         let (name, quoted) = (self.name, quoted.collect::<Vec<_>>().join(", "));
         match self.kind() {
             ValueKind::Bool { default: false } => name.to_owned(),

@@ -118,7 +118,7 @@ impl SourceKind {
     pub fn of_addresses(addresses: &[&str]) -> Self {
         let fits = |kind: &Self| {
             let mut schemes = kind.descriptor().address.schemes().iter();
-            schemes.any(|scheme| addresses.iter().any(|it| it.starts_with(scheme)))
+            schemes.any(|scheme| addresses.iter().any(|address| address.starts_with(scheme)))
         };
         Self::ALL.into_iter().find(fits).unwrap_or(Self::Mvcc)
     }

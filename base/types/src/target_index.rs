@@ -50,7 +50,8 @@ impl<'a> TargetIndex<'a> {
         let dots = table.match_indices('.');
         let beginnings = dots.filter_map(|(dot, _)| table.get(..=dot));
         let mut beginnings = std::iter::once("").chain(beginnings);
-        !self.prefixes.is_empty() && beginnings.any(|it| self.prefixes.contains(&(database, it)))
+        !self.prefixes.is_empty()
+            && beginnings.any(|beginning| self.prefixes.contains(&(database, beginning)))
     }
 }
 

@@ -77,7 +77,8 @@ impl<const RESTORE: bool, const ALTER: bool> Args for OptionArgs<RESTORE, ALTER>
 
 impl<const RESTORE: bool, const ALTER: bool> FromArgMatches for OptionArgs<RESTORE, ALTER> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = Self::options().filter_map(|it| Some((it, Self::values(it, matches)?)));
+        let given =
+            Self::options().filter_map(|option| Some((option, Self::values(option, matches)?)));
         let wire = v1::JobOptions::of(given);
         match wire.clone().unwrap_or_default().read() {
             Ok(parsed) => Ok(Self { wire, parsed }),

@@ -199,7 +199,9 @@ mod tests {
             all.build();
             let schedule = all.find_subcommand("schedule").expect("a command");
             let command = schedule.find_subcommand(name).expect(name);
-            let options = command.get_arguments().filter_map(|it| it.get_long());
+            let options = command
+                .get_arguments()
+                .filter_map(|argument| argument.get_long());
             options.map(str::to_owned).collect()
         };
         let (create, alter) = (options("create"), options("alter"));

@@ -15,7 +15,7 @@ use crate::args::{
 };
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::follow::{follow_to_end, report_stored, state_of};
+use crate::follow::{follow_to_end, report_stored};
 use crate::keys;
 use crate::local_cluster::LocalCluster;
 use crate::one_shot::{OneShot, OpenServer, read_server};
@@ -271,7 +271,7 @@ async fn back_up(
     let Some(job) = job else {
         return Ok(Exit::Interrupted);
     };
-    let stored = match state_of(&job) {
+    let stored = match job.state() {
         Some(JobState::Succeeded) => {
             let line = restore.of(one_shot.cluster().api(), &job).await;
             Some(StoredView::new(&job, location, line))

@@ -128,7 +128,7 @@ fn check_ready(
 /// Describes what still needs the old and retired keys of the file.
 fn old_needs(file: &KeyFile, cluster: &v1::ClusterKeys) -> Option<String> {
     let keys = file.keys();
-    let is_old = |id: &str| keys.iter().any(|it| it.0 >= KeyState::Old && it.1 == id);
+    let is_old = |id: &str| keys.iter().any(|key| key.0 >= KeyState::Old && key.1 == id);
     let needs = cluster.needs.iter().filter(|need| is_old(&need.key));
     let needs: Vec<String> = needs.map(describe).collect();
     (!needs.is_empty()).then(|| needs.join("; "))
@@ -236,7 +236,9 @@ fn show(
 impl KeyFileView {
     fn text(&self) -> String {
         let keys = self.keys.iter();
-        let keys: Vec<_> = keys.map(|it| format!("{} {}", it.state, it.id)).collect();
+        let keys: Vec<_> = keys
+            .map(|key| format!("{} {}", key.state, key.id))
+            .collect();
         let (path, revision) = (&self.key_file, self.revision);
         let mut lines = vec![format!("{path}, revision {revision}: {}", keys.join(", "))];
         if let Some(cluster) = &self.cluster {
@@ -246,8 +248,8 @@ impl KeyFileView {
                 table.row([
                     process.clone(),
                     (file.as_ref()).map_or("no answer".to_owned(), |it| it.revision.to_string()),
-                    keys.map(|it| it.0.clone()).unwrap_or_default(),
-                    keys.map(|it| it.1.join(", ")).unwrap_or_default(),
+                    keys.map(|key| key.0.clone()).unwrap_or_default(),
+                    keys.map(|key| key.1.join(", ")).unwrap_or_default(),
                 ]);
             }
             lines.push(format!("\n{table}\n"));

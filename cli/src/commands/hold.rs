@@ -35,12 +35,15 @@ pub(super) async fn note_unscheduled(context: &Context, api: &dyn ControlApi, so
     let (Ok(status), Ok(listed)) = (api.cluster_status().await, api.list_schedules().await) else {
         return;
     };
-    if listed.schedules.iter().any(|it| it.source == source) {
+    if listed
+        .schedules
+        .iter()
+        .any(|schedule| schedule.source == source)
+    {
         return;
     }
-    let is_kept = |hold: &&v1::Hold| {
-        hold.source == source && !hold.chain.is_empty() && hold.state == "active"
-    };
+    let is_kept =
+        |hold: &&v1::Hold| hold.source == source && !hold.chain.is_empty() && !hold.is_releasing();
     for hold in status.holds.iter().filter(is_kept) {
         context.output.note(format!(
             "source {source} keeps its log for incrementals of the chain {}, and no schedule takes them; to end that: holdfast hold drop {}",

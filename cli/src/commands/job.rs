@@ -7,7 +7,7 @@ use holdfast_types::{Fault, JobState};
 use crate::args::JobCommand;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::follow::{WaitCondition, detached, exit_of, follow, follow_to_end, report, state_of};
+use crate::follow::{WaitCondition, detached, exit_of, follow, follow_to_end, report};
 use crate::views::{ControlledView, JobView, JobsView};
 
 pub(super) async fn run(context: &Context, command: JobCommand) -> Result<Exit, Fault> {
@@ -89,7 +89,7 @@ async fn lines(context: &Context, api: &GrpcClient, job: u64) -> Result<Exit, Fa
     let mut stream = api.watch_job(job).await?;
     let mut exit = Exit::Failed;
     while let Some(job) = stream.next().await.transpose()? {
-        exit = match state_of(&job) {
+        exit = match job.state() {
             Some(JobState::Succeeded) => exit_of(&job),
             _ => Exit::Failed,
         };

@@ -129,7 +129,10 @@ async fn warn_of_broken_promise(
     api: &dyn ControlApi,
     schedules: &[v1::Schedule],
 ) {
-    let Some(schedule) = schedules.iter().find(|it| has_recovery_point(it)) else {
+    let Some(schedule) = schedules
+        .iter()
+        .find(|schedule| has_recovery_point(schedule))
+    else {
         return;
     };
     let checking = api.check_source(v1::CheckSourceRequest {

@@ -34,7 +34,9 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
             let mut members = read_source_members(context, &source)?;
             if clear_passwords {
                 // PGPASSWORD may be set for another purpose.
-                members.iter_mut().for_each(|it| it.server.password = None)
+                members
+                    .iter_mut()
+                    .for_each(|member| member.server.password = None)
             } else {
                 keep_passwords(context, &api, &source.name, &mut members).await?
             }

@@ -14,7 +14,6 @@ use super::world::{LOCALITIES, SOURCE, World};
 use super::wrong;
 use crate::args::DemoArgs;
 use crate::context::Context;
-use crate::follow::state_of;
 
 /// Small parts and spans, so that the demo's small data set produces many checkpoints.
 const SETTINGS: [(&str, u64); 3] = [
@@ -134,7 +133,7 @@ impl DemoScript<'_> {
         let watching = async {
             let mut stream = self.api.watch_job(job).await?;
             while let Some(now) = stream.next().await.transpose()? {
-                let ended = state_of(&now).is_some_and(JobState::is_terminal);
+                let ended = now.has_ended();
                 if wanted(&now) || now.state == JobState::Succeeded.as_str() {
                     return Ok(now);
                 }

@@ -1,41 +1,29 @@
-//! Rewrites the option names in error hints as command line flags.
+//! Words a hint for the command line.
 
 use clap::{Command, CommandFactory};
+use holdfast_types::{HintPart, split_hint};
 
 use crate::args::Cli;
 
-/// Rewrites a hint for the command line. Option names in SQL form (`into_db`) become flags
-/// (`--into-db`).
+/// Returns a hint with flags (`--into-db`) for its options (`into_db`).
 pub(super) fn in_flags(hint: &str) -> String {
-    let is_name = |letter: char| letter.is_ascii_lowercase() || letter == '_';
     let command = Cli::command();
-    let mut text = String::with_capacity(hint.len());
-    let mut rest = hint;
-    while let Some(start) = rest.find(is_name) {
-        let (before, after) = rest.split_at(start);
-        let end = after.find(|letter: char| !is_name(letter));
-        let (word, after) = after.split_at(end.unwrap_or(after.len()));
-        // Ignore parts of longer words.
-        let is_whole =
-            !before.ends_with(char::is_alphanumeric) && !after.starts_with(char::is_alphanumeric);
-        let flag = word.replace('_', "-");
-        text += before;
-        if is_whole && flag != word && has_flag(&command, &flag) {
-            text += "--";
-            text += &flag;
-        } else {
-            text += word;
+    let word = |part: HintPart<'_>| match &part {
+        HintPart::Option { name, .. } if has_flag(&command, &name.replace('_', "-")) => {
+            format!("--{}", name.replace('_', "-"))
         }
-        rest = after;
-    }
-    text + rest
+        _ => part.written().to_owned(),
+    };
+    split_hint(hint).map(word).collect()
 }
 
 fn has_flag(command: &Command, flag: &str) -> bool {
     command
         .get_arguments()
-        .any(|it| it.get_long() == Some(flag))
-        || command.get_subcommands().any(|it| has_flag(it, flag))
+        .any(|argument| argument.get_long() == Some(flag))
+        || command
+            .get_subcommands()
+            .any(|subcommand| has_flag(subcommand, flag))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! state changes.
 
 use holdfast_client::v1::{Job, TaskStep};
-use holdfast_types::ByteCount;
+use holdfast_types::{ByteCount, JobState};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;
 
@@ -74,14 +74,13 @@ impl ProgressDisplay {
 pub(crate) fn state_text(job: &Job) -> String {
     let mut text = job.state.clone();
     let waits = job.waiting.contains(&job.running_status);
-    if job.state == "running" && !job.running_status.is_empty() && !waits {
+    if job.is_in(JobState::Running) && !job.running_status.is_empty() && !waits {
         text = format!("{text}, {}", job.running_status);
     }
     if !job.pause_reason.is_empty() {
         text = format!("{text} ({})", job.pause_reason);
     }
-    if let Some(why) = job.waiting.first() {
-        let why = why.strip_prefix("waiting for ").unwrap_or(why);
+    if let Some(why) = job.wait_causes().next() {
         text = format!("{text}, waiting: {why}");
     }
     text

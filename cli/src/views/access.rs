@@ -6,7 +6,9 @@ use super::{nonzero, sheet};
 use crate::output::Table;
 
 fn roles_text(roles: &[v1::RoleGrant]) -> String {
-    let roles = roles.iter().map(|it| describe_role(&it.role, &it.source));
+    let roles = roles
+        .iter()
+        .map(|role| describe_role(&role.role, &role.source));
     roles.collect::<Vec<_>>().join(", ")
 }
 

@@ -307,7 +307,7 @@ SUBDIR                END                   LAYERS  EXPIRES  REASON
         let text = view(&chains).text();
         let ends: Vec<_> = text
             .lines()
-            .filter_map(|it| it.rsplit("  ").next())
+            .filter_map(|line| line.rsplit("  ").next())
             .collect();
         assert_eq!(ends, ["DESCRIPTION", "-", "before v2"]);
         let json = serde_json::json!(view(&chains));

@@ -116,7 +116,10 @@ T1         m       shop      s.t         T2                altered
             ..v1::FollowedDatabase::default()
         }]);
         assert!(text.contains("1.3 s"), "{text}");
-        let gaps: Vec<&str> = text.lines().filter(|it| it.starts_with("gap")).collect();
+        let gaps: Vec<&str> = text
+            .lines()
+            .filter(|line| line.starts_with("gap"))
+            .collect();
         assert!(gaps[0].ends_with("after T (no key)"), "{text}");
         assert_eq!(gaps[1..], ["gap: shop: 2 more objects"]);
         assert_eq!(followed_text(&[]), "");

@@ -28,7 +28,9 @@ impl ProtectionView {
                 return vec![Self::new(&source.name, v1::Protection::default(), now)];
             }
             let parts = source.protection.iter().cloned();
-            parts.map(|it| Self::new(&source.name, it, now)).collect()
+            parts
+                .map(|part| Self::new(&source.name, part, now))
+                .collect()
         };
         sources.iter().flat_map(of_source).collect()
     }
@@ -154,7 +156,7 @@ impl HealthView {
         let others = self
             .problems
             .iter()
-            .map(|it| format!("{}{}", it.what, it.since()));
+            .map(|problem| format!("{}{}", problem.what, problem.since()));
         let others: Vec<String> = others.collect();
         let line = format!(
             "HOLDFAST {} - {}",

@@ -1,9 +1,8 @@
 //! Jobs.
 
 use holdfast_client::{Zone, v1};
-use holdfast_types::{ByteCount, NEXT_STEP};
+use holdfast_types::{ByteCount, JobKind, JobState};
 use serde::Serialize;
-use std::collections::BTreeSet;
 
 use super::follow_job::followed_text;
 use super::hold::standings_table;
@@ -122,7 +121,7 @@ impl JobView {
         for chain in &self.job.expired {
             text.push_str(&format!("\nremoved {}\n", expired_text(chain)));
         }
-        let notes = self.notes_text();
+        let notes = [self.notes_text(), self.next_steps_text()].concat();
         if !notes.is_empty() {
             text.push_str(&format!("\n{}\n", notes.join("\n")));
         }
@@ -138,21 +137,15 @@ impl JobView {
         text.trim_end().to_owned()
     }
 
-    /// Returns one line for each note and each suggested next step, excluding the problems.
+    /// Returns one line for each suggested next step.
+    pub(crate) fn next_steps_text(&self) -> Vec<String> {
+        let steps = self.job.next_steps();
+        steps.map(|step| format!("next: {step}")).collect()
+    }
+
+    /// Returns one line for each note that is no problem.
     pub(crate) fn notes_text(&self) -> Vec<String> {
-        let problems: BTreeSet<&String> = self.job.problems.iter().collect();
-        let notes = self
-            .job
-            .notes
-            .iter()
-            .filter(|note| !problems.contains(note));
-        let notes = notes.map(|note| {
-            if note.starts_with(NEXT_STEP) {
-                note.clone()
-            } else {
-                format!("note: {note}")
-            }
-        });
+        let notes = self.job.plain_notes().map(|note| format!("note: {note}"));
         let more = self
             .job
             .notes_left_out
@@ -188,7 +181,9 @@ impl JobView {
         );
         let more = match &self.stored {
             Some(stored) => stored.text(),
-            None if self.job.kind == "RESTORE" && self.job.state == "succeeded" => {
+            None if self.job.kind() == Some(JobKind::Restore)
+                && self.job.is_in(JobState::Succeeded) =>
+            {
                 let (names, total) = (&self.job.restored, self.job.restored_total);
                 let as_of = &self.job.as_of;
                 restored_objects::text(names, total, self.job.rows, as_of, &Zone::of_machine())
@@ -218,7 +213,7 @@ impl JobView {
             self.job.running_status.as_str(),
             self.job.pause_reason.as_str(),
         ) {
-            _ if self.job.state == "succeeded" && problems > 0 => {
+            _ if self.job.is_in(JobState::Succeeded) && problems > 0 => {
                 let count = if problems == 1 {
                     "a problem"
                 } else {
@@ -226,7 +221,7 @@ impl JobView {
                 };
                 format!("{} with {count}", self.job.state)
             }
-            (status, "") if self.job.state == "running" && !status.is_empty() => {
+            (status, "") if self.job.is_in(JobState::Running) && !status.is_empty() => {
                 // The reason for the wait has its own line.
                 let waits = self.job.waiting.contains(&self.job.running_status);
                 let status = if waits { "waiting" } else { status };
@@ -238,9 +233,7 @@ impl JobView {
     }
 
     fn waiting_text(&self) -> String {
-        let whys = self.job.waiting.iter();
-        let whys = whys.map(|why| why.strip_prefix("waiting for ").unwrap_or(why));
-        whys.collect::<Vec<_>>().join("; ")
+        self.job.wait_causes().collect::<Vec<_>>().join("; ")
     }
 
     fn progress_text(&self) -> String {

@@ -95,7 +95,10 @@ impl SourcesView {
         if table.is_empty() {
             return "no sources: register one with `holdfast source add`".to_owned();
         }
-        let holds = self.sources.iter().filter_map(|it| it.holds.as_deref());
+        let holds = self
+            .sources
+            .iter()
+            .filter_map(|source| source.holds.as_deref());
         let standings: Vec<_> = holds
             .map(all_standings_table)
             .filter(|standings| !standings.is_empty())

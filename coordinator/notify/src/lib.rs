@@ -91,7 +91,9 @@ impl NetworkTransport {
 impl Transport for NetworkTransport {
     async fn send(&self, to: &Destination, messages: &[Message]) -> Result<(), Fault> {
         // Somebody waits for a test, and wants to know how the receiver responds now.
-        let is_test = messages.iter().all(|it| it.status == Status::Test);
+        let is_test = messages
+            .iter()
+            .all(|message| message.status == Status::Test);
         if is_test {
             self.pauses.end(to);
         }

@@ -306,7 +306,7 @@ mod tests {
         assert_eq!(pending.entries.len(), 17);
         assert_eq!(pending.entries[0].count, 10);
         assert_eq!(
-            pending.entries.iter().map(|it| it.count).sum::<u64>(),
+            pending.entries.iter().map(|entry| entry.count).sum::<u64>(),
             10_000
         );
         pending.add(entry(AuditResult::Denied, 7));

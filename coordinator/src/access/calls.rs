@@ -168,10 +168,15 @@ impl ControlApi for Guard {
         if !rights.is_admin() {
             let stores = self.core().replica.read(|ledger| {
                 let stores = ledger.allowed_stores().cloned();
-                Vec::from_iter(stores.filter(|it| rights.sees_scope(it.source.as_ref())))
+                Vec::from_iter(stores.filter(|store| rights.sees_scope(store.source.as_ref())))
             });
-            let is_allowed = |name: &str| stores.iter().any(|it| prefix::uses_connection(it, name));
-            list.connections.retain(|it| is_allowed(&it.name));
+            let is_allowed = |name: &str| {
+                stores
+                    .iter()
+                    .any(|store| prefix::uses_connection(store, name))
+            };
+            list.connections
+                .retain(|connection| is_allowed(&connection.name));
         }
         Ok(list)
     }
@@ -259,8 +264,10 @@ impl ControlApi for Guard {
         let (answer, rights) = self.run_for(rule, self.inner.create_schedule(it)).await?;
         // Otherwise the caller would believe in backups that nobody takes.
         let is_hidden = self.core().replica.read(|ledger| {
-            let mut namesakes = ledger.schedules().filter(|it| it.label == label);
-            !namesakes.any(|it| rights.sees(it.template.source.as_str()))
+            let mut namesakes = ledger
+                .schedules()
+                .filter(|schedule| schedule.label == label);
+            !namesakes.any(|namesake| rights.sees(namesake.template.source.as_str()))
         });
         if answer.existed && is_hidden && !rights.is_admin() {
             let message = "a schedule of another source has this label";
@@ -302,7 +309,8 @@ impl ControlApi for Guard {
     async fn list_schedules(&self) -> Result<v1::ListSchedulesResponse, Fault> {
         let rule = Rule::read("ListSchedules", AnyRole);
         let (mut list, rights) = self.run_for(rule, self.inner.list_schedules()).await?;
-        list.schedules.retain(|it| rights.sees(&it.source));
+        list.schedules
+            .retain(|schedule| rights.sees(&schedule.source));
         Ok(list)
     }
 
@@ -385,7 +393,7 @@ impl ControlApi for Guard {
         let roles = it
             .roles
             .iter()
-            .map(|it| format!("{}@{}", it.role, it.source));
+            .map(|role| format!("{}@{}", role.role, role.source));
         let roles = Vec::from_iter(roles.map(|role| role.trim_end_matches('@').to_owned()));
         let rule = Rule::change("CreateToken", ClusterAdmin).with("name", &it.name);
         let rule = rule.with("roles", roles.join(","));

@@ -91,7 +91,7 @@ pub(crate) async fn create_token(
     request: v1::CreateTokenRequest,
 ) -> Result<v1::NewToken, Fault> {
     let grants = request.roles.iter();
-    let grants = grants.map(|it| RoleGrant::parse(&it.role, &it.source));
+    let grants = grants.map(|grant| RoleGrant::parse(&grant.role, &grant.source));
     let grants: BTreeSet<RoleGrant> = grants.collect::<Result<_, _>>()?;
     if grants.is_empty() {
         return Err(Fault::invalid("a token needs a role")
@@ -171,8 +171,12 @@ async fn issue(
 
 pub(crate) fn list_tokens(core: &Core) -> v1::ListTokensResponse {
     let now = core.env.clock.now();
-    let mut tokens: Vec<v1::Token> =
-        (core.replica).read(|ledger| ledger.tokens().map(|it| token_view(it, now)).collect());
+    let mut tokens: Vec<v1::Token> = (core.replica).read(|ledger| {
+        ledger
+            .tokens()
+            .map(|token| token_view(token, now))
+            .collect()
+    });
     tokens.sort_by(|a, b| a.name.cmp(&b.name));
     v1::ListTokensResponse { tokens }
 }

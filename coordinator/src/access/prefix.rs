@@ -144,16 +144,18 @@ pub(super) fn check(
     }
     let prefixes: Vec<String> = core.replica.read(|ledger| {
         let stores = ledger.allowed_stores();
-        let stores = stores.filter(|it| fits(it.source.as_ref().map(SourceName::as_str)));
+        let stores = stores.filter(|store| fits(store.source.as_ref().map(SourceName::as_str)));
         stores.map(|store| store.prefix.clone()).collect()
     });
     let allowed: Vec<ComparableUri> = prefixes
         .iter()
-        .filter_map(|it| ComparableUri::read(it))
+        .filter_map(|prefix| ComparableUri::read(prefix))
         .collect();
     // Jobs and sources show a store by its address, and users paste that back.
     let addresses = LazyCell::new(|| {
-        let stores = prefixes.iter().map(|it| Collection::to_read(core, it, &[]));
+        let stores = prefixes
+            .iter()
+            .map(|prefix| Collection::to_read(core, prefix, &[]));
         Vec::from_iter(stores.filter_map(|store| ComparableUri::read(&store.ok()?.to_string())))
     });
     for uri in uris {

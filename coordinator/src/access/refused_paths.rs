@@ -66,7 +66,7 @@ fn named_paths(ledger: &Ledger, key: &ClusterKey) -> Vec<NamedPath> {
                 directories(location.stores()),
             );
         }
-        let former = schedule.former_keys.iter().map(|it| &it.keys);
+        let former = schedule.former_keys.iter().map(|key| &key.keys);
         let rings = former.chain([&template.keys]).flatten();
         let rings = rings.filter_map(|keys| read_ring(open_schedule_keys(key, keys).ok()).ok());
         let files = rings.flat_map(|ring| ring.local_files());

@@ -22,11 +22,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// A pending change to a hold on one member.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MemberHold {
-    /// The hold.
     pub(crate) hold: HoldId,
-    /// The source.
     pub(crate) source: SourceName,
-    /// The member.
     pub(crate) member: MemberName,
     /// The change to apply.
     pub(crate) change: HoldChange,

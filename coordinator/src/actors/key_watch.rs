@@ -46,7 +46,7 @@ async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
     let is_settled = key.file().keys().len() == 1
         && processes
             .iter()
-            .all(|it| it.file.is_none() || Some(&it.file) == own)
+            .all(|process| process.file.is_none() || Some(&process.file) == own)
         && tasks.is_empty()
         && (before.as_ref()).is_some_and(|before| is_alike(before) && before.needs.is_empty());
     if is_settled {
@@ -77,7 +77,8 @@ async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
 /// Returns each process's key file, the leader's first, and the tasks that seal with a former key.
 fn processes(core: &Core, term: &LeaderTerm) -> (Vec<v1::ProcessKeys>, Vec<v1::TaskKey>) {
     let (mut processes, mut tasks) = (coordinator_keys(core), Vec::new());
-    let workers: Vec<_> = (core.replica).read(|it| it.workers().map(|it| it.id.clone()).collect());
+    let workers: Vec<_> =
+        (core.replica).read(|it| it.workers().map(|worker| worker.id.clone()).collect());
     for worker in workers {
         let (file, own_tasks) = term.sessions.keys_of(&worker);
         tasks.extend(own_tasks);
@@ -112,7 +113,7 @@ fn scan(
             pairs.push((sealed, new));
         }
     }
-    for job in ledger.open_jobs().filter(|it| !it.state().is_terminal()) {
+    for job in ledger.open_jobs().filter(|job| !job.state().is_terminal()) {
         let ids = job.bounds();
         for id in ids.filter_map(|bound| other_key(&SealPurpose::Bound, &bound)) {
             needs.entry(id).or_default().1.insert(job.id().0);

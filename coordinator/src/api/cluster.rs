@@ -113,8 +113,9 @@ pub(super) fn coordinators(core: &Core, status: &RaftStatus) -> Vec<v1::Coordina
 
 /// Returns whether more than half of the voters answer.
 fn has_majority(coordinators: &[v1::Coordinator]) -> bool {
-    let voters = coordinators.iter().filter(|it| it.voter);
-    let (answering, silent): (Vec<_>, Vec<_>) = voters.partition(|it| it.silent_since.is_empty());
+    let voters = coordinators.iter().filter(|coordinator| coordinator.voter);
+    let (answering, silent): (Vec<_>, Vec<_>) =
+        voters.partition(|voter| voter.silent_since.is_empty());
     answering.len() > silent.len()
 }
 
@@ -168,7 +169,11 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
         holds: ledger
             .holds()
             .map(|hold| hold_view(hold, now, hold_statuses))
-            .chain(ledger.former_holds().map(|it| former_hold_view(it, now)))
+            .chain(
+                ledger
+                    .former_holds()
+                    .map(|hold| former_hold_view(hold, now)),
+            )
             .collect(),
         settings: ledger
             .settings()

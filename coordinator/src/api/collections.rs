@@ -247,7 +247,7 @@ pub(super) async fn show_chain(
         view.files = files.views;
         view.is_read = read.iter().any(|read| read.digest == layer.digest);
         if chain.stands_for(layer) > 1 {
-            view.backup_type = "compacted".to_owned();
+            view.mark_compacted();
         }
         layers.push(view);
     }
@@ -276,7 +276,7 @@ pub(super) async fn show_chain(
     }
     let mut windows = Vec::new();
     if request.log_windows {
-        let mut bases: Vec<&Manifest> = chain.all_layers().map(|it| &it.manifest).collect();
+        let mut bases: Vec<&Manifest> = chain.all_layers().map(|layer| &layer.manifest).collect();
         bases.dedup_by_key(|manifest| manifest.end);
         let listing = Box::pin(log_windows(&store, &bases));
         match bounded_by(MANY_CALLS_TIMEOUT, &what, listing).await {

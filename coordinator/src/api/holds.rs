@@ -14,10 +14,6 @@ pub(super) fn hold_view(
     now: Timestamp,
     statuses: Option<&HoldStatuses>,
 ) -> v1::Hold {
-    let state = match hold.releasing {
-        Some(_) => "releasing",
-        None => "active",
-    };
     let chain = hold.chain.as_ref();
     v1::Hold {
         id: hold.id.0,
@@ -25,13 +21,15 @@ pub(super) fn hold_view(
         source: hold.source.to_string(),
         position: hold.position.to_string(),
         age_seconds: now.since(hold.created_at).0 as f64 / 1000.0,
-        state: state.to_owned(),
+        state: v1::Hold::spell_state(hold.releasing.is_some()),
         collection: chain.map_or_else(String::new, |chain| chain.collection.clone()),
         chain: chain.map_or_else(String::new, |chain| chain.layer.full.clone()),
-        standings: statuses.map(|it| it.of(hold.id)).unwrap_or_default(),
+        standings: statuses
+            .map(|status| status.of(hold.id))
+            .unwrap_or_default(),
         missing_on: statuses
             .filter(|_| hold.releasing.is_none())
-            .map(|it| it.missing_on(hold.id))
+            .map(|status| status.missing_on(hold.id))
             .unwrap_or_default(),
         left_on: String::new(),
     }
@@ -43,7 +41,7 @@ pub(super) fn former_hold_view(former: &FormerHold, now: Timestamp) -> v1::Hold 
         id: former.hold.0,
         source: former.source.to_string(),
         age_seconds: now.since(former.since).0 as f64 / 1000.0,
-        state: "releasing".to_owned(),
+        state: v1::Hold::spell_state(true),
         left_on: format!("{}={}", former.member.name, former.member.address),
         ..v1::Hold::default()
     }

@@ -29,7 +29,6 @@ pub(crate) fn listed_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) 
     view
 }
 
-/// Returns the view of a job.
 pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> v1::Job {
     let counters = job.counters();
     let progress = ledger.progress(job.id());

@@ -6,7 +6,7 @@
 //! back to an older view.
 
 use futures::StreamExt;
-use holdfast_client::{JobStream, is_terminal};
+use holdfast_client::JobStream;
 use holdfast_ledger::Ledger;
 use holdfast_proto::v1;
 use holdfast_types::{Fault, JobId};
@@ -72,7 +72,7 @@ impl WatchState {
             Ok(job) => {
                 self.shown_at = self.now();
                 self.shown = Some(job.clone());
-                is_terminal(&job.state)
+                job.has_ended()
             }
             Err(_) => true,
         };

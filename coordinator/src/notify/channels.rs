@@ -103,17 +103,17 @@ pub(crate) fn list(ledger: &Ledger) -> v1::ListChannelsResponse {
             names.insert(&channel.definition.name);
         }
     }
-    let notifications = ledger.notifications().map(|it| v1::Notification {
-        id: it.id,
-        key: it.key.clone(),
-        event: it.event.clone(),
-        level: it.level.clone(),
-        source: text(it.source.as_ref()),
-        summary: it.summary.clone(),
-        remedy: it.remedy.clone(),
-        since: it.since.to_string(),
-        resolved: text(it.resolved),
-        pending_channels: (pending.get(&it.id).into_iter().flatten())
+    let notifications = ledger.notifications().map(|notification| v1::Notification {
+        id: notification.id,
+        key: notification.key.clone(),
+        event: notification.event.clone(),
+        level: notification.level.clone(),
+        source: text(notification.source.as_ref()),
+        summary: notification.summary.clone(),
+        remedy: notification.remedy.clone(),
+        since: notification.since.to_string(),
+        resolved: text(notification.resolved),
+        pending_channels: (pending.get(&notification.id).into_iter().flatten())
             .map(ToString::to_string)
             .collect(),
     });

@@ -32,7 +32,9 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
         loop {
             let names: Vec<ChannelName> = core.replica.read(|ledger| {
                 let channels = ledger.channels();
-                channels.map(|it| it.definition.name.clone()).collect()
+                channels
+                    .map(|channel| channel.definition.name.clone())
+                    .collect()
             });
             for name in names {
                 if served.insert(name.clone()) {
@@ -172,7 +174,11 @@ impl Pacing {
                 .filter(|it| channel.definition.covers(it) && !unsent.contains(&it.id));
             let mut messages = Vec::from_iter(firing.map(|it| message(Status::Firing, it)));
             // An alert that fires again has the same labels, and must not be resolved by a repeat.
-            let open = BTreeSet::from_iter(ledger.open_notifications().map(|it| &it.key));
+            let open = BTreeSet::from_iter(
+                ledger
+                    .open_notifications()
+                    .map(|notification| &notification.key),
+            );
             (self.resolved)
                 .retain(|(until, it)| now < *until && !open.contains(&it.notification.key));
             messages.extend(self.resolved.iter().map(|(_, it)| it.clone()));
@@ -284,7 +290,9 @@ mod tests {
                 error: error.map(|_| "no".to_owned()),
             });
             let messages = delivery.messages.iter();
-            messages.map(|it| (it.notification.id, it.status)).collect()
+            messages
+                .map(|message| (message.notification.id, message.status))
+                .collect()
         }
 
         fn resolve(&mut self, id: u64) {

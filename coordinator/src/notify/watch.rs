@@ -71,7 +71,7 @@ async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
         |key: &str| (open.iter()).any(|it| it.key == key && it.level == Level::Warning.to_string());
     let worse = alerts
         .iter()
-        .filter(|it| it.problem.level == Level::Critical && is_warning(&it.key));
+        .filter(|alert| alert.problem.level == Level::Critical && is_warning(&alert.key));
     let worse = Vec::from_iter(worse.map(|alert| Alert {
         key: format!("{}{CRITICAL}", alert.key),
         ..alert.clone()
@@ -79,7 +79,9 @@ async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
     alerts.extend(worse);
     // Health shows no failure while the next run is under way, but only a success ends one.
     let failing: Vec<String> = core.replica.read(|ledger| {
-        let failing = ledger.schedules().filter(|it| it.failures_in_a_row > 0);
+        let failing = ledger
+            .schedules()
+            .filter(|schedule| schedule.failures_in_a_row > 0);
         (failing.map(|it| Event::Failed.schedule_key(it.id.0))).collect()
     });
     let current = BTreeSet::from_iter(alerts.iter().map(|alert| &alert.key).chain(&failing));

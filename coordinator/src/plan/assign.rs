@@ -65,7 +65,6 @@ pub struct JobDemand {
 /// A lease to grant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Assignment {
-    /// The task.
     pub task: TaskId,
     /// The worker that receives the lease.
     pub worker: WorkerId,

@@ -120,7 +120,10 @@ pub(crate) fn decide(chains: &[ChainFacts], rule: Rule, now: Timestamp) -> Vec<D
 
 /// Limits the removals to the first `max_chains` chains, and leaves the others for the next expiry.
 pub(crate) fn limit(decisions: &mut [Decision], max_chains: usize) {
-    let too_many = decisions.iter_mut().filter(|it| it.goes()).skip(max_chains);
+    let too_many = decisions
+        .iter_mut()
+        .filter(|decision| decision.goes())
+        .skip(max_chains);
     for decision in too_many {
         let what = format!("one expiry removes at most {max_chains} chains: run it again");
         *decision = Decision::Stays(KeepReason::Obstacle(what));

@@ -4,7 +4,8 @@ use holdfast_client::Cron;
 use holdfast_ledger::{Action, Outcome, RestoreTestChange};
 use holdfast_proto::v1;
 use holdfast_types::{
-    Age, BackupTemplate, Cadence, Fault, KeepChange, Millis, NewSchedule, ScheduleId, Timestamp,
+    Age, BackupTemplate, Cadence, Fault, KeepChange, Millis, NewSchedule, ScheduleId,
+    ScheduledLayer, Timestamp,
 };
 
 use super::pace::{FullsOption, Pace};
@@ -160,17 +161,18 @@ fn planned(
     first: Timestamp,
     test: Option<RestoreTestChange>,
 ) -> Vec<v1::Schedule> {
-    let schedule = |kind: &str, cron: &Cron, next: String| v1::Schedule {
+    let schedule = |layer, cron: &Cron, next: String| v1::Schedule {
         label: label.to_owned(),
-        status: "ACTIVE".to_owned(),
-        backup_type: kind.to_owned(),
+        status: v1::Schedule::spell_status(true),
+        backup_type: v1::Schedule::spell_layer(layer),
         recurrence: cron.to_string(),
         next_run: next,
         ..v1::Schedule::default()
     };
     let incremental = pace.incremental.as_ref();
-    let incremental = incremental.map(|cron| schedule("INCREMENTAL", cron, String::new()));
-    let mut full = schedule("FULL", &pace.full, first.to_string());
+    let incremental =
+        incremental.map(|cron| schedule(ScheduledLayer::Incremental, cron, String::new()));
+    let mut full = schedule(ScheduledLayer::Full, &pace.full, first.to_string());
     if let Some(RestoreTestChange::Set { cadence, into }) = test {
         full.restore_test = Some(v1::RestoreTest {
             recurrence: cadence.cron,

@@ -80,12 +80,7 @@ impl<'a> Viewer<'a> {
             id: record.id.0,
             label: record.label.clone(),
             owner: record.owner.to_string(),
-            status: if record.is_active() {
-                "ACTIVE"
-            } else {
-                "PAUSED"
-            }
-            .to_owned(),
+            status: v1::Schedule::spell_status(record.is_active()),
             next_run: wire_time(record.next_run),
             state: if state.is_empty() {
                 last_problems(ledger, record)
@@ -95,7 +90,7 @@ impl<'a> Viewer<'a> {
             waiting,
             state_kind: event.map_or("", Event::as_str).to_owned(),
             recurrence: record.cron.clone(),
-            backup_type: record.layer.as_str().to_ascii_uppercase(),
+            backup_type: v1::Schedule::spell_layer(record.layer),
             partner: record.partner.map_or(0, |id| id.0),
             source: template.source.to_string(),
             target: Some(submit::wire_target(&template.target)),
@@ -173,7 +168,7 @@ impl<'a> Viewer<'a> {
                     None => format!("the run could not be submitted: {fault}"),
                 };
                 let state = if record.paused {
-                    format!("paused: {what}")
+                    v1::Schedule::spell_pause(&what)
                 } else {
                     what
                 };

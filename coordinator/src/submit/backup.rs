@@ -298,7 +298,6 @@ fn end_of(as_of: Option<AsOf>, now: Timestamp) -> Result<Hlc, Fault> {
     Ok(end)
 }
 
-/// The destination of a layer.
 struct LayerDestination {
     path: LayerPath,
     parent: Option<ParentLayer>,

@@ -285,7 +285,10 @@ fn tokens_and_sessions_end() {
         assert_eq!(code(first.put_user(put("ann", "x", true)).await), DENIED);
         let tokens = api.list_tokens().await.expect("tokens").tokens;
         assert_eq!(
-            tokens.iter().filter(|it| it.last_used.is_empty()).count(),
+            tokens
+                .iter()
+                .filter(|token| token.last_used.is_empty())
+                .count(),
             1
         );
         first.revoke_token("").await.expect("its own");
@@ -449,8 +452,14 @@ fn the_audit_log_has_changes_and_refusals_but_no_secret() {
         }
         let attempts = audit(api, "Authenticate").await;
         assert!(proposals().await < before + 10);
-        assert_eq!(attempts.iter().map(|it| it.count).sum::<u64>(), 1002);
-        assert!(attempts.iter().any(|it| it.user == "ann"), "{attempts:?}");
+        assert_eq!(
+            attempts.iter().map(|attempt| attempt.count).sum::<u64>(),
+            1002
+        );
+        assert!(
+            attempts.iter().any(|attempt| attempt.user == "ann"),
+            "{attempts:?}"
+        );
 
         let backup = &audit(api, "SubmitBackup").await[0];
         let who = [
@@ -495,8 +504,13 @@ fn the_leader_knows_the_caller_and_a_cut_off_coordinator_trusts_no_token() {
         let job = api.submit_backup(full()).await.expect("a job").job;
         client(&address, None).get_job(job).await.expect("open");
         let status = api.security_status().await.expect("a status");
-        assert!(status.coordinators.iter().all(|it| !it.unknown));
-        let seen = Vec::from_iter(status.anonymous_clients.iter().map(|it| it.node));
+        assert!(
+            status
+                .coordinators
+                .iter()
+                .all(|coordinator| !coordinator.unknown)
+        );
+        let seen = Vec::from_iter(status.anonymous_clients.iter().map(|client| client.node));
         assert_eq!((status.coordinators.len(), seen), (3, vec![follower]));
 
         let shop = client(

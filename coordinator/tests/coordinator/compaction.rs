@@ -57,7 +57,7 @@ fn a_chain_is_compacted_and_goes_on() {
         let kinds: Vec<_> = after
             .layers
             .iter()
-            .map(|it| it.backup_type.as_str())
+            .map(|layer| layer.backup_type.as_str())
             .collect();
         let usual = "incremental";
         assert_eq!(kinds, ["full", usual, usual, "compacted", usual]);
@@ -193,7 +193,7 @@ fn descriptions_are_listed_and_outlive_a_compaction() {
         let chain = scene.chains("memory://vault").await.remove(0);
         assert_eq!(chain.options["description"], "first");
         let backups = chain.backups.iter();
-        let texts = backups.map(|it| it.options.get("description").map(String::as_str));
+        let texts = backups.map(|backup| backup.options.get("description").map(String::as_str));
         assert_eq!(
             Vec::from_iter(texts),
             [Some("first"), None, None, Some("last")]

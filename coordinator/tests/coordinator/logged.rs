@@ -523,7 +523,11 @@ fn servers_need_not_all_have_what_is_backed_up_but_one_must() {
         let Some(JobSpec::Restore(spec)) = worker.seen.borrow().specs.last().cloned() else {
             panic!("no restore");
         };
-        let members: Vec<_> = spec.members.iter().map(|it| it.from.to_string()).collect();
+        let members: Vec<_> = spec
+            .members
+            .iter()
+            .map(|member| member.from.to_string())
+            .collect();
         assert_eq!(members, ["s1"]);
         scene.handle.shutdown().await;
     });

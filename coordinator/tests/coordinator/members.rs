@@ -361,7 +361,9 @@ fn a_hold_that_a_schedule_needs_is_given_up_only_if_one_insists() {
         until("incrementals have a full to go on from", || async {
             let list = scene.api.list_schedules().await.expect("a list");
             let mut schedules = list.schedules.iter();
-            schedules.all(|it| it.status == "ACTIVE").then_some(())
+            schedules
+                .all(|schedule| schedule.status == "ACTIVE")
+                .then_some(())
         })
         .await;
         let hold = holds(&scene).await.remove(0);

@@ -180,9 +180,12 @@ impl Health {
                 _ => found.critical(what, "try again, or see `holdfast status`"),
             }
         }
-        let voters = status.coordinators.iter().filter(|it| it.voter);
+        let voters = status
+            .coordinators
+            .iter()
+            .filter(|coordinator| coordinator.voter);
         let (voting, absent): (Vec<_>, Vec<_>) =
-            voters.partition(|it| it.silent_since.is_empty() && !it.catching_up);
+            voters.partition(|voter| voter.silent_since.is_empty() && !voter.catching_up);
         let needed = (voting.len() + absent.len()) / 2 + 1;
         for coordinator in absent {
             let node = coordinator.node;
@@ -207,7 +210,11 @@ impl Health {
             );
             found.add(Level::Warning, what, &coordinator.silent_since, remedy);
         }
-        for coordinator in status.coordinators.iter().filter(|it| it.storage_full) {
+        for coordinator in status
+            .coordinators
+            .iter()
+            .filter(|coordinator| coordinator.storage_full)
+        {
             let node = coordinator.node;
             let remedy = "free space on the disk of its data directory";
             // A full leader would have handed over if any other coordinator had free space.
@@ -233,7 +240,7 @@ impl Health {
         let coordinators = coordinators.map(|it| (&it.version, format!("coordinator {}", it.node)));
         let workers = self.status.workers.iter();
         let workers = workers
-            .filter(|it| it.missing_since.is_empty())
+            .filter(|worker| worker.missing_since.is_empty())
             .map(|it| (&it.version, format!("worker {}", it.id)));
         for (version, name) in coordinators.chain(workers) {
             if !version.is_empty() {
@@ -331,18 +338,30 @@ impl Health {
 
     /// Returns whether a source receives restore tests, and has no schedule of its own.
     fn is_scratch(&self, source: &str) -> bool {
-        let mut tests = self.schedules.iter().flat_map(|it| &it.restore_test);
+        let mut tests = self
+            .schedules
+            .iter()
+            .flat_map(|schedule| &schedule.restore_test);
         tests.any(|test| test.into_source == source)
-            && self.schedules.iter().all(|it| it.source != source)
+            && self
+                .schedules
+                .iter()
+                .all(|schedule| schedule.source != source)
     }
 
     /// Returns the remedy for a source that has no backup yet.
     fn first_backup(&self, source: &str) -> String {
-        let mut schedules = self.schedules.iter().filter(|it| it.source == source);
-        if let Some(job) = schedules.clone().find_map(|it| it.running.first()) {
+        let mut schedules = self
+            .schedules
+            .iter()
+            .filter(|schedule| schedule.source == source);
+        if let Some(job) = schedules
+            .clone()
+            .find_map(|schedule| schedule.running.first())
+        {
             return format!("the first one is running: holdfast job show {job}");
         }
-        match schedules.find(|it| !it.next_run.is_empty()) {
+        match schedules.find(|schedule| !schedule.next_run.is_empty()) {
             Some(schedule) => format!(
                 "the first one is due at {}; to take it now: holdfast schedule run {}",
                 schedule.next_run, schedule.id
@@ -364,9 +383,9 @@ impl Health {
             restore_test::report(schedule, found);
             let id = schedule.id;
             let name = format!("schedule {id} ({})", schedule.label);
-            let state = match schedule.state.as_str() {
+            let state = match schedule.state_cause() {
                 "" => String::new(),
-                state => format!(": {state}"),
+                cause => format!(": {cause}"),
             };
             if !schedule.overdue_since.is_empty() {
                 let source = &schedule.source;
@@ -382,9 +401,8 @@ impl Health {
                 found.alert_schedule(Event::Overdue, schedule);
             } else if schedule.waiting {
                 // The schedule waits for another job, or for a full in progress.
-            } else if schedule.status == "PAUSED" {
-                // If a failure paused the schedule, its state already contains "paused".
-                let what = format!("{name} is paused{}", state.replacen(": paused", "", 1));
+            } else if schedule.is_paused() {
+                let what = format!("{name} is paused{state}");
                 let remedy = format!("holdfast schedule resume {id}");
                 if schedule.on_execution_failure == "pause" && !state.is_empty() {
                     found.critical(what, remedy)
@@ -403,10 +421,9 @@ impl Health {
     }
 
     fn check_jobs(&self, found: &mut Problems, now: Timestamp) {
-        let is = |job: &v1::Job, state: JobState| job.state == state.as_str();
         for job in self.jobs.iter().flatten() {
             let (id, kind) = (job.id, &job.kind);
-            if is(job, JobState::Paused) {
+            if job.is_in(JobState::Paused) {
                 let why = match job.pause_reason.as_str() {
                     "" => String::new(),
                     why => format!(": {why}"),
@@ -415,7 +432,7 @@ impl Health {
                     format!("job {id} ({kind}) is paused{why}"),
                     format!("holdfast job resume {id}, or holdfast job cancel {id}"),
                 );
-            } else if is(job, JobState::RevertFailed) {
+            } else if job.is_in(JobState::RevertFailed) {
                 let ended = time(&job.finished).unwrap_or(now);
                 if now.since(ended) <= NOT_UNDONE {
                     found.add(

@@ -4,6 +4,9 @@
 //!
 //! The wire messages of `holdfast.v1` are the interface's data model. Every front end shows them
 //! and `proto/` documents each field, so a second set of structs would only repeat them.
+//! Fields that are text on the wire have methods that return their type, such as [`v1::Job::state`].
+
+#![warn(missing_docs)]
 
 mod access;
 mod api;
@@ -28,7 +31,7 @@ pub use health::{
     SourceStatus, has_recovery_point, part_protected_until, protected_until,
     restorable_without_gap,
 };
-pub use holdfast_proto::v1;
+pub use holdfast_proto::{RestorableTimes, parse_instant, v1};
 pub use log_window::{WindowRow, window_rows};
 pub use login::{Credential, Credentials, Interface, Logins, Origin, Proof, TOKEN_PREFIX};
 pub use quoting::{is_reserved, quote_name, quote_text};

@@ -1,7 +1,7 @@
 //! Finds schedules by id or label.
 
 use holdfast_proto::v1;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, ScheduledLayer};
 
 /// Returns the schedule with this id, or the single schedule or pair with this label.
 ///
@@ -36,12 +36,12 @@ pub fn find_schedules(all: Vec<v1::Schedule>, name: &str) -> Result<Vec<v1::Sche
 /// incrementals cannot run.
 #[must_use]
 pub fn schedule_to_run(pair: &[v1::Schedule]) -> Option<&v1::Schedule> {
-    let active = |kind: &str| {
-        let mut active = pair.iter().filter(|it| it.status == "ACTIVE");
-        active.find(|it| it.backup_type == kind)
+    let active = |layer| {
+        pair.iter()
+            .find(|schedule| schedule.is_active() && schedule.layer() == layer)
     };
-    active("INCREMENTAL")
-        .or_else(|| active("FULL"))
+    active(ScheduledLayer::Incremental)
+        .or_else(|| active(ScheduledLayer::Full))
         .or(pair.first())
 }
 

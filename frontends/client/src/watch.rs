@@ -46,7 +46,7 @@ pub(crate) async fn watch(endpoints: Arc<Endpoints>, job: u64) -> Result<JobStre
         }
         let next = watch.next().await;
         watch.over = match &next {
-            Ok(job) => is_terminal(&job.state),
+            Ok(job) => job.has_ended(),
             Err(_) => true,
         };
         Some((next, watch))

@@ -2,8 +2,8 @@
 
 use axum::Router;
 use axum::routing::get;
-use holdfast_client::{Health, SourceState, SourceStatus, is_terminal, v1};
-use holdfast_types::{Millis, Role};
+use holdfast_client::{Health, SourceState, SourceStatus, v1};
+use holdfast_types::{JobState, Millis, Role};
 use maud::{Markup, html};
 
 use crate::context::Context;
@@ -44,7 +44,7 @@ async fn show(cx: Context) -> Reply {
 fn summary(sources: &[SourceStatus], is_complete: bool) -> Markup {
     let protected = sources
         .iter()
-        .filter(|it| it.state == SourceState::Protected);
+        .filter(|source| source.state == SourceState::Protected);
     let Some(worst) = sources.first().filter(|_| is_complete) else {
         return if is_complete {
             html! { "Nothing is backed up yet" }
@@ -116,11 +116,11 @@ const ADD_SOURCE: &str =
     "holdfast source add shop --member main=postgres://backup@db1.example/postgres";
 
 fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
-    let jobs: Vec<&v1::Job> = all.iter().filter(|job| !is_terminal(&job.state)).collect();
+    let jobs: Vec<&v1::Job> = all.iter().filter(|job| !job.has_ended()).collect();
     if jobs.is_empty() {
         let next = sources
             .iter()
-            .filter_map(|it| Some((it.next_run?, &it.name)));
+            .filter_map(|source| Some((source.next_run?, &source.name)));
         let advice = html! {
             @if let Some((time, name)) = next.min() {
                 "The next backup, of " (name) ", is due " (cx.relative(time)) ". "
@@ -139,7 +139,7 @@ fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
     ];
     let rows = html! {
         @for job in jobs.iter().take(MAX_JOBS) {
-            @let is_moving = job.state == "running" && job.rate > 0.0;
+            @let is_moving = job.is_in(JobState::Running) && job.rate > 0.0;
             tr id={ "job-" (job.id) } {
                 td.nowrap {
                     a href={ "/jobs/" (job.id) } title=(job.description) {

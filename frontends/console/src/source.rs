@@ -21,10 +21,13 @@ pub(crate) fn routes() -> Router {
 
 /// Finds a source that the caller sees.
 pub(crate) fn find<'a>(sources: &'a [v1::Source], name: &str) -> Result<&'a v1::Source, Fault> {
-    sources.iter().find(|it| it.name == name).ok_or_else(|| {
-        let message = format!("there is no source {}", name.escape_debug());
-        Fault::not_found(message).hint("the overview lists the sources that you see")
-    })
+    sources
+        .iter()
+        .find(|source| source.name == name)
+        .ok_or_else(|| {
+            let message = format!("there is no source {}", name.escape_debug());
+            Fault::not_found(message).hint("the overview lists the sources that you see")
+        })
 }
 
 async fn show(cx: Context, Path(name): Path<String>) -> Reply {
@@ -35,7 +38,7 @@ async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     }
     let source = find(&health.sources, &name)?;
     let found = health.by_source(cx.now);
-    let own = found.sources.iter().find(|it| it.name == name);
+    let own = found.sources.iter().find(|source| source.name == name);
     let top = html! {
         @if let Some(own) = own {
             (ui::heading(&name, subtitle(source, own), actions(&cx, &health, &name)))
@@ -71,7 +74,10 @@ fn subtitle(source: &v1::Source, own: &SourceStatus) -> Markup {
 }
 
 fn actions(cx: &Context, health: &Health, name: &str) -> Markup {
-    let own = health.schedules.iter().filter(|it| it.source == name);
+    let own = health
+        .schedules
+        .iter()
+        .filter(|schedule| schedule.source == name);
     let own: Vec<v1::Schedule> = own.cloned().collect();
     let query = [("source", name)];
     html! {
@@ -90,7 +96,7 @@ fn actions(cx: &Context, health: &Health, name: &str) -> Markup {
 
 fn figures(cx: &Context, source: &v1::Source, own: &SourceStatus) -> Markup {
     // The script reads the backups again when this changes. The log changes too often for that.
-    let newest: Vec<&str> = source.protection.iter().map(|it| &*it.until).collect();
+    let newest: Vec<&str> = source.protection.iter().map(|part| &*part.until).collect();
     let facts = ui::facts([
         ("Protected until", cx.time(own.protected_until)),
         ("Would be lost now", status::exposure(own)),

@@ -191,7 +191,10 @@ impl ScrapeData {
             "holdfast_problems",
             "Problems that `holdfast health` reports, by level",
             Level::ALL.map(|level| {
-                let count = problems.iter().filter(|it| it.level == level).count();
+                let count = problems
+                    .iter()
+                    .filter(|problem| problem.level == level)
+                    .count();
                 (vec![("level", level.to_string())], count as f64)
             }),
         );
@@ -238,7 +241,7 @@ impl ScrapeData {
             "holdfast_schedule_active",
             "Whether a schedule is active; 0 if it is paused or waiting for its first full backup",
             (self.health.schedules.iter())
-                .map(|schedule| (of(schedule), flag(schedule.status == "ACTIVE"))),
+                .map(|schedule| (of(schedule), flag(schedule.is_active()))),
         );
     }
 
@@ -384,7 +387,7 @@ fn count_jobs(jobs: &[v1::Job], page: &mut Page) {
         if let Some(end) = ends.get_mut(&(kind, state)) {
             *end = end.max(seconds(job.finished.parse().ok()));
         }
-        if state == JobState::Succeeded.as_str() {
+        if job.is_in(JobState::Succeeded) {
             *partial.entry(kind).or_default() += flag(!job.problems.is_empty());
         }
     }

@@ -170,7 +170,7 @@ fn every_alert_fires_when_something_is_wrong_and_none_when_all_is_well() {
     promtool(&["check", "rules", "--lint=all", "--lint-fatal", RULES_PATH]);
     let names = RULES
         .lines()
-        .filter_map(|it| it.trim().strip_prefix("- alert: "));
+        .filter_map(|line| line.trim().strip_prefix("- alert: "));
     let (silent, others): (Vec<_>, Vec<_>) = names
         .map(|name| format!("{{alertname=\"{name}\"}}"))
         .partition(|labels| labels.contains("HoldfastSilent"));
@@ -184,7 +184,9 @@ fn every_alert_fires_when_something_is_wrong_and_none_when_all_is_well() {
 fn every_query_of_the_dashboard_returns_data() {
     let dashboard: Value = serde_json::from_str(DASHBOARD).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels").iter();
-    let targets = panels.filter_map(|it| it["targets"].as_array()).flatten();
+    let targets = panels
+        .filter_map(|panel| panel["targets"].as_array())
+        .flatten();
     let checks = Vec::from_iter(targets.map(|target| {
         let query = target["expr"].as_str().expect("a query");
         let query = query.replace("$job", ".*").replace("$source", "bank");

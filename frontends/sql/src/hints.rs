@@ -1,86 +1,71 @@
-//! Rewrites error hints from command-line form to SQL.
+//! Words a hint in SQL.
+
+use holdfast_types::{HintAction, HintCommand, HintPart, split_hint};
 
 use crate::syntax::options;
 
-/// The commands that hints mention, with their equivalent statements. `#` stands for the command's
-/// argument.
-const STATEMENTS: [(&str, &str); 21] = [
-    ("holdfast backups list", "SHOW BACKUPS"),
-    ("holdfast backups show", "SHOW BACKUP"),
-    ("holdfast connection alter", "ALTER EXTERNAL CONNECTION"),
-    ("holdfast connection show", "SHOW EXTERNAL CONNECTIONS"),
-    ("holdfast hold drop", "DROP HOLD #"),
-    ("holdfast hold list", "SHOW HOLDS"),
-    ("holdfast job list", "SHOW JOBS"),
-    ("holdfast role grant", "GRANT"),
-    ("holdfast role list", "SHOW GRANTS"),
-    ("holdfast schedule alter", "ALTER BACKUP SCHEDULE"),
-    ("holdfast schedule list", "SHOW SCHEDULES"),
-    ("holdfast schedule resume", "RESUME SCHEDULE #"),
-    ("holdfast source check", "CHECK SOURCE #"),
-    ("holdfast source list", "SHOW SOURCES"),
-    ("holdfast status", "SHOW CLUSTER"),
-    ("holdfast store allow", "ALLOW STORE"),
-    ("holdfast store list", "SHOW ALLOWED STORES"),
-    ("holdfast token list", "SHOW TOKENS"),
-    ("holdfast user list", "SHOW USERS"),
-    ("holdfast user password", "ALTER USER"),
-    ("holdfast verify", "VERIFY BACKUP"),
-];
-
-/// Flags whose SQL options have different names.
-const FLAGS: [(&str, &str); 2] = [
-    ("passphrase_file", "encryption_passphrase"),
-    ("only", "members"),
-];
-
-/// Rewrites a hint for SQL users. Commands without an equivalent are unchanged. A command is either
-/// in backticks or at the end of the hint. Some ledger hints use the second form.
+/// Returns a hint with statements for its commands. What SQL cannot do stays as it is.
 pub(crate) fn in_statements(hint: &str) -> String {
-    let parts = hint.split('`').enumerate();
-    parts
-        .map(|(place, part)| match place % 2 {
-            0 => in_options(&ending_in_a_statement(part)),
-            _ => statement(part).unwrap_or_else(|| format!("`{part}`")),
-        })
-        .collect()
+    let word = |part: HintPart<'_>| {
+        let worded = match &part {
+            HintPart::Text(_) => None,
+            HintPart::Command(command) => word_command(command),
+            HintPart::Option { name, .. } => word_option(name),
+        };
+        worded.unwrap_or_else(|| part.written().to_owned())
+    };
+    split_hint(hint).map(word).collect()
 }
 
-/// Replaces command-line flags with the equivalent SQL options. Process startup flags are
-/// unchanged.
-fn in_options(text: &str) -> String {
-    let mut parts = text.split("--");
-    let mut options = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let end = part.find(|c: char| !c.is_ascii_lowercase() && c != '-');
-        let (flag, rest) = part.split_at(end.unwrap_or(part.len()));
-        let name = flag.replace('-', "_");
-        let other = FLAGS.iter().find(|(flag, _)| *flag == name);
-        let name = other.map_or(name.as_str(), |(_, option)| *option);
-        let tables = [&options::BACKUP, &options::RESTORE];
-        let mut known = tables.into_iter().flat_map(|table| table.options);
-        if known.any(|option| option.name == name) {
-            options += name
-        } else {
-            options = options + "--" + flag
-        }
-        options += rest;
-    }
-    options
+fn word_option(name: &str) -> Option<String> {
+    let name = match name {
+        "passphrase_file" => "encryption_passphrase",
+        "only" => "members",
+        same => same,
+    };
+    let tables = [&options::BACKUP, &options::RESTORE];
+    let mut known = tables.into_iter().flat_map(|table| table.options);
+    known
+        .any(|option| option.name == name)
+        .then(|| name.to_owned())
 }
 
-fn ending_in_a_statement(part: &str) -> String {
-    let end = part.rsplit_once(": ");
-    end.and_then(|(before, command)| Some(format!("{before}: {}", statement(command)?)))
-        .unwrap_or_else(|| part.to_owned())
-}
-
-fn statement(command: &str) -> Option<String> {
-    STATEMENTS.iter().find_map(|(name, statement)| {
-        let about = command.strip_prefix(name)?;
-        let is_it = about.is_empty() || about.starts_with(' ');
-        is_it.then(|| statement.replace(" #", &about.replace("--force", "FORCE")))
-    })
+fn word_command(command: &HintCommand<'_>) -> Option<String> {
+    let with_arguments = |statement: &str| {
+        let arguments = command.arguments.split_whitespace();
+        let arguments = arguments.map(|word| if word == "--force" { "FORCE" } else { word });
+        Some(arguments.fold(statement.to_owned(), |text, word| text + " " + word))
+    };
+    let statement = match command.action? {
+        HintAction::CheckSource => return with_arguments("CHECK SOURCE"),
+        HintAction::DropHold => return with_arguments("DROP HOLD"),
+        HintAction::ResumeSchedule => return with_arguments("RESUME SCHEDULE"),
+        HintAction::AllowStore => "ALLOW STORE",
+        HintAction::AlterConnection => "ALTER EXTERNAL CONNECTION",
+        HintAction::AlterSchedule => "ALTER BACKUP SCHEDULE",
+        HintAction::GrantRole => "GRANT",
+        HintAction::ListBackups => "SHOW BACKUPS",
+        HintAction::ListConnections => "SHOW EXTERNAL CONNECTIONS",
+        HintAction::ListHolds => "SHOW HOLDS",
+        HintAction::ListJobs => "SHOW JOBS",
+        HintAction::ListRoles => "SHOW GRANTS",
+        HintAction::ListSchedules => "SHOW SCHEDULES",
+        HintAction::ListSources => "SHOW SOURCES",
+        HintAction::ListStores => "SHOW ALLOWED STORES",
+        HintAction::ListTokens => "SHOW TOKENS",
+        HintAction::ListUsers => "SHOW USERS",
+        HintAction::SetPassword => "ALTER USER",
+        HintAction::ShowBackup => "SHOW BACKUP",
+        HintAction::ShowCluster => "SHOW CLUSTER",
+        HintAction::VerifyBackup => "VERIFY BACKUP",
+        HintAction::AddCoordinator
+        | HintAction::CreateSchedule
+        | HintAction::OpenJob
+        | HintAction::OpenSchedule
+        | HintAction::RemoveWorker
+        | HintAction::StartProcess => return None,
+    };
+    Some(statement.to_owned())
 }
 
 #[cfg(test)]

@@ -109,7 +109,7 @@ impl Apply<'_> {
             }
             return Ok(());
         }
-        let kept = self.ledger.tokens().filter(|it| is_kept(it, self.at));
+        let kept = self.ledger.tokens().filter(|token| is_kept(token, self.at));
         if kept.filter(|it| it.user.is_none()).count() >= MAX_TOKENS {
             let message = format!("there are {MAX_TOKENS} tokens already");
             return Err(Fault::precondition(message).hint("revoke one that is no longer used"));
@@ -121,8 +121,10 @@ impl Apply<'_> {
         let (tokens, at) = (&mut self.ledger.access.tokens, self.at);
         tokens.retain(|_, token| is_kept(token, at));
         let logins = tokens.values();
-        let logins = logins.filter(|it| it.user.is_some() && it.user == token.user);
-        let logins: Vec<_> = logins.map(|it| (it.created_at, it.digest)).collect();
+        let logins = logins.filter(|login| login.user.is_some() && login.user == token.user);
+        let logins: Vec<_> = logins
+            .map(|login| (login.created_at, login.digest))
+            .collect();
         if logins.len() >= MAX_LOGINS
             && let Some((_, oldest)) = logins.iter().min()
         {

@@ -79,7 +79,9 @@ impl Apply<'_> {
     /// Checks that no unfinished job and no schedule uses the connection.
     fn check_unused(&self, name: &ConnectionName, what: &str) -> Result<(), Fault> {
         let mut schedules = self.ledger.schedules.values();
-        if let Some(schedule) = schedules.find(|it| it.template.access.connections.contains(name)) {
+        if let Some(schedule) =
+            schedules.find(|schedule| schedule.template.access.connections.contains(name))
+        {
             return Err(Fault::precondition(format!(
                     "connection {name} cannot {what} while schedule {} uses it",
                     schedule.id

@@ -26,14 +26,19 @@ impl Apply<'_> {
             return refuse("its span settles nothing");
         }
         let own = job.relation_of_task(task).map(|own| &own.name.database);
-        if !relations.iter().all(|it| Some(&it.name.database) == own) {
+        if !relations
+            .iter()
+            .all(|relation| Some(&relation.name.database) == own)
+        {
             return refuse("they are of another database");
         }
         let member = job.tasks.member(task.index).unwrap_or_default();
         if let Some(member_state) = job.member_states.get_mut(member as usize) {
             let held = Arc::make_mut(&mut member_state.settled_relations);
             let mut known: BTreeSet<RelationId> = held.iter().map(|it| it.id).collect();
-            let new = relations.iter().filter(|it| known.insert(it.id));
+            let new = relations
+                .iter()
+                .filter(|relation| known.insert(relation.id));
             held.extend(new.cloned());
         }
         Ok(())
@@ -56,7 +61,7 @@ impl Apply<'_> {
             && member_state
                 .settled_relations
                 .iter()
-                .any(|it| it.name.database == own)
+                .any(|relation| relation.name.database == own)
         {
             let held = Arc::make_mut(&mut member_state.settled_relations);
             held.retain(|relation| relation.name.database != own);

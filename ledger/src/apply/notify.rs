@@ -64,9 +64,9 @@ impl Apply<'_> {
             let notification = state.notifications.get(&message.notification);
             notification.is_some_and(|it| new.covers(it))
         });
-        let unseen = state.notifications.values().filter(|it| {
-            let was_covered = old.is_some_and(|old| old.definition.covers(it));
-            it.resolved.is_none() && new.covers(it) && !was_covered
+        let unseen = state.notifications.values().filter(|notification| {
+            let was_covered = old.is_some_and(|old| old.definition.covers(notification));
+            notification.resolved.is_none() && new.covers(notification) && !was_covered
         });
         queue.extend(unseen.map(|it| message_of(it)));
         let record = ChannelRecord {
@@ -166,7 +166,7 @@ impl NotifyState {
         if self.channels.is_empty() {
             self.notifications.clear();
         }
-        let queued = self.channels.values().flat_map(|it| &it.queue);
+        let queued = self.channels.values().flat_map(|channel| &channel.queue);
         let queued: BTreeSet<u64> = queued.map(|it| it.notification).collect();
         self.notifications
             .retain(|id, it| it.resolved.is_none() || queued.contains(id));

@@ -70,7 +70,7 @@ impl Apply<'_> {
         let owner = schedule.map_or(&self.caller, |it| &it.owner).clone();
         let mut spec = spec.clone();
         self.note_log(&mut spec);
-        let shortfalls = spec.job_options().map(|it| it.shortfalls.clone());
+        let shortfalls = spec.job_options().map(|options| options.shortfalls.clone());
         self.insert_job(id, spec, request, hold, owner);
         if let Some(job) = self.existing_job(id) {
             for text in shortfalls.iter().flatten() {

@@ -36,7 +36,7 @@ pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
             record.is_active() || record.next_run.is_none(),
             || format!("schedule {id} is not active, but has a next run"),
         );
-        let versions: Vec<u32> = (record.former_keys.iter().map(|it| it.version)).collect();
+        let versions: Vec<u32> = (record.former_keys.iter().map(|key| key.version)).collect();
         let are_former = versions.first().is_none_or(|it| *it < record.keys_version)
             && versions.is_sorted_by(|newer, older| newer > older)
             && versions.len() <= MAX_FORMER_KEYS

@@ -16,18 +16,14 @@ use holdfast_types::ByteCount;
 /// A task's position in the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TaskIndex {
-    /// A plan.
     Plan(usize),
-    /// A span.
     Span {
         /// The segment's index.
         segment: usize,
         /// The span's slot in the segment.
         slot: u32,
     },
-    /// A finish.
     Finish(usize),
-    /// A revert.
     Revert(usize),
 }
 

@@ -177,7 +177,9 @@ fn version_2_is_read_and_written_as_ever() {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);
         assert!(
-            commands.iter().any(|it| encode_command(it)[0] == 2),
+            commands
+                .iter()
+                .any(|command| encode_command(command)[0] == 2),
             "{name}"
         );
         let (ledger, outcomes) = apply_all(&commands);

@@ -63,7 +63,10 @@ fn marks(ledger: &Ledger) -> Vec<String> {
     if results.any(|result| result.restore.is_some()) {
         marks.push("restore test whose job ended".into());
     }
-    if ledger.notifications().any(|it| it.resolved.is_some()) {
+    if ledger
+        .notifications()
+        .any(|notification| notification.resolved.is_some())
+    {
         marks.push("resolved notification in a queue".into());
     }
     for schedule in ledger.schedules() {

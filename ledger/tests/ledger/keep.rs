@@ -30,7 +30,9 @@ pub(crate) fn drawn(ledger: &Ledger, schedule: ScheduleId, next: Timestamp, b: u
         let fulls = (b.is_multiple_of(4)).then_some(u32::from(b / 8 % 3));
         return keep(schedule, hours, fulls);
     }
-    let due = ledger.keeps().find_map(|it| Some((it.schedule, it.due?)));
+    let due = ledger
+        .keeps()
+        .find_map(|keep| Some((keep.schedule, keep.due?)));
     let (schedule, due) = due.unwrap_or((schedule, next));
     Action::ExpiryBegun {
         schedule,

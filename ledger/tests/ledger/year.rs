@@ -181,7 +181,7 @@ impl Year {
     fn newest(&self) -> Option<LayerRecord> {
         let catalogue = self.world.ledger.catalogue();
         let mut fulls = catalogue.of_collection(COLLECTION);
-        let newest = fulls.rfind(|it| it.path.incremental.is_none())?;
+        let newest = fulls.rfind(|full| full.path.incremental.is_none())?;
         catalogue.newest(COLLECTION, &newest.path.full).cloned()
     }
 
@@ -194,7 +194,7 @@ impl Year {
         let ledger = &self.world.ledger;
         let used = ledger.chains_in_use(COLLECTION);
         let fulls = ledger.catalogue().of_collection(COLLECTION);
-        let old = fulls.filter(|it| it.path.incremental.is_none());
+        let old = fulls.filter(|full| full.path.incremental.is_none());
         let old = old.map(|it| it.path.full.clone()).filter(|full| {
             let end = ledger.catalogue().newest(COLLECTION, full);
             !used.contains_key(full.as_str())
@@ -268,7 +268,11 @@ fn play(seed: u64) {
     while year.world.now < end {
         round += 1;
         // Take smaller steps near a due time, so that runs are on time while there is a leader.
-        let next = year.world.ledger.schedules().filter_map(|it| it.next_run);
+        let next = year
+            .world
+            .ledger
+            .schedules()
+            .filter_map(|schedule| schedule.next_run);
         let next = next.min().unwrap_or(end);
         let step = 30 * MINUTE;
         let now = year.world.now;
@@ -297,7 +301,9 @@ fn play(seed: u64) {
     assert!(year.expiries > 20, "{}", year.expiries);
     let catalogue = year.world.ledger.catalogue();
     let fulls = catalogue.of_collection(COLLECTION);
-    let fulls: Vec<_> = fulls.filter(|it| it.path.incremental.is_none()).collect();
+    let fulls: Vec<_> = fulls
+        .filter(|full| full.path.incremental.is_none())
+        .collect();
     assert!((4..=8).contains(&fulls.len()), "{} chains", fulls.len());
 }
 

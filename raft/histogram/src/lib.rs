@@ -37,7 +37,6 @@ impl<T> Histogram<T> {
 
 /// The number of values and their percentiles, which are all zero.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the fields exist only for openraft's code")]
 pub struct PercentileStats {
     pub samples: u64,
     pub p0_1: u64,

@@ -154,7 +154,6 @@ impl Host {
     }
 }
 
-/// A stopped node.
 pub(crate) struct StoppedNode {
     pub(crate) id: u64,
     pub(crate) address: String,

@@ -3,9 +3,7 @@
 /// The hosts, grouped by the faults that apply to them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Hosts {
-    /// Coordinators.
     pub(crate) coordinators: Vec<String>,
-    /// Workers.
     pub(crate) workers: Vec<String>,
     /// Members of sources.
     pub(crate) members: Vec<String>,

@@ -15,7 +15,6 @@ pub(crate) enum Write {
     /// Inserts or updates a row. If `ballast` is `None`, the large value is unchanged and not
     /// logged.
     Put {
-        /// The table.
         table: Oid,
         /// The new key.
         key: u64,

@@ -240,7 +240,6 @@ impl ModelServer {
         self.lock().slots.clone()
     }
 
-    /// Drops a slot.
     pub(crate) fn drop_slot(&self, hold: HoldId) {
         self.lock().slots.remove(&hold);
     }

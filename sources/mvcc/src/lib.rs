@@ -11,7 +11,7 @@
 //! worker ─────── RemoteMember ─ gRPC ──┘
 //! ```
 
-#![warn(missing_debug_implementations)]
+#![warn(missing_debug_implementations, missing_docs)]
 
 mod catalogue;
 mod client;

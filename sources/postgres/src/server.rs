@@ -11,6 +11,7 @@ pub mod pgoutput;
 pub mod replication;
 pub(crate) mod search_path;
 pub mod session;
+pub(crate) mod sql_tokens;
 pub(crate) mod text_row;
 pub(crate) mod throttle;
 pub mod tuple;

@@ -80,7 +80,7 @@ mod tests {
         assert!(
             objects
                 .iter()
-                .map(|it| it.location.as_ref())
+                .map(|object| object.location.as_ref())
                 .eq(["MANIFEST"])
         );
     }

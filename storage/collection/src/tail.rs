@@ -24,7 +24,6 @@ pub(crate) struct ObjectFrame {
 /// The last bytes of a file.
 #[derive(Debug)]
 pub(crate) struct Tail {
-    /// The bytes.
     pub(crate) bytes: Bytes,
     /// The length of the file.
     pub(crate) length: u64,

@@ -26,7 +26,6 @@ pub use restore::{MemberPlan, RestorePlan, RestoreRelation};
 /// A layer's manifest, with the digest and length of the manifest object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layer {
-    /// The manifest.
     pub manifest: Manifest,
     /// Digest of the manifest object as stored.
     pub digest: Digest,

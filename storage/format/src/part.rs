@@ -44,7 +44,6 @@ pub struct ManifestEntry {
     /// the range of the relation that was read, in the source's terms. Several objects may share
     /// one range, and then hold its data together.
     pub range: KeyRange,
-    /// The object.
     pub object: ObjectRef,
 }
 

@@ -14,7 +14,6 @@ const VERSION: u16 = 1;
 /// Row versions of one relation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VersionBatch {
-    /// The relation.
     pub relation: RelationId,
     /// The versions, in any order.
     pub entries: Vec<Entry>,

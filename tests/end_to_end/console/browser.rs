@@ -126,7 +126,9 @@ async fn the_overview_shows_the_true_state_and_every_page_is_accessible() {
     node.holdfast("schedule prove nightly");
     eventually("the restore test passes", || async {
         let schedules = client(&node).list_schedules().await.ok()?.schedules;
-        let test = schedules.into_iter().find_map(|it| it.restore_test)?;
+        let test = schedules
+            .into_iter()
+            .find_map(|schedule| schedule.restore_test)?;
         test.last_pass.filter(|_| test.running == 0)
     })
     .await;

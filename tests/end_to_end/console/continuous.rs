@@ -16,7 +16,7 @@ const MARGIN: u64 = 2_000_000;
 async fn protected(node: &Node, time: u64) {
     eventually("the source is protected until then", || async {
         let sources = client(node).list_sources().await.ok()?.sources;
-        let until = protected_until(sources.iter().find(|it| it.name == "shop")?)?;
+        let until = protected_until(sources.iter().find(|source| source.name == "shop")?)?;
         (until.as_micros() >= time).then_some(())
     })
     .await;
@@ -94,7 +94,9 @@ async fn a_followed_source_is_green_only_while_its_log_restores_everything() {
     );
     let shown: Value = serde_json::from_str(&node.holdfast(&show)).expect("JSON");
     let windows = shown["log_windows"].as_array().expect("windows").iter();
-    let windows: Vec<&Value> = windows.filter(|it| it["database"] == "shop").collect();
+    let windows: Vec<&Value> = windows
+        .filter(|window| window["database"] == "shop")
+        .collect();
     let [closed, open] = windows.as_slice() else {
         panic!("{shown}");
     };

@@ -224,7 +224,11 @@ async fn a_table_without_a_key_is_a_gap_that_starts_no_layer() {
     let mut scene = Scene::new("CREATE TABLE notes (line text)").await;
     let time = scene.run("INSERT INTO notes VALUES ('x')").await;
     let database = scene.followed.reach(time).await;
-    let gaps: Vec<&str> = database.gaps.iter().map(|it| it.object.as_str()).collect();
+    let gaps: Vec<&str> = database
+        .gaps
+        .iter()
+        .map(|gap| gap.object.as_str())
+        .collect();
     assert_eq!(gaps, ["public.notes"]);
     scene.refusal(time, &[], "public.notes").await;
     let client = scene.followed.world.cluster.client();

@@ -196,7 +196,10 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
     assert!(files.iter().all(|file| Envelope::looks_sealed(file)));
 
     let expected = server.psql(busy, NOTES);
-    let spooled = jobs[2].followed.iter().map(|it| spooled_until(&it.error));
+    let spooled = jobs[2]
+        .followed
+        .iter()
+        .map(|database| spooled_until(&database.error));
     let spooled = spooled.min().flatten().expect("a time");
     server.kill();
     let has_noticed = |status: &str| status.contains("has stopped reading");
@@ -244,7 +247,12 @@ async fn a_huge_transaction_needs_little_memory_and_stalls_no_other_database() {
     let huge_log = logs.max_by_key(|log| parts_of(log)).expect("a log");
     let numbers = |is_huge: bool| {
         let is_wanted = |it: &&(SegmentId, PathBuf)| (log_of(&it.1) == huge_log) == is_huge;
-        let mut numbers = Vec::from_iter(segments.iter().filter(is_wanted).map(|it| it.0.sequence));
+        let mut numbers = Vec::from_iter(
+            segments
+                .iter()
+                .filter(is_wanted)
+                .map(|segment| segment.0.sequence),
+        );
         numbers.sort_unstable();
         numbers
     };
@@ -255,7 +263,10 @@ async fn a_huge_transaction_needs_little_memory_and_stalls_no_other_database() {
     // The first and last numbers in between may be from before or after the parts.
     let during = widest[0] + 4..widest[1] - 4;
     let others = numbers(false);
-    assert!(others.iter().any(|it| during.contains(it)), "{others:?}");
+    assert!(
+        others.iter().any(|other| during.contains(other)),
+        "{others:?}"
+    );
     scene.assert_restorable().await;
 }
 

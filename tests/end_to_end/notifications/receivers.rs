@@ -81,7 +81,10 @@ impl Webhook {
 
     /// Returns the bodies of the requests that it has accepted, except tests.
     pub(crate) fn accepted(&self) -> Vec<Value> {
-        let accepted = self.requests().into_iter().filter(|it| it.status == 200);
+        let accepted = self
+            .requests()
+            .into_iter()
+            .filter(|request| request.status == 200);
         let bodies = accepted.map(|request| request.body);
         Vec::from_iter(bodies.filter(|body| body["type"] != "notification.test"))
     }

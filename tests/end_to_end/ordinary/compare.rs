@@ -67,7 +67,9 @@ fn schema(server: &Server, database: &str) -> BTreeMap<String, Vec<String>> {
             .or_default()
             .push(definition);
     }
-    definitions.values_mut().for_each(|it| it.sort());
+    definitions
+        .values_mut()
+        .for_each(|definition| definition.sort());
     definitions
 }
 

@@ -58,7 +58,10 @@ impl Database {
 
     fn of(name: &str, sql: Vec<u8>) -> Self {
         let text = String::from_utf8_lossy(&sql).into_owned();
-        let head: Vec<&str> = text.lines().take_while(|it| it.starts_with("--")).collect();
+        let head: Vec<&str> = text
+            .lines()
+            .take_while(|line| line.starts_with("--"))
+            .collect();
         let said = |what: &str| -> Vec<String> {
             let lines = head.iter().filter_map(|line| line.strip_prefix(what));
             lines.map(|line| line.trim().to_owned()).collect()

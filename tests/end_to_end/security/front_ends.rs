@@ -398,7 +398,7 @@ async fn every_statement_is_held_to_the_roles_of_its_session() {
         let output = run(role, &script);
         let states: Vec<&str> = output
             .lines()
-            .filter_map(|it| it.strip_prefix("state "))
+            .filter_map(|line| line.strip_prefix("state "))
             .collect();
         assert_eq!(states.len(), rules.len(), "{output}");
         for ((rule, sql), state) in rules.iter().zip(states) {

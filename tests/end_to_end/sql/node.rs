@@ -193,7 +193,6 @@ impl SqlNode {
         }
     }
 
-    /// Returns the SQL port.
     pub(crate) fn sql_port(&self) -> &str {
         &self.sql_port
     }

@@ -246,7 +246,7 @@ fn segments(path: &Path) -> Vec<StoredSegment> {
 fn lags(segments: &[StoredSegment], start: Timestamp, end: Timestamp) -> Vec<Millis> {
     let lag = |offset: u64| {
         let instant = start.plus(Millis(offset));
-        let first = segments.get(segments.partition_point(|it| it.until < instant))?;
+        let first = segments.get(segments.partition_point(|segment| segment.until < instant))?;
         Some(first.written.since(instant))
     };
     let offsets = (0..end.since(start).0).step_by(LAG_STEP);

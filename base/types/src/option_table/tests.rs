@@ -5,7 +5,7 @@ use crate::ErrorCode;
 use crate::job_options::StoredOption;
 
 fn with(name: &str, values: &[&str]) -> Result<JobOptions, Fault> {
-    let values: Vec<String> = values.iter().map(|it| (*it).to_owned()).collect();
+    let values: Vec<String> = values.iter().map(|value| (*value).to_owned()).collect();
     let mut options = JobOptions::default();
     options.set(name, &values).map(|()| options)
 }

@@ -1,12 +1,12 @@
 //! `holdfast backup --follow` without a cluster.
 
 use holdfast_client::v1;
-use holdfast_types::{ErrorCode, Fault, JobKind, JobState, Millis};
+use holdfast_types::{ErrorCode, Fault, JobKind, Millis};
 
 use crate::args::BackupArgs;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::follow::{WaitCondition, follow, state_of};
+use crate::follow::{WaitCondition, follow};
 use crate::local_cluster::LocalCluster;
 
 /// The recovery point of `--follow`.
@@ -26,9 +26,7 @@ pub(super) fn resolve_options(arguments: &mut BackupArgs) {
 pub(super) async fn job(cluster: &LocalCluster) -> Result<Option<v1::Job>, Fault> {
     let request = v1::ListJobsRequest::default();
     let mut jobs = cluster.api().list_jobs(request).await?.jobs.into_iter();
-    Ok(jobs.find(|job| {
-        job.kind == JobKind::Follow.to_string() && !state_of(job).is_some_and(JobState::is_terminal)
-    }))
+    Ok(jobs.find(|job| job.kind() == Some(JobKind::Follow) && !job.has_ended()))
 }
 
 /// Keeps the process running for its follow job, until the user interrupts it.

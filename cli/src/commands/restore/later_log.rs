@@ -45,7 +45,7 @@ fn find_later_log(
     let window = |it: &v1::LogWindow| Some((it.start.parse().ok()?, it.end.parse().ok()?));
     let newest = shown.log_windows.iter().filter_map(window).max()?.0;
     let windows = shown.log_windows.iter();
-    let own = windows.filter(|it| databases.is_empty() || databases.contains(&it.database));
+    let own = windows.filter(|window| databases.is_empty() || databases.contains(&window.database));
     let (end, until) = own.filter_map(window).filter(|it| it.0 == newest).min()?;
     let is_last = shown
         .layers

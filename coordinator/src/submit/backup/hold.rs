@@ -18,8 +18,8 @@ pub(super) fn hold_of(
         // The source keeps its own history, so a chain has a hold only while it is followed.
         let followed = core.replica.read(|ledger| {
             let mut holds = ledger.holds().filter(|hold| hold.releasing.is_none());
-            let own =
-                holds.find(|it| it.source == source.name && it.is_of_chain(&collection, full));
+            let own = holds
+                .find(|hold| hold.source == source.name && hold.is_of_chain(&collection, full));
             own.map(|hold| hold.id).filter(|_| layer.parent.is_some())
         });
         return Ok(match (followed, parsed.job_options.recovery_point) {

@@ -56,7 +56,7 @@ pub(super) async fn free_names(
     if occupied.is_empty() {
         return None;
     }
-    let names = (spec.members.iter()).map(|it| new_names(spec, newest, exclude, &it.from));
+    let names = (spec.members.iter()).map(|member| new_names(spec, newest, exclude, &member.from));
     let are_alike = BTreeSet::from_iter(names).len() == 1;
     if occupied.len() < taken.len() && are_alike && !has_chosen_members {
         return Some(leave_out_members(spec, &occupied));
@@ -84,8 +84,12 @@ pub(super) async fn free_names(
 /// Removes the members that still have the tables from a restore. Returns a note.
 fn leave_out_members(spec: &mut RestoreSpec, occupied: &[&str]) -> String {
     spec.members
-        .retain(|it| !occupied.contains(&it.member.name.as_str()));
-    let left = Vec::from_iter(spec.members.iter().map(|it| it.member.name.as_str()));
+        .retain(|member| !occupied.contains(&member.member.name.as_str()));
+    let left = Vec::from_iter(
+        spec.members
+            .iter()
+            .map(|member| member.member.name.as_str()),
+    );
     format!(
         "restoring only on member {}, where the names are free; to restore beside the tables on {} too, choose that member",
         left.join(", "),

@@ -38,7 +38,7 @@ pub(super) async fn after_layer(
     let Some(base) = layers().find(|layer| layer.end == end && layer.kind.is_logged()) else {
         return Ok(None);
     };
-    let next = layers().find(|it| it.end > end).map(|it| it.end.wall);
+    let next = layers().find(|layer| layer.end > end).map(|it| it.end.wall);
     let runs = list(store, base, parsed, None, next).await?;
     let last = |run: DatabaseRun| {
         let reaches = |id: &&SegmentId| next.is_some_and(|next| id.until >= next);
@@ -84,7 +84,11 @@ pub(super) fn log_point(
     is_upper_bound: bool,
 ) -> LogPoint {
     let patterns = match &parsed.target {
-        Target::Tables(names) => names.iter().filter(|it| it.is_pattern()).cloned().collect(),
+        Target::Tables(names) => names
+            .iter()
+            .filter(|name| name.is_pattern())
+            .cloned()
+            .collect(),
         Target::Source | Target::Databases(_) => Vec::new(),
     };
     LogPoint {

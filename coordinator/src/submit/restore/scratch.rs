@@ -20,7 +20,6 @@ use crate::submit::{propose, wire_target};
 pub(crate) struct ScratchRestore<'a> {
     /// The schedule that took the backup. Its keys open the chain.
     pub(crate) schedule: ScheduleId,
-    /// Its template.
     pub(crate) template: &'a BackupTemplate,
     /// The directory of the backup's full.
     pub(crate) chain: &'a str,

@@ -133,8 +133,12 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
 fn the_table_and_the_manual_have_every_call_of_the_service() {
     let files = prost_types::FileDescriptorSet::decode(DESCRIPTORS).expect("descriptors");
     let services = files.file.iter().flat_map(|file| &file.service);
-    let methods = services.filter(|it| it.name() == "Control");
-    let methods = BTreeSet::from_iter(methods.flat_map(|it| &it.method).map(|it| it.name()));
+    let methods = services.filter(|service| service.name() == "Control");
+    let methods = BTreeSet::from_iter(
+        methods
+            .flat_map(|method| &method.method)
+            .map(|it| it.name()),
+    );
     assert_eq!(methods, calls().iter().map(|call| call.0).collect());
     let manual = include_str!("../../../../docs/reference/SECURITY.md");
     for method in methods {

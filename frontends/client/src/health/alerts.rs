@@ -81,7 +81,7 @@ impl Health {
     pub fn may_persist(&self, key: &str, since: Timestamp) -> bool {
         // A new run or a worse problem hides the first one, and only a backup ends it.
         let of_schedule = |schedule: &v1::Schedule| {
-            let is_quiet = schedule.status == "ACTIVE"
+            let is_quiet = schedule.is_active()
                 && schedule.state.is_empty()
                 && schedule.overdue_since.is_empty()
                 && schedule.running.is_empty();
@@ -92,7 +92,7 @@ impl Health {
         };
         // A paused schedule has no time for its next test.
         let of_test = |schedule: &v1::Schedule| {
-            schedule.status != "ACTIVE"
+            !schedule.is_active()
                 && schedule.restore_test.is_some()
                 && Event::RestoreTestOverdue.schedule_key(schedule.id) == key
         };
@@ -102,20 +102,23 @@ impl Health {
             let member = subject.strip_prefix(&hold_subject(hold, ""));
             hold.left_on.is_empty()
                 && member.is_some_and(|member| {
-                    !hold.standings.iter().any(|it| it.member == member)
+                    !hold
+                        .standings
+                        .iter()
+                        .any(|standing| standing.member == member)
                         && !hold.missing_on.iter().any(|it| it == member)
                 })
         };
         self.schedules
             .iter()
-            .any(|it| of_schedule(it) || of_test(it))
+            .any(|schedule| of_schedule(schedule) || of_test(schedule))
             || self.status.holds.iter().any(of_hold)
     }
 
     /// Reports the notification channels whose last attempt failed.
     pub(super) fn check_channels(&self, found: &mut Problems) {
         let channels = self.status.notification_channels.iter();
-        for channel in channels.filter(|it| !it.failing_since.is_empty()) {
+        for channel in channels.filter(|channel| !channel.failing_since.is_empty()) {
             let name = &channel.name;
             found.add(
                 Level::Warning,
@@ -254,7 +257,8 @@ mod tests {
             let (alerts, problems) = (health.alerts(now), health.problems(now, None));
             assert_eq!(problems.len(), 1, "{key}");
             let alerts = alerts.iter();
-            let found = Vec::from_iter(alerts.map(|it| (&*it.key, &*it.source, &it.problem)));
+            let found =
+                Vec::from_iter(alerts.map(|alert| (&*alert.key, &*alert.source, &alert.problem)));
             let expected = (!key.is_empty()).then_some((key, "bank", &problems[0]));
             assert_eq!(found, Vec::from_iter(expected));
         }

@@ -23,11 +23,17 @@ pub fn has_recovery_point(schedule: &v1::Schedule) -> bool {
 
 /// Reports the objects that a job's log cannot restore, by the oldest gap.
 fn check_gaps(job: &v1::Job, found: &mut Problems) {
-    let all = (job.followed.iter()).flat_map(|it| it.gaps.iter().map(move |gap| (it, gap)));
+    let all = (job.followed.iter())
+        .flat_map(|database| database.gaps.iter().map(move |gap| (database, gap)));
     let Some((database, gap)) = all.min_by_key(|(_, gap)| time(&gap.restorable_until)) else {
         return;
     };
-    let others = match job.followed.iter().map(|it| it.gaps_total).sum::<u64>() {
+    let others = match job
+        .followed
+        .iter()
+        .map(|database| database.gaps_total)
+        .sum::<u64>()
+    {
         0 | 1 => String::new(),
         total => format!(" and {} more", total - 1),
     };
@@ -50,7 +56,7 @@ fn check_gaps(job: &v1::Job, found: &mut Problems) {
 
 /// Names one database with its member, or else the members of several.
 fn name_lagging(databases: &[&v1::FollowedDatabase]) -> String {
-    let members = BTreeSet::from_iter(databases.iter().map(|it| it.member.as_str()));
+    let members = BTreeSet::from_iter(databases.iter().map(|database| database.member.as_str()));
     let members = Vec::from_iter(members);
     match (databases, members.as_slice()) {
         ([only], [member]) if only.database != "*" => {
@@ -71,7 +77,7 @@ impl Health {
             format!("the job waits{}: {}", for_whom(wait), wait.error)
         } else if let Some(failing) = lagging.iter().find(|it| !it.error.is_empty()) {
             failing.error.clone()
-        } else if let Some(worker) = workers.find(|it| !it.connected) {
+        } else if let Some(worker) = workers.find(|worker| !worker.connected) {
             format!("worker {} is not connected", worker.id)
         } else {
             "the follower has not caught up".to_owned()
@@ -87,9 +93,9 @@ impl Health {
             if live.any(|job| job.kind == kind && job.source == *name) {
                 continue;
             }
-            let promises = self.schedules.iter().filter(|it| {
-                let has_run = it.status == "ACTIVE" && !it.newest_backup.is_empty();
-                it.source == *name && has_run && has_recovery_point(it)
+            let promises = self.schedules.iter().filter(|schedule| {
+                let has_run = schedule.is_active() && !schedule.newest_backup.is_empty();
+                schedule.source == *name && has_run && has_recovery_point(schedule)
             });
             let promises: Vec<v1::Schedule> = promises.cloned().collect();
             if let Some(schedule) = schedule_to_run(&promises) {

@@ -26,8 +26,13 @@ pub(super) fn restorable_until(source: &v1::Source, part: &v1::Protection) -> Op
 #[must_use]
 pub fn part_protected_until(part: &v1::Protection) -> Option<Timestamp> {
     let databases = part.log.iter().flat_map(|log| &log.databases);
-    let ends =
-        databases.map(|it| restorable_without_gap(&it.restorable_until, &it.gaps, it.gaps_total));
+    let ends = databases.map(|database| {
+        restorable_without_gap(
+            &database.restorable_until,
+            &database.gaps,
+            database.gaps_total,
+        )
+    });
     ends.min().flatten().max(time(&part.until))
 }
 
@@ -35,7 +40,7 @@ pub fn part_protected_until(part: &v1::Protection) -> Option<Timestamp> {
 pub(super) fn logged_until(source: &v1::Source) -> Option<Timestamp> {
     let own = |part: &v1::Protection| {
         let databases = part.log.iter().flat_map(|log| &log.databases);
-        let ends = databases.map(|it| time(&it.restorable_until));
+        let ends = databases.map(|database| time(&database.restorable_until));
         ends.min().flatten().max(time(&part.until))
     };
     let of_part = |part: &v1::Protection| {

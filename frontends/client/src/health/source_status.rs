@@ -103,7 +103,11 @@ impl Health {
             .collect();
         sources.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
         let mut cluster = self.problems(now, None);
-        cluster.retain(|problem| !sources.iter().any(|it| it.problems.contains(problem)));
+        cluster.retain(|problem| {
+            !sources
+                .iter()
+                .any(|source| source.problems.contains(problem))
+        });
         HealthBySource { sources, cluster }
     }
 
@@ -137,7 +141,9 @@ impl Health {
             let all = whole.problems(now, None);
             problems.retain(|problem| all.contains(problem));
         }
-        let is_critical = problems.iter().any(|it| it.level == Level::Critical);
+        let is_critical = problems
+            .iter()
+            .any(|problem| problem.level == Level::Critical);
         problems.retain(|problem| !common.contains(problem));
         let protected_until = protected_until(source);
         let state = if is_critical {
@@ -157,8 +163,14 @@ impl Health {
         if source.protection.iter().any(|part| names(part).is_empty()) {
             parts.clear();
         }
-        let next_runs = self.schedules.iter().filter_map(|it| time(&it.next_run));
-        let tests = self.schedules.iter().flat_map(|it| &it.restore_test);
+        let next_runs = self
+            .schedules
+            .iter()
+            .filter_map(|schedule| time(&schedule.next_run));
+        let tests = self
+            .schedules
+            .iter()
+            .flat_map(|schedule| &schedule.restore_test);
         SourceStatus {
             restore_test: tests.map(RestoreTestState::of).min(),
             name: source.name.clone(),
@@ -176,7 +188,10 @@ impl Health {
 
     /// Returns whether an active schedule backs up everything in `part`.
     fn renews(&self, part: &v1::Protection) -> bool {
-        let mut active = self.schedules.iter().filter(|it| it.status == "ACTIVE");
+        let mut active = self
+            .schedules
+            .iter()
+            .filter(|schedule| schedule.is_active());
         active.any(|schedule| {
             let scheduled = v1::Protection {
                 target: schedule.target.clone(),
@@ -277,7 +292,8 @@ mod tests {
             damage(&mut health);
             let found = by_source(&health);
             let states = found.sources.iter();
-            let states = states.map(|it| (it.name.as_str(), it.state, it.problems.len()));
+            let states =
+                states.map(|state| (state.name.as_str(), state.state, state.problems.len()));
             let expected = [("shop", state, problems), ("bank", Protected, 0)];
             assert_eq!(states.collect::<Vec<_>>(), expected);
             assert_eq!(found.cluster, []);
@@ -359,7 +375,10 @@ mod tests {
             ..v1::RestoreTest::default()
         });
         let found = by_source(&health);
-        assert!(found.cluster.is_empty() && found.sources.iter().all(|it| it.state == Protected));
+        assert!(
+            found.cluster.is_empty()
+                && found.sources.iter().all(|source| source.state == Protected)
+        );
         assert!(found.sources[1].is_scratch() && found.sources[1].problems.is_empty());
     }
 }

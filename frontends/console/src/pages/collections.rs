@@ -1,7 +1,7 @@
 //! Collections, their chains, and the layers of a chain.
 
 use holdfast_client::{quote_text, v1};
-use holdfast_types::Role;
+use holdfast_types::{Role, ScheduledLayer};
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,11 +36,18 @@ pub(super) async fn list(cx: Context) -> Reply {
     let schedules = cx.api.list_schedules().await?.schedules;
     let mut all = BTreeMap::<&str, CollectionUse<'_>>::new();
     for source in &sources {
-        for store in source.collections.iter().filter_map(|it| it.stores.first()) {
+        for store in source
+            .collections
+            .iter()
+            .filter_map(|collection| collection.stores.first())
+        {
             all.entry(store).or_default().sources.insert(&source.name);
         }
     }
-    for schedule in schedules.iter().filter(|it| it.backup_type == "FULL") {
+    for schedule in schedules
+        .iter()
+        .filter(|schedule| schedule.layer() == ScheduledLayer::Full)
+    {
         let entry = all.entry(&schedule.into).or_default();
         entry.sources.insert(&schedule.source);
         entry.schedules.push(schedule);
@@ -68,7 +75,7 @@ pub(super) async fn list(cx: Context) -> Reply {
     let menus = [Filter::new(
         "source",
         "Any source",
-        sources.iter().map(|it| it.name.as_str()),
+        sources.iter().map(|source| source.name.as_str()),
     )];
     let columns = ["Collection", "Sources", "Schedules|wide-only"];
     let subtitle = html! { "The buckets and directories that hold this cluster's backups." };
@@ -123,7 +130,7 @@ fn chain_row(cx: &Context, uri: &str, chain: &v1::Chain) -> Markup {
     let sizes = chain
         .backups
         .iter()
-        .map(|it| Some(it.recorded.as_ref()?.file_bytes));
+        .map(|backup| Some(backup.recorded.as_ref()?.file_bytes));
     let size = sizes.sum::<Option<u64>>().map(ui::size).unwrap_or_default();
     let layers = ui::href(
         "/collections/layers",
@@ -166,8 +173,12 @@ fn chain_row(cx: &Context, uri: &str, chain: &v1::Chain) -> Markup {
 async fn further_stores(cx: &Context, uri: &str) -> Result<Vec<String>, holdfast_types::Fault> {
     let sources = cx.api.list_sources().await?.sources;
     let mut collections = sources.iter().flat_map(|source| &source.collections);
-    let further =
-        collections.find_map(|it| it.stores.split_first().filter(|(first, _)| *first == uri));
+    let further = collections.find_map(|collection| {
+        collection
+            .stores
+            .split_first()
+            .filter(|(first, _)| *first == uri)
+    });
     Ok(further
         .map(|(_, further)| further.to_vec())
         .unwrap_or_default())

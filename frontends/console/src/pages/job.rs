@@ -1,11 +1,9 @@
 //! One job: its progress, members and tasks, and what it waits for.
 
 use axum::extract::Path;
-use holdfast_client::{is_terminal, v1};
-use holdfast_types::{
-    AsOf, ControlVerb, EventOutcome, JobEvent, JobState, Millis, NEXT_STEP, Role,
-};
-use maud::{Markup, html};
+use holdfast_client::v1;
+use holdfast_types::{AsOf, ControlVerb, EventOutcome, JobEvent, JobState, Millis, Role};
+use maud::{Markup, Render, html};
 
 use super::{collections, jobs};
 use crate::context::Context;
@@ -75,10 +73,7 @@ fn may_control(cx: &Context, job: &v1::Job) -> bool {
 }
 
 fn actions(cx: &Context, job: &v1::Job) -> Markup {
-    let state = JobState::ALL
-        .into_iter()
-        .find(|state| state.as_str() == job.state);
-    let Some(state) = state.filter(|_| may_control(cx, job)) else {
+    let Some(state) = job.state().filter(|_| may_control(cx, job)) else {
         return html! {};
     };
     html! {
@@ -99,7 +94,7 @@ fn actions(cx: &Context, job: &v1::Job) -> Markup {
     }
 }
 
-fn lines<'a>(texts: impl IntoIterator<Item = &'a String>, is_cut: bool) -> Markup {
+fn lines(texts: impl IntoIterator<Item = impl Render>, is_cut: bool) -> Markup {
     html! {
         ul.lines {
             @for text in texts { li { (text) } }
@@ -147,7 +142,7 @@ fn alerts(cx: &Context, job: &v1::Job) -> Markup {
 }
 
 fn figures(cx: &Context, job: &v1::Job) -> Markup {
-    let is_moving = job.state == "running" && job.rate > 0.0;
+    let is_moving = job.is_in(JobState::Running) && job.rate > 0.0;
     let left = Millis((job.eta_seconds * 1000.0) as u64);
     let figures = [
         ("Read", html! { (ui::size(job.bytes_read)) }),
@@ -169,7 +164,7 @@ fn figures(cx: &Context, job: &v1::Job) -> Markup {
     ];
     html! {
         (ui::facts(figures))
-        @if !is_terminal(&job.state) {
+        @if !job.has_ended() {
             div.foot { (jobs::progress(job)) span.muted { (ui::sentence(&job.running_status)) } }
         }
     }
@@ -210,13 +205,8 @@ fn followed(cx: &Context, job: &v1::Job) -> Markup {
 }
 
 fn results(job: &v1::Job) -> Markup {
-    let steps = job
-        .notes
-        .iter()
-        .filter_map(|note| note.strip_prefix(NEXT_STEP));
-    let steps: Vec<&str> = steps.collect();
-    let notes = job.notes.iter().filter(|note| !note.starts_with(NEXT_STEP));
-    let notes: Vec<&String> = notes.filter(|note| !job.problems.contains(note)).collect();
+    let steps: Vec<&str> = job.next_steps().collect();
+    let notes: Vec<&str> = job.plain_notes().collect();
     let unlisted = job.restored_total.saturating_sub(job.restored.len() as u64);
     html! {
         @if !job.restored.is_empty() {
@@ -274,7 +264,7 @@ fn next_step(step: &str) -> Markup {
 }
 
 fn members(job: &v1::Job) -> Markup {
-    let is_done = job.state == "succeeded";
+    let is_done = job.is_in(JobState::Succeeded);
     let member_rows = html! {
         @for member in &job.members {
             @let done = member.done_weight as f64 / member.total_weight.max(1) as f64;

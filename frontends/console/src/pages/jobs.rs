@@ -1,6 +1,6 @@
 //! The list of jobs, and how every page shows a job.
 
-use holdfast_client::{is_terminal, v1};
+use holdfast_client::v1;
 use holdfast_types::{JobKind, JobState, Millis, Timestamp};
 use maud::{Markup, html};
 
@@ -86,7 +86,7 @@ pub(super) fn table<'a>(cx: &Context, jobs: impl ExactSizeIterator<Item = &'a v1
                     @let remark = Some(remark(job)).filter(|remark| !remark.is_empty());
                     small.clipped { (remark.unwrap_or(&job.description)) }
                 }
-                td { (state(job)) @if !is_terminal(&job.state) { div { (progress(job)) } } }
+                td { (state(job)) @if !job.has_ended() { div { (progress(job)) } } }
                 td.wide-only.nowrap { (ui::text(&job.owner)) }
                 td.num.wide-only { (ui::size(job.bytes_read.max(job.bytes_written))) }
                 td.num.wide-only { (ui::text(&elapsed(job, cx.now))) }
@@ -99,12 +99,12 @@ pub(super) fn table<'a>(cx: &Context, jobs: impl ExactSizeIterator<Item = &'a v1
 
 /// Names a job by what it does: `Backup of shop`.
 pub(super) fn title(job: &v1::Job) -> String {
-    let kind = match job.kind.as_str() {
+    let kind = match job.kind() {
         _ if job.restore_test_of != 0 => "Restore test".to_owned(),
-        "VERIFY" => "Verification".to_owned(),
-        "EXPIRE" => "Expiry".to_owned(),
-        "FOLLOW" => "Continuous protection".to_owned(),
-        kind => ui::sentence(&kind.to_lowercase()),
+        Some(JobKind::Verify) => "Verification".to_owned(),
+        Some(JobKind::Expire) => "Expiry".to_owned(),
+        Some(JobKind::Follow) => "Continuous protection".to_owned(),
+        _ => ui::sentence(&job.kind.to_lowercase()),
     };
     match job.source.as_str() {
         "" => kind,
@@ -120,14 +120,17 @@ fn remark(job: &v1::Job) -> &str {
 }
 
 pub(crate) fn state(job: &v1::Job) -> Markup {
-    let (tone, label) = match job.state.as_str() {
-        "succeeded" if job.problems.is_empty() => (Tone::Ok, "succeeded"),
-        "succeeded" => (Tone::Warn, "incomplete"),
-        "running" if !job.waiting.is_empty() => (Tone::Warn, "waiting"),
-        state @ ("failed" | "revert-failed") => (Tone::Bad, state),
-        state @ ("paused" | "pause-requested" | "reverting") => (Tone::Warn, state),
-        state @ ("canceled" | "cancel-requested") => (Tone::Neutral, state),
-        state => (Tone::Busy, state),
+    let name = job.state.as_str();
+    let (tone, label) = match job.state() {
+        Some(JobState::Succeeded) if job.problems.is_empty() => (Tone::Ok, name),
+        Some(JobState::Succeeded) => (Tone::Warn, "incomplete"),
+        Some(JobState::Running) if !job.waiting.is_empty() => (Tone::Warn, "waiting"),
+        Some(JobState::Failed | JobState::RevertFailed) => (Tone::Bad, name),
+        Some(JobState::Paused | JobState::PauseRequested | JobState::Reverting) => {
+            (Tone::Warn, name)
+        }
+        Some(JobState::Canceled | JobState::CancelRequested) => (Tone::Neutral, name),
+        Some(JobState::Pending | JobState::Running) | None => (Tone::Busy, name),
     };
     ui::status(tone, &ui::sentence(&label.replace('-', " ")))
 }
@@ -137,7 +140,7 @@ pub(crate) fn progress(job: &v1::Job) -> Markup {
     match job
         .followed
         .iter()
-        .map(|it| it.lag_seconds)
+        .map(|database| database.lag_seconds)
         .reduce(f64::max)
     {
         Some(lag) => {

@@ -152,7 +152,7 @@ fn statement(request: &v1::CreateScheduleRequest, encryption: &str) -> String {
         flag(encryption == "kms", "kms = :'kms'"),
     ];
     let options = request.options.iter().flat_map(|options| &options.given);
-    let recovery_point: String = options.flat_map(|it| it.values.clone()).collect();
+    let recovery_point: String = options.flat_map(|option| option.values.clone()).collect();
     let schedule_options = [
         setting(RECOVERY_POINT, &recovery_point),
         setting("first_run", &request.first_run),
@@ -244,7 +244,7 @@ async fn stores(cx: &Context) -> Result<Vec<String>, Fault> {
         stores.extend(
             connections
                 .iter()
-                .map(|it| format!("external://{}", it.name)),
+                .map(|connection| format!("external://{}", connection.name)),
         );
     }
     Ok(stores)
@@ -256,7 +256,7 @@ fn controls(
     source: &v1::Source,
     stores: &[String],
 ) -> Markup {
-    let names = sources.iter().map(|it| it.name.as_str());
+    let names = sources.iter().map(|source| source.name.as_str());
     let names = names
         .filter(|name| cx.may(Role::Operator, name))
         .map(|name| (name, name));

@@ -61,7 +61,7 @@ fn request(cx: &Context) -> v1::PutChannelRequest {
         secret: cx.raw_param("secret").to_owned(),
         mail_from: text("from"),
         mail_to: recipients
-            .filter(|it| !it.is_empty())
+            .filter(|recipient| !recipient.is_empty())
             .map(str::to_owned)
             .collect(),
         source: text("source"),
@@ -73,7 +73,7 @@ fn add(cx: &Context, sources: &[v1::Source]) -> Markup {
     let kinds = ChannelKind::ALL.map(|kind| (kind.as_str(), kind.as_str()));
     let sources = sources
         .iter()
-        .map(|it| (it.name.as_str(), it.name.as_str()));
+        .map(|source| (source.name.as_str(), source.name.as_str()));
     let sources = std::iter::once(("", "All sources")).chain(sources);
     let action = Action {
         label: "Add channel",

@@ -114,7 +114,7 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Markup {
 
 fn run_action(cx: &Context, full: &v1::Schedule) -> Markup {
     let is_idle = (full.restore_test.as_ref()).is_some_and(|test| test.running == 0);
-    if !is_idle || full.status != "ACTIVE" || !cx.may(Role::Operator, &full.source) {
+    if !is_idle || !full.is_active() || !cx.may(Role::Operator, &full.source) {
         return html! {};
     }
     let id = full.id;

@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use holdfast_client::{Cron, has_recovery_point, v1};
-use holdfast_types::{Fault, Role};
+use holdfast_types::{Fault, Role, ScheduledLayer};
 use maud::{Markup, html};
 
 use super::{collections, jobs, restore_tests};
@@ -149,12 +149,16 @@ pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)
 }
 
 fn condition(schedule: &v1::Schedule) -> (Tone, &'static str) {
-    match schedule.status.as_str() {
-        _ if !schedule.overdue_since.is_empty() => (Tone::Bad, "overdue"),
-        _ if schedule.waiting => (Tone::Neutral, "waiting"),
-        "PAUSED" => (Tone::Warn, "paused"),
-        _ if !schedule.state.is_empty() => (Tone::Warn, "failing"),
-        _ => (Tone::Ok, "active"),
+    if !schedule.overdue_since.is_empty() {
+        (Tone::Bad, "overdue")
+    } else if schedule.waiting {
+        (Tone::Neutral, "waiting")
+    } else if schedule.is_paused() {
+        (Tone::Warn, "paused")
+    } else if !schedule.state.is_empty() {
+        (Tone::Warn, "failing")
+    } else {
+        (Tone::Ok, "active")
     }
 }
 
@@ -280,12 +284,12 @@ fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
 
 /// The button that runs a schedule now, if the caller may and the schedule can.
 pub(crate) fn run_action(cx: &Context, schedule: &v1::Schedule) -> Markup {
-    if schedule.status != "ACTIVE" || !cx.may(Role::Operator, &schedule.source) {
+    if !schedule.is_active() || !cx.may(Role::Operator, &schedule.source) {
         return html! {};
     }
-    let (kind, keyword) = match schedule.backup_type.as_str() {
-        "FULL" => ("A full", "FULL "),
-        _ => ("An incremental", ""),
+    let (kind, keyword) = match schedule.layer() {
+        ScheduledLayer::Full => ("A full", "FULL "),
+        ScheduledLayer::Incremental => ("An incremental", ""),
     };
     let action = Action {
         label: "Run now",
@@ -322,7 +326,7 @@ fn state_actions(cx: &Context, schedule: &v1::Schedule) -> Markup {
     let kind = schedule.backup_type.to_lowercase();
     html! {
         @if cx.may(Role::Operator, &schedule.source) {
-            @if schedule.status == "ACTIVE" {
+            @if schedule.is_active() {
                 (action(
                     "pause",
                     &format!("No {kind} backup starts until you resume it. Running jobs continue."),
@@ -331,9 +335,9 @@ fn state_actions(cx: &Context, schedule: &v1::Schedule) -> Markup {
                 (action("resume", &format!("The next {kind} backup starts at its regular time.")))
             }
             @if may_change(cx, schedule) {
-                (action("drop", match schedule.backup_type.as_str() {
-                    "FULL" => "Both full and incremental backups stop. Existing ones are kept.",
-                    _ => "Incremental backups stop, and fulls continue. Existing ones are kept.",
+                (action("drop", match schedule.layer() {
+                    ScheduledLayer::Full => "Both full and incremental backups stop. Existing ones are kept.",
+                    ScheduledLayer::Incremental => "Incremental backups stop, and fulls continue. Existing ones are kept.",
                 }))
             }
         }

@@ -61,7 +61,10 @@ fn interval_days(cron: &Cron, now: Timestamp) -> Option<f64> {
 
 /// Returns the chains of a source that hold this target, as far as the caller can list them.
 async fn past_chains(cx: &Context, source: &v1::Source, target: &v1::Target) -> Vec<v1::Chain> {
-    let stores = source.collections.iter().filter_map(|it| it.stores.first());
+    let stores = source
+        .collections
+        .iter()
+        .filter_map(|collection| collection.stores.first());
     let listings = stores.map(|store| {
         let request = v1::ListBackupsRequest {
             collection: store.clone(),

@@ -81,7 +81,7 @@ fn rights(token: &v1::Token) -> String {
     let roles = token
         .roles
         .iter()
-        .map(|it| describe_role(&it.role, &it.source));
+        .map(|role| describe_role(&role.role, &role.source));
     match token.user.as_str() {
         "" => roles.collect::<Vec<_>>().join(", "),
         user => format!("session of {user}"),

@@ -20,7 +20,10 @@ pub(super) async fn list(cx: Context) -> Reply {
     let role_controls = role_controls(&cx).await?;
     let mut users = Vec::new();
     for user in &all {
-        let own: Vec<&v1::UserGrant> = grants.iter().filter(|it| it.user == user.name).collect();
+        let own: Vec<&v1::UserGrant> = grants
+            .iter()
+            .filter(|grant| grant.user == user.name)
+            .collect();
         let is_match =
             |role: &str, source: &str| ui::matches(&cx, &[("role", role)], &[&user.name, source]);
         if is_match("", "") || own.iter().any(|grant| is_match(&grant.role, &grant.source)) {
@@ -118,7 +121,7 @@ pub(super) async fn role_controls(cx: &Context) -> Result<Markup, Fault> {
     let sources = cx.api.list_sources().await?.sources;
     let scopes = sources
         .iter()
-        .map(|it| (it.name.as_str(), it.name.as_str()));
+        .map(|source| (source.name.as_str(), source.name.as_str()));
     let scopes = std::iter::once(("", "The whole cluster")).chain(scopes);
     let roles = Role::ALL.map(|role| (role.as_str(), role.as_str()));
     Ok(html! {

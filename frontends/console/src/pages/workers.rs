@@ -19,7 +19,7 @@ pub(super) async fn list(cx: Context) -> Reply {
         Filter::new(
             "locality",
             "Any locality",
-            status.workers.iter().map(|it| it.locality.as_str()),
+            status.workers.iter().map(|worker| worker.locality.as_str()),
         ),
     ];
     let is_match = |worker: &&v1::Worker| {

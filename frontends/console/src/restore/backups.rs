@@ -29,7 +29,10 @@ impl SourceBackups {
             Some(stores) => vec![stores],
             None => known_collections(&source, &schedules),
         };
-        let listings: Vec<_> = collections.iter().map(|it| list(cx, name, it)).collect();
+        let listings: Vec<_> = collections
+            .iter()
+            .map(|collection| list(cx, name, collection))
+            .collect();
         let (mut tracks, mut errors) = (Vec::new(), Vec::new());
         for listing in join_all(listings).await {
             match listing {
@@ -74,9 +77,10 @@ impl SourceBackups {
     /// Returns whether the cluster knows that a track has a collected log.
     pub(super) fn is_followed(&self, track: &Track) -> bool {
         let store = track.stores.first().map(|it| without_secrets(it));
-        let mut parts = (self.source.protection.iter()).filter(|it| it.target == track.target);
+        let mut parts = (self.source.protection.iter()).filter(|part| part.target == track.target);
         self.schedules_of(track).any(has_recovery_point)
-            || parts.any(|it| (it.log.as_ref()).is_some_and(|log| Some(&*log.collection) == store))
+            || parts
+                .any(|part| (part.log.as_ref()).is_some_and(|log| Some(&*log.collection) == store))
     }
 
     /// Returns the schedule whose stored keys the caller may try on a track, or 0.
@@ -123,7 +127,7 @@ fn known_collections(source: &v1::Source, schedules: &[v1::Schedule]) -> Vec<Vec
     let mut all: Vec<Vec<String>> = source
         .collections
         .iter()
-        .map(|it| it.stores.clone())
+        .map(|collection| collection.stores.clone())
         .collect();
     for schedule in schedules {
         if all
@@ -150,7 +154,7 @@ async fn list(cx: &Context, source: &str, stores: &[String]) -> Result<Vec<Track
         // Only the manifests have the history of another cluster's backups, and they are slow.
         if chains
             .iter()
-            .any(|it| it.source.is_empty() && !it.encrypted)
+            .any(|chain| chain.source.is_empty() && !chain.encrypted)
         {
             Ok(cx.api.list_backups(request(true)).await?.chains)
         } else {
@@ -174,7 +178,7 @@ pub(super) fn track_key(track: &Track) -> String {
 pub(super) fn typed_stores(cx: &Context) -> Option<Vec<String>> {
     let lines = cx.param("stores").lines().map(str::trim);
     let stores: Vec<String> = lines
-        .filter(|it| !it.is_empty())
+        .filter(|line| !line.is_empty())
         .map(str::to_owned)
         .collect();
     (!stores.is_empty()).then_some(stores)

@@ -1,9 +1,9 @@
 //! Takes an incremental, so that an instant after the newest backup can be restored.
 
 use axum::extract::Path;
+use holdfast_client::v1;
 use holdfast_client::v1::submit_backup_request::Layer;
-use holdfast_client::{is_terminal, v1};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, JobKind, JobState, ScheduledLayer};
 use maud::{Markup, html};
 
 use super::backups::{SourceBackups, first_and_others, keys};
@@ -19,9 +19,9 @@ pub(super) async fn start(cx: Context, Path(name): Path<String>) -> Reply {
         let fault = Fault::not_found("there is no chain to append to");
         return Err(fault.hint("take a full backup").into());
     };
-    let schedule = backups
-        .schedules_of(track)
-        .find(|it| it.backup_type == "INCREMENTAL" && it.status == "ACTIVE" && it.revision_history);
+    let schedule = backups.schedules_of(track).find(|it| {
+        it.layer() == ScheduledLayer::Incremental && it.is_active() && it.revision_history
+    });
     if let Some(schedule) = schedule.map(|schedule| schedule.id) {
         let after = runs(&cx, schedule).await?.iter().map(|job| job.id).max();
         let verb = "run".to_owned();
@@ -54,7 +54,7 @@ async fn runs(cx: &Context, schedule: u64) -> Result<Vec<v1::Job>, Fault> {
         ..v1::ListJobsRequest::default()
     };
     let mut jobs = cx.api.list_jobs(request).await?.jobs;
-    jobs.retain(|job| job.kind == "BACKUP");
+    jobs.retain(|job| job.kind() == Some(JobKind::Backup));
     Ok(jobs)
 }
 
@@ -76,9 +76,9 @@ pub(super) async fn progress(cx: Context, Path(name): Path<String>) -> Reply {
         let query = format!("schedule={schedule}&after={after}");
         return Ok(reply::html(waiting(&name, &query, detail)));
     };
-    Ok(reply::html(match job.state.as_str() {
-        "succeeded" => html! { div id="backup" data-done {} },
-        state if is_terminal(state) => {
+    Ok(reply::html(match job.state() {
+        Some(JobState::Succeeded) => html! { div id="backup" data-done {} },
+        Some(state) if state.is_terminal() => {
             let detail = html! {
                 @if let Some(error) = &job.error { (ui::sentence(&error.message)) ". " }
                 "See " (ui::job_link(job.id)) ". You can still restore the newest backup."

@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use holdfast_client::v1;
-use holdfast_types::{AsOf, ErrorCode, Fault, Role, Timestamp};
+use holdfast_types::{AsOf, ErrorCode, Fault, JobKind, JobState, Role, Timestamp};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
@@ -84,11 +84,11 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
 async fn failed_backups(cx: &Context, source: &str) -> Vec<v1::Job> {
     let request = v1::ListJobsRequest {
         all: true,
-        states: vec!["failed".to_owned()],
+        states: vec![JobState::Failed.to_string()],
         ..v1::ListJobsRequest::default()
     };
     let mut jobs = cx.api.list_jobs(request).await.unwrap_or_default().jobs;
-    jobs.retain(|job| job.source == source && job.kind == "BACKUP");
+    jobs.retain(|job| job.source == source && job.kind() == Some(JobKind::Backup));
     jobs
 }
 
@@ -96,7 +96,7 @@ async fn failed_backups(cx: &Context, source: &str) -> Vec<v1::Job> {
 fn requested_time(cx: &Context, track: &Track) -> Result<Option<Timestamp>, Fault> {
     let text = cx.param("at");
     if text.is_empty() {
-        let linked = (track.chains.iter()).find(|it| it.listed.subdir == cx.param("subdir"));
+        let linked = (track.chains.iter()).find(|chain| chain.listed.subdir == cx.param("subdir"));
         return Ok(linked.map(|chain| chain.end));
     }
     let time = match cx.zone.last_shown(text, cx.now)? {

@@ -34,8 +34,8 @@ pub(crate) fn render_form(cx: &Context, source: &v1::Source, sources: &[v1::Sour
     }
     // A link may name a collection that the cluster does not know for this source.
     let from = cx.param("from");
-    let is_known =
-        (source.collections.iter()).any(|it| it.stores.iter().any(|store| store == from));
+    let is_known = (source.collections.iter())
+        .any(|collection| collection.stores.iter().any(|store| store == from));
     let stores = if is_known { "" } else { from };
     html! {
         div.no-script {
@@ -121,7 +121,7 @@ fn what(cx: &Context, source: &v1::Source) -> Markup {
     let members = source
         .members
         .iter()
-        .map(|it| (it.name.as_str(), it.name.as_str()));
+        .map(|member| (member.name.as_str(), member.name.as_str()));
     html! {
         section.card {
             div.step-title { h2 { span.step aria-hidden="true" { "2" } "Choose what to bring back" } }
@@ -147,7 +147,7 @@ fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
         .filter(|it| it.name != source.name)
         .filter(fits);
     let targets = std::iter::once(source).chain(others);
-    let targets = targets.map(|it| (it.name.as_str(), it.name.as_str()));
+    let targets = targets.map(|target| (target.name.as_str(), target.name.as_str()));
     let is_rich = has_definitions(source);
     html! {
         section.card id="how" {

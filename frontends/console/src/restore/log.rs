@@ -105,7 +105,7 @@ impl LogPeriod {
         for window in self.windows.iter().filter(holds) {
             limits.push((time(&window.end), None));
             let own =
-                (window.gaps.iter()).filter(|it| full_name(window, &it.object) == object.name());
+                (window.gaps.iter()).filter(|gap| full_name(window, &gap.object) == object.name());
             limits.extend(own.map(|gap| (time(&gap.restorable_until), Some(gap.reason.as_str()))));
         }
         limits.into_iter().min().unwrap_or((self.after, None))
@@ -168,7 +168,10 @@ pub(super) mod tests {
             assert_eq!(reach, (at(until), reason), "{object}");
         }
         let gaps = periods[0].gaps();
-        let gaps: Vec<_> = gaps.iter().map(|it| (it.name.as_str(), it.from)).collect();
+        let gaps: Vec<_> = gaps
+            .iter()
+            .map(|gap| (gap.name.as_str(), gap.from))
+            .collect();
         assert_eq!(gaps, [("shop.s.t", at(300)), ("stuck on m", at(20))]);
     }
 }

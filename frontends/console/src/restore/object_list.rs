@@ -60,7 +60,7 @@ async fn ask_servers(cx: &Context, source: &str, tables: &[v1::LayerTable]) -> B
     let mut held: BTreeSet<(&str, Object)> = BTreeSet::new();
     for table in tables
         .iter()
-        .filter(|it| member.is_empty() || it.member == member)
+        .filter(|table| member.is_empty() || table.member == member)
     {
         held.insert((&table.member, Object::Database(table.database.clone())));
         if !table.table.is_empty() {
@@ -116,7 +116,8 @@ pub(super) async fn lacking(
         return Vec::new();
     };
     let members = checked.members.into_iter();
-    let reports = members.filter_map(|it| Some((it.name, serde_json::from_str(&it.report).ok()?)));
+    let reports = members
+        .filter_map(|member| Some((member.name, serde_json::from_str(&member.report).ok()?)));
     reports.collect()
 }
 
@@ -152,7 +153,7 @@ pub(super) fn list(
         }
     }
     let (present, gone): (Vec<_>, Vec<_>) =
-        rows.into_iter().partition(|it| it.fate == Fate::Exists);
+        rows.into_iter().partition(|row| row.fate == Fate::Exists);
     html! {
         div id="objects" data-partial[is_partial] data-unchecked[check.scope.is_none()] {
             @if let Some(scope) = &check.scope { (hidden("checked", scope)) }

@@ -1,10 +1,8 @@
 //! The databases and tables in a track's backups: which exist at an instant, and which are gone.
 
-use holdfast_client::v1;
+use holdfast_client::{parse_instant, v1};
 use holdfast_types::{Hlc, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
-
-use super::tracks::instant;
 
 /// Something that can be restored.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,17 +90,14 @@ pub(super) struct ObjectHistory(Vec<LayerObjects>);
 impl ObjectHistory {
     /// Adds the layers of a chain. If `member` is not empty, only its objects count.
     pub(super) fn add(&mut self, chain: &v1::ShowBackupResponse, member: &str) {
-        for layer in chain
-            .layers
-            .iter()
-            .filter(|it| it.backup_type != "compacted")
-        {
-            let Some(end) = instant(&layer.end) else {
+        for layer in chain.layers.iter().filter(|layer| !layer.is_compacted()) {
+            let Some(end) = parse_instant(&layer.end) else {
                 continue;
             };
             let target = layer.target.clone().unwrap_or_default();
             let mut objects: BTreeMap<Object, u64> = BTreeMap::new();
-            for table in (layer.tables.iter()).filter(|it| member.is_empty() || it.member == member)
+            for table in
+                (layer.tables.iter()).filter(|table| member.is_empty() || table.member == member)
             {
                 let (database, name) = (&table.database, &table.table);
                 let holders = [
@@ -138,8 +133,8 @@ impl ObjectHistory {
     fn around(&self, chain: &str, at: Hlc) -> [Option<&LayerObjects>; 2] {
         let layers = || self.0.iter().filter(|layer| layer.chain == chain);
         [
-            layers().rfind(|it| it.end <= at),
-            layers().find(|it| it.end >= at),
+            layers().rfind(|layer| layer.end <= at),
+            layers().find(|layer| layer.end >= at),
         ]
     }
 
@@ -147,7 +142,7 @@ impl ObjectHistory {
     pub(super) fn nearest_with(&self, object: &Object, at: Hlc) -> Option<&LayerObjects> {
         let layers = || self.0.iter().filter(|it| it.objects.contains_key(object));
         layers()
-            .rfind(|it| it.end <= at)
+            .rfind(|layer| layer.end <= at)
             .or_else(|| layers().next())
     }
 
@@ -251,7 +246,7 @@ mod tests {
         let entries = history.entries("b", at(35), &[table("lost")].into());
         let found: Vec<_> = entries
             .iter()
-            .map(|it| (it.object.name(), it.fate))
+            .map(|entry| (entry.object.name(), entry.fate))
             .collect();
         let dropped = |second| Fate::Dropped {
             last: at(second).wall,

@@ -1,7 +1,7 @@
 //! The dry run of a restore, and its start.
 
 use axum::extract::Path;
-use holdfast_client::v1;
+use holdfast_client::{parse_instant, v1};
 use holdfast_types::{ErrorCode, Fault, with_ending};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -10,7 +10,6 @@ use super::form::{has_definitions, hidden};
 use super::object_list::lacking;
 use super::objects::Object;
 use super::request;
-use super::tracks::instant;
 use crate::context::Context;
 use crate::reply::{self, Reply};
 use crate::source;
@@ -101,7 +100,7 @@ fn read(
 
 /// Returns a database's own name if it is free, or else a free name with the restored time.
 async fn propose_name(cx: &Context, request: &v1::SubmitRestoreRequest, own: &str) -> String {
-    let at = instant(&request.as_of).map_or(cx.now, |at| at.wall);
+    let at = parse_instant(&request.as_of).map_or(cx.now, |at| at.wall);
     let ending = cx.zone.format(at, "_%Y%m%d_%H%M");
     let mut names = vec![own.to_owned(), with_ending(own, &ending)];
     names.extend((2..=MAX_NUMBER).map(|number| with_ending(own, &format!("{ending}_{number}"))));
@@ -186,7 +185,7 @@ fn summary(
     new_name: &str,
     request: &v1::SubmitRestoreRequest,
 ) -> Markup {
-    let at = instant(&request.as_of).map(|at| at.wall);
+    let at = parse_instant(&request.as_of).map(|at| at.wall);
     html! {
         p.outcome {
             strong { (object.name()) } " comes back as it was on " strong { (cx.time(at)) }

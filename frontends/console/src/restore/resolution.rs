@@ -1,14 +1,14 @@
 //! Resolves the chosen time and object to an instant that can be restored.
 
 use futures::StreamExt;
-use holdfast_client::v1;
+use holdfast_client::{RestorableTimes, parse_instant, v1};
 use holdfast_types::{ErrorCode, Fault, Hlc, Timestamp};
 use std::collections::BTreeSet;
 
 use super::backups::SourceBackups;
 use super::log::LogPeriod;
 use super::objects::{Object, ObjectHistory};
-use super::tracks::{Track, Window, instant, snap};
+use super::tracks::{Track, snap};
 use crate::context::Context;
 
 /// The newest chains that are searched for dropped objects, by default and on request.
@@ -88,7 +88,9 @@ impl ChainSet {
             .await;
         let candidates = next.into_iter().chain([&track.chains[selected]]);
         let mut chains = Self {
-            candidates: candidates.map(|it| it.listed.subdir.clone()).collect(),
+            candidates: candidates
+                .map(|candidate| candidate.listed.subdir.clone())
+                .collect(),
             ..Self::default()
         };
         for (index, result) in indexes.into_iter().zip(results) {
@@ -128,9 +130,14 @@ impl ChainSet {
     fn resolve_in(&self, chain: &str, selection: &Selection<'_>) -> Option<Resolution> {
         let shown = self.find(chain)?;
         // The listing's windows can be wider than these, which come from the manifests.
-        let windows = shown.restorable.iter().filter_map(|it| Window::parse(it));
-        let end = shown.layers.iter().filter_map(|it| instant(&it.end)).max();
-        let windows: Vec<Window> = windows.filter(|it| Some(it.until) <= end).collect();
+        let windows = shown.restorable_times();
+        let end = shown
+            .layers
+            .iter()
+            .filter_map(|layer| parse_instant(&layer.end))
+            .max();
+        let windows: Vec<RestorableTimes> =
+            windows.filter(|window| Some(window.until) <= end).collect();
         let or_last = |is_last| {
             if is_last {
                 Timestamp::MAX
@@ -147,7 +154,7 @@ impl ChainSet {
 
         let wanted = or_last(selection.seeks_last_moment);
         let periods = LogPeriod::all_of(self.find(chain)?, selection.member);
-        let period = periods.iter().rfind(|it| it.after <= at.wall);
+        let period = periods.iter().rfind(|period| period.after <= at.wall);
         let period = period.filter(|it| at.wall < wanted.min(it.until()));
         let (reach, gap) = period.map_or((at.wall, None), |it| it.reach(object));
         let logged = Some(reach.min(wanted)).filter(|time| *time > at.wall);

@@ -157,7 +157,7 @@ pub(super) fn draw(
                 li.full { "Full backup" }
                 li.layer { "Incremental" }
                 li.gap { "Gap" }
-                @if tracks.iter().any(|it| !it.object_gaps().is_empty()) {
+                @if tracks.iter().any(|track| !track.object_gaps().is_empty()) {
                     li.partial { "Gap of some tables" }
                 }
                 @if tracks.iter().any(has_unread_log) { li.unread { "Log not read yet" } }
@@ -209,11 +209,13 @@ fn row(
     let mut history = track.history();
     history.retain(|(from, to)| *from < period.to && period.from < *to);
     // The script snaps to these, in microseconds.
-    let points: Vec<String> = ends.iter().map(|it| it.as_micros().to_string()).collect();
+    let points: Vec<String> = ends.iter().map(|end| end.as_micros().to_string()).collect();
     let span =
         |(from, to): &(Timestamp, Timestamp)| format!("{}-{}", from.as_micros(), to.as_micros());
     let gaps = track.gaps();
-    let unread = gaps.iter().filter(|it| it.reason == GapReason::LogNotRead);
+    let unread = gaps
+        .iter()
+        .filter(|gap| gap.reason == GapReason::LogNotRead);
     let unread = unread.map(|gap| span(&(gap.from, gap.to)));
     let spans: Vec<String> = history.iter().map(span).chain(unread).collect();
     let (end, value) = (track.reach(), cursor.unwrap_or(track.end()));
@@ -226,7 +228,7 @@ fn row(
         div.track.selected[cursor.is_some()] data-track=(key) {
             div.track-name {
                 strong { (track.label()) } span.mono title=(store) { (store) }
-                @if track.chains.iter().any(|it| it.listed.encrypted) { span.tag { "encrypted" } }
+                @if track.chains.iter().any(|chain| chain.listed.encrypted) { span.tag { "encrypted" } }
             }
             div.slider id={ "track-" (key) } role="slider" tabindex="0"
                 aria-label={ "Time to restore: " (track.label()) " in " (store) }
@@ -298,7 +300,10 @@ fn expiry(cx: &Context, chain: &v1::Chain) -> String {
 /// Lists the chains and gaps of a track, newest first. `failed` has the failed backup jobs.
 pub(super) fn table(cx: &Context, track: &Track, failed: &[v1::Job]) -> Markup {
     let (gaps, partial) = (track.gaps(), track.object_gaps());
-    let chains = track.chains.iter().map(|it| (it.start, chain_row(cx, it)));
+    let chains = track
+        .chains
+        .iter()
+        .map(|chain| (chain.start, chain_row(cx, chain)));
     let of_gaps = gaps.iter().map(|gap| (gap.from, gap_row(cx, gap, failed)));
     let mut rows: Vec<(Timestamp, Markup)> = chains.chain(of_gaps).collect();
     rows.extend(partial.iter().map(|gap| (gap.from, partial_row(cx, gap))));
@@ -306,7 +311,9 @@ pub(super) fn table(cx: &Context, track: &Track, failed: &[v1::Job]) -> Markup {
     let body = html! { @for (_, row) in rows.iter().rev().take(MAX_ROWS) { (row) } };
     let columns = ["Part", "From", "To", "Details"];
     let plural = |count: usize| if count == 1 { "" } else { "s" };
-    let known = gaps.iter().filter(|it| it.reason != GapReason::LogNotRead);
+    let known = gaps
+        .iter()
+        .filter(|gap| gap.reason != GapReason::LogNotRead);
     let (chains, gaps) = (track.chains.len(), known.count() + partial.len());
     html! {
         details.more id="chains" {

@@ -1,43 +1,15 @@
 //! The instants that can be restored, and the gaps between them.
 
-use holdfast_client::v1;
-use holdfast_types::{AsOf, Hlc, Timestamp};
+use holdfast_client::{RestorableTimes, parse_instant, v1};
+use holdfast_types::{Hlc, Timestamp};
 
 use super::log::{LogPeriod, ObjectGap};
 use crate::source::status::some_of;
 
-/// Parses an instant of the protocol: a time, or an exact position.
-pub(super) fn instant(text: &str) -> Option<Hlc> {
-    text.parse::<AsOf>().ok()?.instant(Timestamp::MAX).ok()
-}
-
-/// The instants that one backup makes restorable.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Window {
-    /// The exclusive start of its history. `None`: only `until` can be restored.
-    pub(super) after: Option<Hlc>,
-    pub(super) until: Hlc,
-}
-
-impl Window {
-    /// Parses an entry of `ShowBackupResponse.restorable`: `t` or `(t1, t2]`.
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let (after, until) = match text.trim_matches(['(', ']']).split_once(", ") {
-            Some((after, until)) => (Some(instant(after)?), instant(until)?),
-            None => (None, instant(text)?),
-        };
-        Some(Self { after, until })
-    }
-
-    fn start(self) -> Timestamp {
-        self.after.unwrap_or(self.until).wall
-    }
-}
-
 /// Returns the latest restorable instant that is not after `at`. A later one might include the
 /// mistake that the restore is to undo.
-fn latest(windows: &[Window], at: Timestamp) -> Option<Hlc> {
-    let of_window = |window: &Window| {
+fn latest(windows: &[RestorableTimes], at: Timestamp) -> Option<Hlc> {
+    let of_window = |window: &RestorableTimes| {
         if window.until.wall <= at {
             Some(window.until)
         } else {
@@ -48,7 +20,7 @@ fn latest(windows: &[Window], at: Timestamp) -> Option<Hlc> {
 }
 
 /// Returns the latest restorable instant that is not after `at`, or else the first one.
-pub(super) fn snap(windows: &[Window], at: Timestamp) -> Option<Hlc> {
+pub(super) fn snap(windows: &[RestorableTimes], at: Timestamp) -> Option<Hlc> {
     latest(windows, at).or(windows.first().map(|window| window.until))
 }
 
@@ -57,7 +29,7 @@ pub(super) fn snap(windows: &[Window], at: Timestamp) -> Option<Hlc> {
 pub(super) struct TrackChain {
     pub(super) listed: v1::Chain,
     /// Oldest first, and never empty.
-    pub(super) windows: Vec<Window>,
+    pub(super) windows: Vec<RestorableTimes>,
     pub(super) start: Timestamp,
     pub(super) end: Timestamp,
     /// Its collected log. `None`: it may have one, which was not read.
@@ -66,16 +38,16 @@ pub(super) struct TrackChain {
 
 impl TrackChain {
     fn new(listed: v1::Chain) -> Option<Self> {
-        let mut windows: Vec<Window> = Vec::new();
+        let mut windows: Vec<RestorableTimes> = Vec::new();
         for backup in &listed.backups {
             let previous = windows.last().map(|window| window.until);
             let (after, end) = match &backup.recorded {
                 Some(record) => (previous.filter(|_| record.revision_history), &record.end),
-                None => (instant(&backup.revision_start), &backup.end),
+                None => (parse_instant(&backup.revision_start), &backup.end),
             };
-            let until = instant(end)?;
+            let until = parse_instant(end)?;
             let after = after.filter(|after| *after < until);
-            windows.push(Window { after, until });
+            windows.push(RestorableTimes { after, until });
         }
         Some(Self {
             start: windows.first()?.until.wall,
@@ -201,7 +173,10 @@ impl Track {
     /// Returns the gaps of single objects in the log, oldest first. Gaps of one object that touch
     /// and have the same reason are joined.
     pub(super) fn object_gaps(&self) -> Vec<ObjectGap> {
-        let periods = self.chains.iter().flat_map(|it| it.log.iter().flatten());
+        let periods = self
+            .chains
+            .iter()
+            .flat_map(|chain| chain.log.iter().flatten());
         let mut gaps: Vec<ObjectGap> = periods.flat_map(LogPeriod::gaps).collect();
         gaps.sort();
         gaps.dedup_by(|next, kept| {
@@ -288,7 +263,7 @@ impl Track {
     }
 
     /// Returns all windows in the order of their starts, each with its origin.
-    fn windows(&self) -> Vec<(Window, WindowKind, &TrackChain)> {
+    fn windows(&self) -> Vec<(RestorableTimes, WindowKind, &TrackChain)> {
         let mut windows = Vec::new();
         for chain in &self.chains {
             let kinds =
@@ -296,7 +271,7 @@ impl Track {
             windows.extend((chain.windows.iter().zip(kinds)).map(|(it, kind)| (*it, kind, chain)));
             for period in chain.log.iter().flatten() {
                 let (after, until) = (Some(Hlc::at(period.after)), Hlc::at(period.until()));
-                windows.push((Window { after, until }, WindowKind::Log, chain));
+                windows.push((RestorableTimes { after, until }, WindowKind::Log, chain));
             }
         }
         windows.sort_by_key(|(window, ..)| (window.start(), window.until));
@@ -369,7 +344,7 @@ mod tests {
         let gaps: Vec<_> = track
             .gaps()
             .iter()
-            .map(|it| (it.from, it.to, it.reason))
+            .map(|gap| (gap.from, gap.to, gap.reason))
             .collect();
         let ended = (at(40), at(60), GapReason::ChainEnded);
         assert_eq!(gaps, [ended, (at(60), at(80), GapReason::NoHistory)]);
@@ -394,14 +369,17 @@ mod tests {
         track.add_log(&[read], "", true);
         assert_eq!(track.history(), [(at(30), at(45)), (at(60), at(70))]);
         assert_eq!((track.end(), track.reach()), (at(60), at(70)));
-        let gaps = track.gaps().into_iter().map(|it| (it.to, it.reason));
+        let gaps = track.gaps().into_iter().map(|gap| (gap.to, gap.reason));
         let expected = [
             (at(30), GapReason::LogNotRead),
             (at(50), GapReason::LogEnded),
             (at(60), GapReason::NoHistory),
         ];
         assert_eq!(gaps.collect::<Vec<_>>(), expected);
-        let gaps = track.object_gaps().into_iter().map(|it| (it.from, it.to));
+        let gaps = track
+            .object_gaps()
+            .into_iter()
+            .map(|gap| (gap.from, gap.to));
         assert_eq!(gaps.collect::<Vec<_>>(), track.history());
     }
 
@@ -412,17 +390,11 @@ mod tests {
         (chains[2].source, chains[2].target) = (String::new(), None);
         chains[2].backups[0].recorded = None;
         let tracks = Track::group("shop", &[], chains.to_vec());
-        let found: Vec<_> = tracks.iter().map(|it| (it.is_whole(), it.end())).collect();
+        let found: Vec<_> = tracks
+            .iter()
+            .map(|track| (track.is_whole(), track.end()))
+            .collect();
         assert_eq!(found, [(true, at(10)), (false, at(29))]);
         assert_eq!(tracks[1].chains[0].bytes(), None);
-    }
-
-    #[test]
-    fn an_exact_end_is_kept() {
-        let window = Window::parse("(1970-01-01T00:00:01Z, 2000000.0000000007]").expect("legal");
-        assert_eq!(window.after, Some(Hlc::at(at(1))));
-        assert_eq!(snap(&[window], at(2)).map(|it| it.logical), Some(7));
-        let point = Window::parse("1970-01-01T00:00:01Z").expect("legal");
-        assert_eq!((point.after, point.until.wall), (None, at(1)));
     }
 }

@@ -1,7 +1,7 @@
 //! Shows a source's status and its problems, for the overview and for the source's own page.
 
 use holdfast_client::{Level, Problem, RestoreTestState, SourceState, SourceStatus};
-use holdfast_types::{Role, Timestamp};
+use holdfast_types::{HintAction, HintPart, Role, Timestamp, split_hint};
 use maud::{Markup, html};
 
 use crate::context::Context;
@@ -109,48 +109,44 @@ pub(crate) fn callout(cx: &Context, source: &str, problem: &Problem) -> Markup {
 
 /// Shows a remedy with its commands as code, and links to the page that does the same.
 fn remedy(source: &str, text: &str, show_time: impl Fn(Timestamp) -> Markup) -> Markup {
-    let text = ui::sentence(&text.replace('`', ""));
-    let clauses = text.split_inclusive([';', ',']);
+    let text = ui::sentence(text);
     html! {
         span.remedy {
-            @for clause in clauses {
-                @let (words, command, end) = split_command(clause);
-                @for word in words.split_inclusive(' ') {
-                    @let bare = word.trim_end();
-                    @if let Ok(time) = bare.parse::<Timestamp>() {
-                        (show_time(time)) (&word[bare.len()..])
-                    } @else { (word) }
+            @for part in split_hint(&text) {
+                @if let HintPart::Command(command) = part {
+                    code { (command.written.trim_matches('`')) }
+                } @else if let Ok(time) = part.written().parse::<Timestamp>() {
+                    (show_time(time))
+                } @else {
+                    (part.written().trim_matches('`'))
                 }
-                @if !command.is_empty() { code { (command) } } (end)
             }
             @if let Some((label, path)) = page_for(source, &text) { " " a href=(path) { (label) } }
         }
     }
 }
 
-/// Splits a clause into its leading words, the command that ends it, and its punctuation.
-fn split_command(clause: &str) -> (&str, &str, &str) {
-    let (body, end) = clause.split_at(clause.trim_end_matches([';', ',']).len());
-    let (words, command) = body.split_at(body.find("holdfast ").unwrap_or(body.len()));
-    (words, command, end)
-}
-
 /// Returns the label and the path of the page for a remedy's first command.
 fn page_for(source: &str, remedy: &str) -> Option<(&'static str, String)> {
-    let (_, command) = remedy.split_once("holdfast ")?;
-    let words: Vec<&str> = command.split([';', ',']).next()?.split(' ').collect();
-    let id = words.last().and_then(|word| word.parse::<u64>().ok());
-    Some(match (words.as_slice(), id) {
-        (["job", "list", ..], Some(id)) => ("See its runs", format!("/jobs?schedule={id}")),
-        (["job", ..], Some(id)) => ("Open the job", format!("/jobs/{id}")),
-        (["schedule", "create", ..], _) => {
+    let command = split_hint(remedy).find_map(|part| match part {
+        HintPart::Command(command) => Some(command),
+        _ => None,
+    })?;
+    let id = command.id();
+    Some(match command.action? {
+        HintAction::ListJobs => ("See its runs", format!("/jobs?schedule={}", id?)),
+        HintAction::OpenJob => ("Open the job", format!("/jobs/{}", id?)),
+        HintAction::CreateSchedule => {
             let path = ui::href("/schedules/new", &[("source", source)]);
             ("New schedule", path)
         }
-        (["schedule", ..], Some(id)) => ("Open the schedule", format!("/schedules/{id}")),
-        (["worker" | "start" | "member" | "status", ..], _) => {
-            ("See workers", "/workers".to_owned())
+        HintAction::OpenSchedule | HintAction::AlterSchedule | HintAction::ResumeSchedule => {
+            ("Open the schedule", format!("/schedules/{}", id?))
         }
+        HintAction::AddCoordinator
+        | HintAction::RemoveWorker
+        | HintAction::ShowCluster
+        | HintAction::StartProcess => ("See workers", "/workers".to_owned()),
         _ => return None,
     })
 }

@@ -131,7 +131,7 @@ impl Execution<'_> {
 
     pub(super) async fn show_tokens(&self, mut rows: Rows) -> Result<Rows, SqlError> {
         for token in self.api().list_tokens().await?.tokens {
-            let roles = (token.roles.iter()).map(|it| describe_role(&it.role, &it.source));
+            let roles = (token.roles.iter()).map(|role| describe_role(&role.role, &role.source));
             rows.push(vec![
                 Value::Text(token.name),
                 Value::TextArray(roles.collect()),

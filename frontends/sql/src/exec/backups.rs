@@ -219,7 +219,12 @@ impl Execution<'_> {
         let Some(last) = shown.log_windows.last() else {
             return;
         };
-        let newest = || shown.log_windows.iter().filter(|it| it.start == last.start);
+        let newest = || {
+            shown
+                .log_windows
+                .iter()
+                .filter(|window| window.start == last.start)
+        };
         let mut text = format!("a collected log continues the backup of {}", last.start);
         if let Some(gap) = newest().find_map(|window| window.gaps.first()) {
             let total: u64 = newest().map(|window| window.gaps_total).sum();

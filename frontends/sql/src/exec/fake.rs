@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use holdfast_client::{ControlApi, JobStream, v1};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, JobState};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::watch;
@@ -217,7 +217,7 @@ impl ControlApi for FakeCluster {
     ) -> Result<v1::ControlJobResponse, Fault> {
         self.note(&request);
         let job = self.find(request.job)?.borrow().clone();
-        if job.state == "succeeded" {
+        if job.is_in(JobState::Succeeded) {
             let message = "cannot pause a job in state succeeded";
             return Err(Fault::precondition(message));
         }

@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use holdfast_client::v1;
 use holdfast_types::{ErrorCode, JobState};
 
-use super::wait::state_of;
 use super::{Execution, StatementResult};
 use crate::error::SqlError;
 use crate::rows::{Rows, Value};
@@ -159,8 +158,8 @@ impl Execution<'_> {
 
 /// Returns whether `verb` would change the job.
 fn changes(verb: JobVerb, job: &v1::Job) -> bool {
-    let is_live = matches!(state_of(job), Some(JobState::Pending | JobState::Running));
-    let is_paused = state_of(job) == Some(JobState::Paused);
+    let is_live = matches!(job.state(), Some(JobState::Pending | JobState::Running));
+    let is_paused = job.is_in(JobState::Paused);
     match verb {
         JobVerb::Pause => is_live,
         JobVerb::Resume => is_paused,
@@ -225,7 +224,7 @@ fn details(job: &v1::Job) -> Value {
 
 /// Returns a job's row in the order of `columns_of_jobs`, up to the errors column.
 fn row(job: v1::Job, is_list: bool, leader: u64) -> Vec<Value> {
-    let is_over = state_of(&job).is_some_and(JobState::is_terminal);
+    let is_over = job.has_ended();
     let description = if is_list && job.description.chars().count() > DESCRIPTION {
         job.description.chars().take(DESCRIPTION).collect()
     } else {

@@ -80,7 +80,7 @@ impl Execution<'_> {
         mut rows: Rows,
     ) -> Result<Rows, SqlError> {
         for schedule in self.api().list_schedules().await?.schedules {
-            let is_paused = schedule.status == "PAUSED";
+            let is_paused = schedule.is_paused();
             let is_shown = state.is_none_or(|it| is_paused == (it == ScheduleState::Paused));
             if let Some(row) = row(schedule).filter(|_| is_shown) {
                 rows.push(row);

@@ -1,7 +1,7 @@
 //! Prints a schedule as SQL: the statement that it runs, and the statement that would create it.
 
 use holdfast_client::v1;
-use holdfast_types::ValueKind;
+use holdfast_types::{ScheduledLayer, ValueKind};
 
 use crate::syntax::ast::{
     Backup, CreateSchedule, FullCadence, IntoClause, Statement, TablePattern, Targets,
@@ -15,9 +15,9 @@ pub(super) fn backup_of(schedule: &v1::Schedule) -> String {
     let statement = Statement::Backup(Backup {
         targets: targets_of(schedule),
         source: Some(schedule.source.clone()),
-        into: match schedule.backup_type.as_str() {
-            "INCREMENTAL" => IntoClause::Latest,
-            _ => IntoClause::Full,
+        into: match schedule.layer() {
+            ScheduledLayer::Incremental => IntoClause::Latest,
+            ScheduledLayer::Full => IntoClause::Full,
         },
         collection: vec![Str::Literal(schedule.into.clone())],
         as_of: None,
@@ -29,7 +29,7 @@ pub(super) fn backup_of(schedule: &v1::Schedule) -> String {
 /// Returns the statement that would create a schedule and its partner.
 pub(super) fn created(schedule: &v1::Schedule, partner: Option<&v1::Schedule>) -> Statement {
     let cron = |text: &str| Str::Literal(text.to_owned());
-    let is_full = schedule.backup_type == "FULL";
+    let is_full = schedule.layer() == ScheduledLayer::Full;
     let (recurring, full, fulls) = match (is_full, partner) {
         (true, Some(partner)) => (
             &partner.recurrence,

@@ -2,7 +2,7 @@
 //! and DROP.
 
 use holdfast_client::{find_schedules, v1};
-use holdfast_types::{JobKind, JobOption};
+use holdfast_types::{JobKind, JobOption, ScheduledLayer};
 
 use super::schedule_options::{ScheduleOptions, twice};
 use super::schedule_text::{backup_of, created};
@@ -294,8 +294,8 @@ impl Execution<'_> {
         for schedule in self.api().list_schedules().await?.schedules {
             let is_shown = match show.state {
                 None => true,
-                Some(ScheduleState::Running) => schedule.status == "ACTIVE",
-                Some(ScheduleState::Paused) => schedule.status == "PAUSED",
+                Some(ScheduleState::Running) => schedule.is_active(),
+                Some(ScheduleState::Paused) => schedule.is_paused(),
             };
             if is_shown {
                 rows.push(row(schedule, show.is_for_backup));
@@ -382,7 +382,9 @@ impl Execution<'_> {
             match self.api().control_schedule(request).await {
                 Ok(answer) => {
                     count += 1;
-                    let full = answer.schedule.filter(|it| it.backup_type == "FULL");
+                    let full = answer
+                        .schedule
+                        .filter(|it| it.layer() == ScheduledLayer::Full);
                     if let (ScheduleVerb::Drop, Some(full)) = (verb, full) {
                         gone.push(full.partner);
                     }
@@ -425,9 +427,10 @@ impl Execution<'_> {
 fn made_rows(schedules: Vec<v1::Schedule>) -> Rows {
     let mut rows = Rows::new(columns::columns_of_made_schedules());
     for schedule in schedules {
-        let status = match (schedule.status.as_str(), schedule.state.as_str()) {
-            ("PAUSED", state) if !state.is_empty() => format!("PAUSED: {state}"),
-            (status, _) => status.to_owned(),
+        let status = if schedule.is_paused() && !schedule.state.is_empty() {
+            format!("{}: {}", schedule.status, schedule.state)
+        } else {
+            schedule.status.clone()
         };
         let statement = backup_of(&schedule);
         rows.push(vec![
@@ -449,7 +452,7 @@ fn row(schedule: v1::Schedule, is_for_backup: bool) -> Vec<Value> {
         Value::Text(statement)
     } else {
         let mut json = serde_json::json!({ "backup_statement": statement });
-        if schedule.backup_type == "INCREMENTAL" {
+        if schedule.layer() == ScheduledLayer::Incremental {
             json["backup_type"] = 1.into();
         }
         if schedule.partner != 0 {

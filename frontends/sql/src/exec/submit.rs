@@ -103,7 +103,11 @@ impl Execution<'_> {
             let report: serde_json::Value =
                 serde_json::from_str(&member.report).unwrap_or_default();
             let findings = report["findings"].as_array().into_iter().flatten();
-            refused.extend(findings.filter(|it| it["level"] == "blocks").cloned());
+            refused.extend(
+                findings
+                    .filter(|finding| finding["level"] == "blocks")
+                    .cloned(),
+            );
         }
         let Some(first) = refused.first() else {
             return Ok(());

@@ -12,17 +12,6 @@ use crate::error::{SqlError, state};
 /// The maximum wait of `WHEN COMPLETE`, as in CockroachDB.
 const MAX_COMPLETION_WAIT: Duration = Duration::from_secs(24 * 3600);
 
-/// Returns a job's state, or `None` for a state from a newer release.
-pub(super) fn state_of(job: &Job) -> Option<JobState> {
-    JobState::ALL
-        .into_iter()
-        .find(|state| state.as_str() == job.state)
-}
-
-fn is_over(job: &Job) -> bool {
-    state_of(job).is_some_and(JobState::is_terminal)
-}
-
 /// Adds a note to the error that the job continues in the background.
 fn note_job_continues(job: u64, error: SqlError) -> SqlError {
     error
@@ -44,8 +33,8 @@ impl Execution<'_> {
             let mut last = None;
             while let Some(seen) = stream.next().await {
                 let seen = seen?;
-                let is_paused = state_of(&seen) == Some(JobState::Paused);
-                if is_paused || is_over(&seen) {
+                let is_paused = seen.is_in(JobState::Paused);
+                if is_paused || seen.has_ended() {
                     return Ok(Some(seen));
                 }
                 last = Some(seen);
@@ -58,7 +47,7 @@ impl Execution<'_> {
             () = self.cancelled.cancelled() => return Err(note_job_continues(job, canceled())),
         };
         let seen = match followed {
-            Ok(Some(seen)) if is_over(&seen) || state_of(&seen) == Some(JobState::Paused) => seen,
+            Ok(Some(seen)) if seen.has_ended() || seen.is_in(JobState::Paused) => seen,
             Ok(_) => {
                 let error = SqlError::new(
                     state::SYSTEM_ERROR,
@@ -75,7 +64,7 @@ impl Execution<'_> {
             self.notice(note.as_str(), None).await;
         }
         if let Some(ended) = &self.executor.ended_jobs
-            && is_over(&seen)
+            && seen.has_ended()
         {
             // If the receiver is gone, the event is not needed.
             let _ = ended.try_send(seen.clone());
@@ -89,7 +78,7 @@ impl Execution<'_> {
             let mut stream = self.api().watch_job(job).await?;
             while let Some(seen) = stream.next().await {
                 let seen = seen?;
-                if is_over(&seen) {
+                if seen.has_ended() {
                     return Ok(seen);
                 }
             }
@@ -111,7 +100,7 @@ impl Execution<'_> {
 /// Converts a job's final state into a result.
 fn outcome(job: Job) -> Result<Job, SqlError> {
     let id = job.id;
-    match state_of(&job) {
+    match job.state() {
         Some(JobState::Succeeded) => Ok(job),
         Some(JobState::Paused) => {
             let why = match job.pause_reason.as_str() {

@@ -264,7 +264,7 @@ pub(super) fn report_unknown_sequences(
     role: &str,
     sequences: &[SequenceValue],
 ) -> Result<(), Fault> {
-    for sequence in sequences.iter().filter(|it| it.is_unknown) {
+    for sequence in sequences.iter().filter(|sequence| sequence.is_unknown) {
         let (schema, name) = (&sequence.schema, &sequence.name);
         let about = format!("{schema}.{name}");
         let why = sequence.why_unknown.as_deref();

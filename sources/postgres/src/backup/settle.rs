@@ -251,7 +251,7 @@ impl SettleContext<'_> {
     async fn refresh_decoding(&self, log: &LogPlan, layouts: &[Layout]) -> Result<(), Fault> {
         if layouts
             .iter()
-            .all(|it| !it.is_published() || self.window.tracks(it))
+            .all(|layout| !layout.is_published() || self.window.tracks(layout))
         {
             return Ok(());
         }

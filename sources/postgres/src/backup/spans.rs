@@ -59,7 +59,9 @@ impl From<&RelationReport> for RelationSize {
 /// Returns the relations to split into spans: the published ones that are not small, or that exceed
 /// the total for small relations.
 pub(super) fn with_spans(relations: &[RelationSize], small_relation: u64) -> BTreeSet<Oid> {
-    let published = relations.iter().filter(|it| it.layout.is_published());
+    let published = relations
+        .iter()
+        .filter(|relation| relation.layout.is_published());
     let mut published: Vec<&RelationSize> = published.collect();
     published.sort_by_key(|relation| (relation.total_bytes, relation.layout.oid));
     let mut together = 0;

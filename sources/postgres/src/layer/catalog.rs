@@ -327,7 +327,9 @@ impl DatabaseCatalog {
     #[must_use]
     pub fn running_path(&self, relation: Oid) -> Option<String> {
         let mut expressions = self.expressions.iter().flatten();
-        let own = expressions.find(|it| it.home == relation && it.home_catalog == PG_CLASS)?;
+        let own = expressions.find(|expression| {
+            expression.home == relation && expression.home_catalog == PG_CLASS
+        })?;
         let paths = [own.running_path(), application_path(&self.facts)];
         Some(join_paths(paths, []))
     }

@@ -132,7 +132,7 @@ pub(crate) fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec
     }
 
     // `REFRESH` changes only the file, even if it empties a view or fills an empty one.
-    for view in (base.matviews.iter()).filter(|it| !now.schema.matviews.contains(it)) {
+    for view in (base.matviews.iter()).filter(|matview| !now.schema.matviews.contains(matview)) {
         let mut relations = now.schema.relations.iter();
         let same = relations.find(|(_, it)| it.schema == view.schema && it.name == view.name);
         let Some(key) = same.map(|(oid, _)| ObjectKey::new(PG_CLASS, *oid)) else {

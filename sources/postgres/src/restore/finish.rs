@@ -271,7 +271,9 @@ impl Restorer {
         let together: BTreeSet<Oid> = together.map(|relation| relation.layout.oid).collect();
         let postponed = postponed(marks, session).await?;
         let is_apart = |oid| postponed.contains(oid) || !together.contains(oid);
-        let mut apart: Vec<_> = relations().filter(|it| is_apart(&it.layout.oid)).collect();
+        let mut apart: Vec<_> = relations()
+            .filter(|relation| is_apart(&relation.layout.oid))
+            .collect();
         // Other rows may need those of extensions, and generated columns may need any.
         apart.sort_by_key(|it| (!is_of_extension(it), !it.layout.generated.is_empty()));
         for relation in apart {
@@ -313,7 +315,8 @@ impl Restorer {
         let differing = postponed_rows::report(database, destination, session, &reporter).await?;
         total.rows.0 = total.rows.0.saturating_sub(differing.missing_rows);
         if !is_compared && !restore.options.schema_only {
-            let exact = relations().filter(|it| !differing.tables.contains(&it.layout.oid));
+            let exact =
+                relations().filter(|relation| !differing.tables.contains(&relation.layout.oid));
             let tables = database.relations.len();
             reporter.phase("comparing the rows", tables, total.bytes.0);
             let compared =

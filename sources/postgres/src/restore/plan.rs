@@ -191,8 +191,9 @@ impl Restorer {
                     Err(fault) => {
                         let taken = Finding::of_fault(object(selected), fault)?;
                         let mut findings = database.findings(&self.target, None).await?;
-                        findings
-                            .retain(|it| it.object != taken.object || it.level == Level::Blocks);
+                        findings.retain(|finding| {
+                            finding.object != taken.object || finding.level == Level::Blocks
+                        });
                         findings.insert(0, taken);
                         findings
                     }
@@ -208,7 +209,8 @@ impl Restorer {
         };
         if let TargetDatabase::New(Some(chosen)) = &selected.into {
             let others = definitions.subset.entries.iter();
-            let others = others.filter(|it| it.label == "TABLE" && !chosen.contains(&it.oid));
+            let others =
+                others.filter(|other| other.label == "TABLE" && !chosen.contains(&other.oid));
             let why = "a restored table depends on it";
             let help = "restore that table too, skip foreign keys to it with skip_missing_foreign_keys, or restore its sequences without it with skip_missing_sequence_owners";
             let others = others.map(|entry| Finding::blocks(entry.display_name(), why, help));
@@ -240,7 +242,8 @@ fn twins(selected: &SelectedDatabase, taken: &mut BTreeSet<[String; 3]>) -> Vec<
         TargetDatabase::New(_) => vec![(name("", ""), object(selected))],
         TargetDatabase::Existing(tables) => {
             let tables = tables.iter();
-            let tables = tables.map(|it| (name(&it.to_schema, &it.to_name), it.new_name()));
+            let tables =
+                tables.map(|table| (name(&table.to_schema, &table.to_name), table.new_name()));
             tables.collect()
         }
     };
@@ -263,7 +266,7 @@ fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Ve
     let tables = entries.iter().filter(is_table);
     let tables: BTreeMap<EntryId, &Entry> = tables.map(|entry| (entry.id, entry)).collect();
     let mut lone: BTreeMap<EntryId, &Entry> = BTreeMap::new();
-    for attach in entries.iter().filter(|it| it.label == "TABLE ATTACH") {
+    for attach in entries.iter().filter(|entry| entry.label == "TABLE ATTACH") {
         let both = attach.needs.iter().filter_map(|id| tables.get(id).copied());
         let (own, others): (Vec<_>, Vec<_>) = both.partition(|it| chosen.contains(&it.oid));
         if !own.is_empty() {
@@ -288,11 +291,11 @@ fn lone_children(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> V
         |it: &&Entry| !chosen.contains(&it.oid) && !selected.without.relations.contains(&it.oid);
     let heirs = definitions.archive.entries.iter();
     let heirs =
-        heirs.filter(|it| it.kind() == Kind::Table && it.definition.contains("\nINHERITS ("));
+        heirs.filter(|heir| heir.kind() == Kind::Table && heir.definition.contains("\nINHERITS ("));
     let mut children: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for child in heirs.filter(is_left) {
         let parents = child.needs.iter().filter_map(|id| by_id.get(id));
-        for parent in parents.filter(|it| it.is_table() && chosen.contains(&it.oid)) {
+        for parent in parents.filter(|parent| parent.is_table() && chosen.contains(&parent.oid)) {
             children
                 .entry(parent.display_name())
                 .or_default()
@@ -305,7 +308,7 @@ fn lone_children(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> V
             list(&children)
         );
         // Only the catalogs of TimescaleDB, which come with the whole database, make them its chunks.
-        let help = if children.iter().all(|it| it.starts_with("_hyper_")) {
+        let help = if children.iter().all(|child| child.starts_with("_hyper_")) {
             "restore the whole database under another name, and copy the hypertable's rows from there"
         } else {
             "name those tables too, or restore the whole database"
@@ -319,7 +322,7 @@ fn lone_children(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> V
 fn subscriptions(definitions: &DatabaseSchema) -> Vec<Finding> {
     let entries = definitions.subset.entries.iter();
     let restored =
-        entries.filter(|it| it.label == "SUBSCRIPTION" && definitions.options.subscriptions);
+        entries.filter(|entry| entry.label == "SUBSCRIPTION" && definitions.options.subscriptions);
     let finding = |entry: &Entry| {
         let how = format!(
             "it is disabled, and names the original's replication slot: dropping it would drop that slot; \

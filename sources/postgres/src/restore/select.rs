@@ -154,7 +154,7 @@ impl SelectedDatabase {
         let mut relations = (self.restored_entries()?.into_iter())
             .map(|entry| self.selected_relation(entry))
             .collect::<Result<Vec<_>, _>>()?;
-        relations.sort_by_key(|it| it.layout.oid);
+        relations.sort_by_key(|relation| relation.layout.oid);
         self.relations = relations;
         Ok(())
     }
@@ -295,6 +295,6 @@ fn again(others: &[SelectedDatabase], database: Oid) -> Result<Vec<LayerCatalog>
     Ok(selected
         .layers
         .iter()
-        .map(|it| LayerCatalog::new(it.layer, it.catalog.clone()))
+        .map(|layer| LayerCatalog::new(layer.layer, layer.catalog.clone()))
         .collect())
 }

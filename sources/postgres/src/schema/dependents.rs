@@ -20,8 +20,8 @@ impl Archive {
                 gone.insert(entry.id);
                 if entry.label == "TABLE ATTACH" {
                     let needs = entry.needs.iter().filter_map(|need| by_id.get(need));
-                    let mut needs = needs.filter(|it| it.schema == entry.schema);
-                    gone.extend(needs.find(|it| it.name == entry.name).map(|it| it.id));
+                    let mut needs = needs.filter(|need| need.schema == entry.schema);
+                    gone.extend(needs.find(|need| need.name == entry.name).map(|it| it.id));
                 }
             }
             if gone.len() == before && !self.add_sequences(&mut gone) {
@@ -37,8 +37,10 @@ impl Archive {
             .entries
             .iter()
             .filter(|entry| !gone.contains(&entry.id));
-        let others = others.filter(|it| !matches!(it.kind(), Kind::Rights | Kind::Remark));
-        let needed: BTreeSet<EntryId> = others.flat_map(|it| it.needs.iter().copied()).collect();
+        let others = others.filter(|other| !matches!(other.kind(), Kind::Rights | Kind::Remark));
+        let needed: BTreeSet<EntryId> = others
+            .flat_map(|other| other.needs.iter().copied())
+            .collect();
         let is_left = |entry: &&Entry| {
             entry.kind() == Kind::Sequence
                 && !gone.contains(&entry.id)
@@ -49,7 +51,7 @@ impl Archive {
             .entries
             .iter()
             .filter(is_left)
-            .map(|it| it.id)
+            .map(|entry| entry.id)
             .collect();
         gone.extend(&left);
         !left.is_empty()

@@ -19,15 +19,12 @@ pub struct Role {
     pub name: String,
     /// `SUPERUSER`.
     pub superuser: bool,
-    /// `INHERIT`.
     pub inherit: bool,
     /// `CREATEROLE`.
     pub create_role: bool,
     /// `CREATEDB`.
     pub create_database: bool,
-    /// `LOGIN`.
     pub login: bool,
-    /// `REPLICATION`.
     pub replication: bool,
     /// `BYPASSRLS`.
     pub bypass_rls: bool,

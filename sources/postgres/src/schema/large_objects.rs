@@ -37,7 +37,6 @@ pub struct LargeObjectChunk {
     pub oid: Oid,
     /// The chunk's byte offset in the object.
     pub offset: u64,
-    /// The bytes.
     pub bytes: Bytes,
 }
 

@@ -97,7 +97,7 @@ pub(crate) fn application_path(facts: &DatabaseFacts) -> String {
     let extensions: BTreeSet<&str> = facts
         .extensions
         .iter()
-        .map(|it| it.schema.as_str())
+        .map(|extension| extension.schema.as_str())
         .collect();
     join_paths([facts.search_path.clone()], extensions)
 }

@@ -237,10 +237,10 @@ impl Plan {
             let rights = archive
                 .entries
                 .iter()
-                .filter(|it| it.kind() == Kind::Rights);
-            let rights = rights.filter(|it| !left_out.contains(&it.id));
+                .filter(|entry| entry.kind() == Kind::Rights);
+            let rights = rights.filter(|right| !left_out.contains(&right.id));
             plan.before
-                .extend(rights.filter_map(|it| schema_rights(it, options)));
+                .extend(rights.filter_map(|right| schema_rights(right, options)));
         }
         plan
     }

@@ -18,7 +18,6 @@ pub struct SequenceValue {
     pub oid: Oid,
     /// Its schema.
     pub schema: String,
-    /// Its name.
     pub name: String,
     /// The last value issued, or the first one to issue.
     pub last_value: i64,

@@ -4,6 +4,7 @@
 
 use super::pg_dump::entry::{Entry, Kind};
 use crate::server::identifier::{literal, quote};
+use crate::server::sql_tokens::split_tokens;
 
 /// A primary key or unique constraint, in two steps.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -195,15 +196,11 @@ pub(crate) fn unique_index(sql: &str) -> Option<UniqueIndex> {
 
 /// Returns the offset just past the first statement's semicolon.
 fn statement_end(text: &str) -> Option<usize> {
-    let mut at = 0;
-    while let Some(letter) = text.get(at..)?.chars().next() {
-        match letter {
-            '"' | '\'' => at += quoted_end(text.get(at..)?, letter)?,
-            ';' => return Some(at + 1),
-            _ => at += letter.len_utf8(),
-        }
-    }
-    None
+    let mut end = 0;
+    split_tokens(text).find_map(|token| {
+        end += token.len();
+        (token == ";").then_some(end)
+    })
 }
 
 /// Splits a unique constraint into index and constraint.
@@ -312,9 +309,10 @@ impl<'a> Scanner<'a> {
     /// Parses a quoted identifier, keeping its quotes.
     fn identifier(&mut self) -> Option<&'a str> {
         let text = self.rest.trim_start();
-        let end = quoted_end(text, '"')?;
-        let (name, rest) = text.split_at_checked(end)?;
-        self.rest = rest;
+        let name = split_tokens(text)
+            .next()
+            .filter(|token| token.starts_with('"'))?;
+        self.rest = text.get(name.len()..)?;
         Some(name)
     }
 
@@ -325,17 +323,13 @@ impl<'a> Scanner<'a> {
             return None;
         }
         let (mut depth, mut at) = (0usize, 0usize);
-        while let Some(letter) = text.get(at..).and_then(|rest| rest.chars().next()) {
-            match letter {
-                '"' | '\'' => {
-                    at += quoted_end(text.get(at..)?, letter)?;
-                    continue;
-                }
-                '(' => depth += 1,
-                ')' => depth = depth.checked_sub(1)?,
+        for token in split_tokens(text) {
+            match token {
+                "(" => depth += 1,
+                ")" => depth = depth.checked_sub(1)?,
                 _ => {}
             }
-            at += letter.len_utf8();
+            at += token.len();
             if depth == 0 {
                 let (list, rest) = text.split_at_checked(at)?;
                 self.rest = rest;
@@ -349,25 +343,6 @@ impl<'a> Scanner<'a> {
     fn end(&mut self) -> Option<&'a str> {
         self.rest.trim_start().strip_prefix(';').map(str::trim)
     }
-}
-
-/// Returns the length of the quoted text at the start of `text`, including its quotes. Doubled
-/// quotes do not end it.
-fn quoted_end(text: &str, quote: char) -> Option<usize> {
-    let mut letters = text.char_indices();
-    if letters.next()?.1 != quote {
-        return None;
-    }
-    let mut letters = letters.peekable();
-    while let Some((at, letter)) = letters.next() {
-        if letter == quote {
-            if letters.next_if(|(_, next)| *next == quote).is_some() {
-                continue;
-            }
-            return Some(at + quote.len_utf8());
-        }
-    }
-    None
 }
 
 impl Entry {

@@ -79,11 +79,11 @@ impl Archive {
         let extensions = self
             .entries
             .iter()
-            .filter(|it| it.kind() == Kind::Extension);
-        let used = extensions.filter(|it| {
+            .filter(|entry| entry.kind() == Kind::Extension);
+        let used = extensions.filter(|extension| {
             SIGNS
                 .iter()
-                .any(|(name, sign)| it.name == *name && has(sign))
+                .any(|(name, sign)| extension.name == *name && has(sign))
         });
         used.map(|it| it.id).collect()
     }

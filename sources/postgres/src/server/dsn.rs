@@ -82,7 +82,6 @@ pub struct Dsn {
     pub password: Option<Secret>,
     /// A file with the password, which is read for each new connection.
     pub password_file: Option<String>,
-    /// The database.
     pub database: String,
     /// The level of TLS protection.
     pub tls: TlsMode,

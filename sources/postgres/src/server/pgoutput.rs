@@ -108,7 +108,6 @@ pub struct Relation {
     pub name: Bytes,
     /// The replica identity: `d`efault, `n`othing, `f`ull or `i`ndex.
     pub identity: u8,
-    /// The columns.
     pub columns: Vec<Column>,
 }
 
@@ -147,7 +146,6 @@ impl OldRow {
 /// A value.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Cell {
-    /// Null.
     Null,
     /// An unchanged TOAST value, which is not in the log.
     Unchanged,

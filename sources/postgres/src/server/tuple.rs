@@ -16,7 +16,6 @@ const MAX_COLUMNS: usize = i16::MAX as usize;
 /// The value of one column.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Field<'a> {
-    /// Null.
     Null,
     /// The change did not modify the value, and the log does not contain it.
     Unchanged,

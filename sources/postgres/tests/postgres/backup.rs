@@ -16,5 +16,5 @@ mod rights;
 mod schema;
 mod small_tables;
 mod standby;
-mod store;
+
 mod support;

@@ -2,6 +2,7 @@
 //! what they need.
 
 mod backup;
+mod collection;
 mod destination;
 mod exactness;
 mod numbered;

@@ -4,6 +4,7 @@ mod chains;
 mod compaction;
 mod damaged_tables;
 mod definitions;
+mod driver;
 mod empty_targets;
 mod event_triggers;
 mod forms;
@@ -21,7 +22,6 @@ mod scratch;
 mod search_paths;
 mod settings;
 mod small_tables;
-mod store;
 mod tables;
 mod wraparound;
 

@@ -11,7 +11,6 @@ use super::parameters::invalid;
 /// shows no secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reference {
-    /// A store.
     Store(CollectionUri),
     /// A path below a connection's location.
     External(External),
@@ -20,7 +19,6 @@ pub enum Reference {
 /// A connection's name, with the path and parameters that follow it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct External {
-    /// The connection.
     pub connection: ConnectionName,
     /// The path below the connection's location. Empty for the location itself.
     path: String,

@@ -58,7 +58,7 @@ impl Chain {
     /// Returns the time after which a layer has history. `end_of` gives the end of its parent.
     fn history_start(&self, layer: &Manifest, end_of: fn(&Manifest) -> Hlc) -> Option<Hlc> {
         let after = layer.history_after()?;
-        let parent = self.all_layers().find(|it| it.manifest.end == after);
+        let parent = self.all_layers().find(|layer| layer.manifest.end == after);
         Some(parent.map_or(after, |parent| end_of(&parent.manifest)))
     }
 

@@ -218,7 +218,10 @@ mod tests {
         let line: Vec<_> = chain.layers().cloned().collect();
         assert_eq!(line, originals());
         assert_eq!(chain.restorable(), assemble(&originals()).restorable());
-        let stands_for: Vec<_> = chain.all_layers().map(|it| chain.stands_for(it)).collect();
+        let stands_for: Vec<_> = chain
+            .all_layers()
+            .map(|layer| chain.stands_for(layer))
+            .collect();
         assert_eq!(stands_for, [1, 1, 1, 3, 1, 1]);
 
         let rest = chain.compact_all().expect("two layers");

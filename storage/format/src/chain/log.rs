@@ -60,7 +60,7 @@ impl Manifest {
             return Some((self.end.wall.as_micros(), vec![ALL_DATABASES]));
         }
         let databases = member.databases();
-        let logs = databases.map(|it| (it.id, it.name.database.as_str()));
+        let logs = databases.map(|database| (database.id, database.name.database.as_str()));
         Some((member.log_end()?, logs.collect()))
     }
 }

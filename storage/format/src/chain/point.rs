@@ -78,7 +78,8 @@ impl Chain {
             PointRequest::End => None,
             PointRequest::Latest => self.last().map(|layer| &layer.manifest),
             PointRequest::Time(time) => {
-                let is_end = layers().any(|it| it.end.wall == time.wall || it.ended_by() == *time);
+                let is_end =
+                    layers().any(|layer| layer.end.wall == time.wall || layer.ended_by() == *time);
                 if is_end || !is_logged && self.resolve_as_of(Some(*time)).is_ok() {
                     return None;
                 }

@@ -34,7 +34,9 @@ impl Chain {
     /// Returns the last layer end at or before `at` that has the whole target, or else the first
     /// such end after it.
     pub(super) fn nearest_with(&self, target: &Target, at: Hlc) -> Option<Hlc> {
-        let ends = self.all_layers().filter(|it| self.has_all(it, target, &[]));
+        let ends = self
+            .all_layers()
+            .filter(|layer| self.has_all(layer, target, &[]));
         let ends: Vec<Hlc> = ends.map(|layer| layer.manifest.end).collect();
         let before = ends.iter().rfind(|end| **end <= at);
         before.or(ends.first()).copied()
@@ -127,7 +129,8 @@ mod tests {
 
     #[test]
     fn the_last_state_that_has_a_table_is_found() {
-        let tables = |names: &[&str]| Target::Tables(names.iter().map(|it| table(it)).collect());
+        let tables =
+            |names: &[&str]| Target::Tables(names.iter().map(|name| table(name)).collect());
         for (names, end) in [
             (&["shop.orders"][..], Some(at(20))),
             (&["shop.orders", "shop.old"], Some(at(10))),

@@ -36,7 +36,6 @@ impl<R: ReadAt> SpanFileReader<R> {
         Ok(Self { source, index })
     }
 
-    /// Returns the index.
     pub fn index(&self) -> &SpanIndex {
         &self.index
     }

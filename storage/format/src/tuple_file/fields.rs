@@ -120,7 +120,10 @@ impl FieldBuffer {
             VARIED => {
                 // Signed numbers have vector instructions on more CPUs.
                 let longest = lengths.iter().fold(0, |most, it| most.max(*it as i32));
-                (longest as u32, lengths.iter().all(|it| *it == first))
+                (
+                    longest as u32,
+                    lengths.iter().all(|length| *length == first),
+                )
             }
             width => (width, true),
         };

@@ -32,7 +32,6 @@ impl<R: ReadAt> TupleFileReader<R> {
         Ok(Self { source, index })
     }
 
-    /// Returns the index.
     pub fn index(&self) -> &TupleIndex {
         &self.index
     }

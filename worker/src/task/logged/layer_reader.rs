@@ -151,7 +151,7 @@ impl LayerReader for JobLayerReader {
         let newest = self.layers.layers.last().into_iter();
         let members = newest.flat_map(|layer| &layer.manifest.members);
         let own = members.filter(|member| member.name == self.member);
-        own.flat_map(|member| member.databases().map(|it| it.id))
+        own.flat_map(|member| member.databases().map(|database| database.id))
             .collect()
     }
 

@@ -200,7 +200,10 @@ pub(super) fn channels() -> v1::ListChannelsResponse {
 }
 
 pub(super) fn channel(name: &str) -> Result<v1::NotificationChannel, Fault> {
-    let found = channels().channels.into_iter().find(|it| it.name == name);
+    let found = channels()
+        .channels
+        .into_iter()
+        .find(|channel| channel.name == name);
     found.ok_or_else(|| Fault::not_found("there is none"))
 }
 

@@ -190,7 +190,11 @@ async fn single_backups_are_listed_by_id() {
     let Ok(StatementResult::Rows { rows, .. }) = answer else {
         panic!("{answer:?}");
     };
-    let names: Vec<&str> = rows.columns.iter().map(|it| it.name.as_str()).collect();
+    let names: Vec<&str> = rows
+        .columns
+        .iter()
+        .map(|column| column.name.as_str())
+        .collect();
     assert_eq!(names, ["id", "backup_time"]);
     // There are sixty in total.
     assert_eq!(rows.rows.len(), 50);

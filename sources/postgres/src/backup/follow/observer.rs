@@ -108,7 +108,9 @@ impl Observer {
     pub(crate) fn dropped(&self) -> Vec<(String, Timestamp)> {
         let name = |it: &RelationState| format!("{}.{}", it.schema, it.name);
         let tables = self.details.dropped.values();
-        tables.map(|it| (name(&it.relation), it.until)).collect()
+        tables
+            .map(|table| (name(&table.relation), table.until))
+            .collect()
     }
 
     /// Describes the database as of now. `session` must be outside a transaction. Returns whether
@@ -254,9 +256,11 @@ impl Observer {
     /// Rereads the parts that the digest does not cover. Returns whether they changed.
     async fn update_rest(&mut self, session: &Session) -> Result<bool, Fault> {
         let databases = system_catalog::databases(session).await?.into_iter();
-        let databases = databases.filter(|it| it.is_ordinary() && it.may_connect);
-        let databases = databases.filter(|it| !it.is_providers);
-        let databases: BTreeMap<_, _> = databases.map(|it| (it.oid, it.name)).collect();
+        let databases = databases.filter(|database| database.is_ordinary() && database.may_connect);
+        let databases = databases.filter(|database| !database.is_providers);
+        let databases: BTreeMap<_, _> = databases
+            .map(|database| (database.oid, database.name))
+            .collect();
         let globals = match self.scope {
             Scope::Without => Globals::default(),
             Scope::AsTarget | Scope::Only => Globals::capture(session).await?,

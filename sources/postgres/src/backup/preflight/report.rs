@@ -39,7 +39,6 @@ impl Severity {
 /// One row of the report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// The severity.
     pub severity: Severity,
     /// The affected object: a setting, role, relation or column.
     pub about: String,
@@ -172,7 +171,7 @@ impl Report {
     /// Returns the finding that blocks a whole database, if any.
     pub(crate) fn obstacle(&self, database: &str) -> Option<&Finding> {
         let mut reports = self.databases.iter();
-        reports.find(|it| it.name == database)?.obstacle()
+        reports.find(|report| report.name == database)?.obstacle()
     }
 
     /// All findings, the server's first.

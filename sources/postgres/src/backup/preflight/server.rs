@@ -85,7 +85,10 @@ pub(super) async fn try_replication(
     dsn: &Dsn,
     findings: &mut Vec<Finding>,
 ) -> Option<SystemIdentity> {
-    if findings.iter().any(|it| it.severity >= Severity::NoLog) {
+    if findings
+        .iter()
+        .any(|finding| finding.severity >= Severity::NoLog)
+    {
         return None;
     }
     let identifying = async {

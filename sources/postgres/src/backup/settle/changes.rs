@@ -353,7 +353,9 @@ impl SettleContext<'_> {
         );
         let fixed = fix_up(env, &session, &now, folded, &replaced, fixes, held.lsn());
         let (folded, failed) = fixed.await?;
-        let kept = layouts.values().filter(|it| !replaced.contains(&it.oid));
+        let kept = layouts
+            .values()
+            .filter(|layout| !replaced.contains(&layout.oid));
         let kept: Vec<&Layout> = kept.map(AsRef::as_ref).collect();
         let types = ColumnTypes::of(&session, kept).await?;
         types.check(&self.session).await?;

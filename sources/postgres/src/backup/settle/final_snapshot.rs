@@ -93,7 +93,10 @@ impl DatabaseSnapshot {
                 Arc::new(facts.layout)
             })
             .collect();
-        let tables: BTreeSet<String> = relations.iter().map(|it| it.display_name()).collect();
+        let tables: BTreeSet<String> = relations
+            .iter()
+            .map(|relation| relation.display_name())
+            .collect();
         let target = TargetIndex::of(&settling.backup.target);
         let has_sequence = |facts: &SequenceFacts| {
             let own = TableName {

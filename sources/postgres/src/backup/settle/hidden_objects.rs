@@ -45,7 +45,11 @@ impl SettleContext<'_> {
         view: &DatabaseSnapshot,
         omitted: &OmittedObjects,
     ) -> Result<(), Fault> {
-        let covered: Vec<u32> = view.relations.iter().map(|it| it.oid.0).collect();
+        let covered: Vec<u32> = view
+            .relations
+            .iter()
+            .map(|relation| relation.oid.0)
+            .collect();
         if !self.session.query(HAS_CITUS, &[]).await?.is_empty() {
             self.report_shards(&covered).await?;
         }

@@ -136,7 +136,7 @@ impl ColumnTypes {
         layouts: impl IntoIterator<Item = &'a Layout>,
     ) -> Result<Self, Fault> {
         let columns = layouts.into_iter().flat_map(|layout| &layout.columns);
-        let columns = columns.filter(|it| it.as_text || it.type_oid >= FIRST_USER_OID);
+        let columns = columns.filter(|column| column.as_text || column.type_oid >= FIRST_USER_OID);
         let oids: BTreeSet<u32> = columns.map(|column| column.type_oid.0).collect();
         Self::read(then, oids.into_iter().collect()).await
     }

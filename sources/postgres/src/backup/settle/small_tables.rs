@@ -105,7 +105,10 @@ impl SmallCopies {
         let size = |layout: &Layout| sizes.get(&layout.oid).copied().unwrap_or_default();
         let count = relations.len() as u64;
         steps.begin("copying small relations", count, sizes.values().sum());
-        let relations: Vec<Arc<Layout>> = relations.into_iter().map(|it| it.layout).collect();
+        let relations: Vec<Arc<Layout>> = relations
+            .into_iter()
+            .map(|relation| relation.layout)
+            .collect();
         let session = settling.member.data(&settling.plan.name).await?;
         let forms = RowForms::of_layouts(&session, &relations).await?;
         let expressive = with_expressions(&session).await?;

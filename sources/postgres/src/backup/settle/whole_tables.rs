@@ -26,7 +26,6 @@ use crate::server::session::Session;
 /// prolongs the snapshot.
 const MORE_STREAMS: usize = 3;
 
-/// A part of a relation.
 struct RelationPart {
     /// The relation's index in the catalog, and the part's index in the relation.
     place: (usize, usize),

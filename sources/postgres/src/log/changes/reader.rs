@@ -43,7 +43,6 @@ const COLUMNS: usize = 3;
 /// Selects the changes to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WindowRequest {
-    /// The slot.
     pub slot: String,
     /// The publications, which must have existed since the start of the window.
     pub publications: Vec<String>,

@@ -52,7 +52,10 @@ impl Translator {
     ) -> Self {
         Self {
             window,
-            layouts: layouts.into_iter().map(|it| (it.oid, it)).collect(),
+            layouts: layouts
+                .into_iter()
+                .map(|layout| (layout.oid, layout))
+                .collect(),
             shapes: BTreeMap::new(),
             unplanned: BTreeMap::new(),
             open: None,

@@ -11,9 +11,7 @@ use crate::server::tuple::{Tuple, take};
 /// A version of a row. Ordered by relation, key, position.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
-    /// The relation.
     pub relation: Oid,
-    /// The key.
     pub key: Key,
     /// The position of the change that created this version.
     pub position: ChangePosition,

@@ -106,7 +106,9 @@ async fn publishable_parents(
     keyed: &BTreeSet<Oid>,
 ) -> Result<Vec<Oid>, Fault> {
     let partitioned = Handling::Definition(DefinitionReason::Partitioned);
-    let parents = layouts.iter().filter(|it| it.handling == partitioned);
+    let parents = layouts
+        .iter()
+        .filter(|layout| layout.handling == partitioned);
     let parents: Vec<u32> = parents.map(|layout| layout.oid.0).collect();
     if parents.is_empty() {
         return Ok(Vec::new());

@@ -74,7 +74,7 @@ impl DatabaseRestore {
             .facts
             .extensions
             .iter()
-            .any(|it| it.name == "timescaledb")
+            .any(|extension| extension.name == "timescaledb")
         {
             return Ok(());
         }

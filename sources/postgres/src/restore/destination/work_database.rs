@@ -117,11 +117,13 @@ impl WorkDatabase {
     ) -> Result<Session, Fault> {
         let context = "cannot set up a session";
         let mut session = self.open_under(self.search_path.as_deref()).await?;
-        let strings = settings.iter().rfind(|it| it.name == STANDARD_STRINGS);
+        let strings = settings
+            .iter()
+            .rfind(|setting| setting.name == STANDARD_STRINGS);
         session.escapes_literals = strings.is_none_or(|it| it.value != "on");
         let names = ResultSettings::built_in().filter(|name| is_applied(name));
         let mut statements: Vec<String> = names.map(|name| format!("RESET {name};")).collect();
-        for setting in settings.iter().filter(|it| is_applied(&it.name)) {
+        for setting in settings.iter().filter(|setting| is_applied(&setting.name)) {
             let (name, value) = (literal(&setting.name), literal(&setting.value));
             statements.push(format!(
                 "SELECT pg_catalog.set_config({name}, {value}, false);"

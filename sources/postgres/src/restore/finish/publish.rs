@@ -184,7 +184,10 @@ impl DatabaseRestore {
     ) -> Result<(), Fault> {
         let name = self.name.escape_debug();
         let context = format!("cannot publish database {name}");
-        let sql: Vec<&str> = statements.iter().map(|it| it.sql.as_str()).collect();
+        let sql: Vec<&str> = statements
+            .iter()
+            .map(|statement| statement.sql.as_str())
+            .collect();
         let sql = format!("BEGIN; {}; COMMIT", sql.join("; "));
         match run(session, &context, &sql).await {
             Err(fault) if !fault.is_retryable() => {}

@@ -105,8 +105,9 @@ impl RelatedObjects {
         let chosen: BTreeSet<Oid> = tables.iter().map(|table| table.oid).collect();
         let by_id = archive.by_id();
         let keys = archive.entries.iter();
-        let keys = keys.filter(|it| it.kind() == Kind::ForeignKey && needs_one(it, &ids));
-        let keys = keys.filter_map(|it| ForeignKey::of(it, &by_id, &chosen, &definitions.options));
+        let keys = keys.filter(|key| key.kind() == Kind::ForeignKey && needs_one(key, &ids));
+        let keys =
+            keys.filter_map(|key| ForeignKey::of(key, &by_id, &chosen, &definitions.options));
         let renamed = renamed.into_iter();
         let renamed = renamed.filter(|table| is_named(restore, database, table));
         Ok(Self {
@@ -214,8 +215,8 @@ impl ForeignKey {
         options: &PlanOptions,
     ) -> Option<Self> {
         let needs = entry.needs.iter().filter_map(|need| by_id.get(need));
-        let mut tables = needs.filter(|it| it.is_table() && it.schema == entry.schema);
-        let table = tables.find(|it| entry.own_name(&it.name).len() < entry.name.len())?;
+        let mut tables = needs.filter(|need| need.is_table() && need.schema == entry.schema);
+        let table = tables.find(|table| entry.own_name(&table.name).len() < entry.name.len())?;
         let schema = table.schema.as_deref()?;
         if chosen.contains(&table.oid) {
             return None;
@@ -349,7 +350,7 @@ impl RowStatements {
         let list = |is_key: Option<bool>, prefix: &str| {
             let chosen = columns
                 .iter()
-                .filter(|it| is_key.is_none_or(|is_key| it.1 == is_key));
+                .filter(|column| is_key.is_none_or(|is_key| column.1 == is_key));
             Vec::from_iter(chosen.map(|(name, _)| format!("{prefix}{name}"))).join(", ")
         };
         let (all, keys, others) = (list(None, ""), list(Some(true), ""), list(Some(false), ""));
@@ -414,9 +415,9 @@ fn schema_statements(
     let id = found
         .find(|it| it.kind() == Kind::Schema && it.name == schema)?
         .id;
-    let own = entries.iter().filter(|it| {
-        let is_annotation = matches!(it.kind(), Kind::Rights | Kind::Remark);
-        it.id == id || is_annotation && it.needs.contains(&id)
+    let own = entries.iter().filter(|entry| {
+        let is_annotation = matches!(entry.kind(), Kind::Rights | Kind::Remark);
+        entry.id == id || is_annotation && entry.needs.contains(&id)
     });
     let mut own = only(own);
     limit_rights(&mut own, restore.options.grants, exists);
@@ -437,10 +438,15 @@ fn others(
     schemas: &BTreeSet<&str>,
 ) -> Vec<DependentObject> {
     let archive = &definitions.archive;
-    let made: BTreeSet<EntryId> = definitions.subset.entries.iter().map(|it| it.id).collect();
+    let made: BTreeSet<EntryId> = definitions
+        .subset
+        .entries
+        .iter()
+        .map(|entry| entry.id)
+        .collect();
     let dependents = archive.with_dependents(tables.clone());
     let entries = archive.entries.iter();
-    let others = entries.filter(|it| KINDS.contains(&it.kind()) && !made.contains(&it.id));
+    let others = entries.filter(|entry| KINDS.contains(&entry.kind()) && !made.contains(&entry.id));
     let others = others.filter_map(|entry| {
         let schema = entry.schema.as_deref()?;
         let is_view = matches!(entry.kind(), Kind::View | Kind::MaterializedView);

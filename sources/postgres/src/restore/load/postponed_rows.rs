@@ -52,16 +52,18 @@ pub(crate) async fn postpone_generated(
     new: &DatabaseRestore,
     database: &SelectedDatabase,
 ) -> Result<BTreeSet<Oid>, Fault> {
-    let layouts = database.relations.iter().map(|it| &it.layout);
-    let mut layouts: Vec<_> = layouts.filter(|it| !it.generated.is_empty()).collect();
+    let layouts = database.relations.iter().map(|relation| &relation.layout);
+    let mut layouts: Vec<_> = layouts
+        .filter(|layout| !layout.generated.is_empty())
+        .collect();
     if layouts.is_empty() {
         return Ok(BTreeSet::new());
     }
     let session = new.session().await?;
     let rows = query_rows(&session, "cannot list generated columns", READING_TABLES).await?;
     let names: BTreeSet<_> = rows.iter().map(|row| (row.text(0), row.text(1))).collect();
-    layouts.retain(|it| names.contains(&(it.schema.clone(), it.name.clone())));
-    let tables = layouts.iter().map(|it| it.oid).collect();
+    layouts.retain(|layout| names.contains(&(layout.schema.clone(), layout.name.clone())));
+    let tables = layouts.iter().map(|layout| layout.oid).collect();
     postpone(new.marks(), &session, &tables).await?;
     Ok(tables)
 }
@@ -94,7 +96,7 @@ pub(crate) async fn report(
         return Ok(differing);
     }
     let mut moved = Vec::new();
-    for layout in database.relations.iter().map(|it| &it.layout) {
+    for layout in database.relations.iter().map(|relation| &relation.layout) {
         let name = layout.display_name();
         if let Some(RowDifferences {
             missing: missing @ 1..,

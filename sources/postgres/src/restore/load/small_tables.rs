@@ -337,7 +337,10 @@ impl GroupLoader<'_> {
             // The tables are then loaded one by one. The group's mark keeps any other worker from
             // loading them too.
             Err(_) if marks.begin(&self.session, &mark).await? => {
-                let tables = relations.iter().map(|it| it.layout.oid).collect();
+                let tables = relations
+                    .iter()
+                    .map(|relation| relation.layout.oid)
+                    .collect();
                 postpone(marks, &self.session, &tables).await?;
                 self.session.execute("COMMIT").await?;
             }

@@ -67,7 +67,10 @@ impl Restorer {
         if let (Some(chosen), TargetDatabase::Existing(_)) = (&chosen, &database.into) {
             // Tables that exist only temporarily need no owner.
             let own = made.own(chosen);
-            let others = made.entries.iter_mut().filter(|it| !own.contains(&it.id));
+            let others = made
+                .entries
+                .iter_mut()
+                .filter(|entry| !own.contains(&entry.id));
             others.for_each(|entry| entry.owner = None);
         }
         let exists = |role: &str| target.roles.contains(role);

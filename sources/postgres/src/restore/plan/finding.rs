@@ -174,7 +174,7 @@ mod tests {
         let expected = [changed("a"), blocks("b"), used, refused, changed("new")];
         assert_eq!(findings, expected);
         merge_findings(&mut findings, ["a", "r"].map(blocks));
-        let levels: Vec<Level> = findings.iter().map(|it| it.level).collect();
+        let levels: Vec<Level> = findings.iter().map(|finding| finding.level).collect();
         let (stops, differs) = (Level::Blocks, Level::Changed);
         assert_eq!(levels, [stops, stops, Level::Remark, stops, differs]);
     }

@@ -142,7 +142,7 @@ async fn limit_attributes(
         let new = globals
             .roles
             .iter_mut()
-            .filter(|it| !target.roles.contains(&it.name));
+            .filter(|role| !target.roles.contains(&role.name));
         let with_it: Vec<&mut Role> = new
             .filter_map(|role| (*flag(role)).then_some(role))
             .collect();
@@ -179,7 +179,8 @@ fn join_owners(
 ) -> Vec<GlobalStatement> {
     // On RDS, a member of `rds_iam` can no longer log in with a password.
     let uses_iam = |role: &String| {
-        (globals.memberships.iter()).any(|it| it.member == *role && it.group == "rds_iam")
+        (globals.memberships.iter())
+            .any(|membership| membership.member == *role && membership.group == "rds_iam")
     };
     let new = globals.roles.iter().map(|role| &role.name);
     let joined =

@@ -1,8 +1,8 @@
 //! Handles objects that refer to a missing role, when the options allow that.
 
-use super::objects::{Token, Tokens};
 use super::{Finding, join_names};
 use crate::schema::{Archive, Entry, EntryId};
+use crate::server::sql_tokens::{Token, Tokens};
 use std::collections::BTreeSet;
 
 /// Assigns the objects of missing roles to the restoring role, and limits policies to the roles

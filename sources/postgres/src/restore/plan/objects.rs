@@ -5,6 +5,7 @@ use super::target_facts::TargetFacts;
 use super::trial::TrialErrors;
 use super::{Finding, MISSING_ROLE};
 use crate::schema::{Entry, Kind, is_kept, manual_sql};
+use crate::server::sql_tokens::{Token, Tokens, unquote};
 
 const AS_SUPERUSER: &str = "restore as a superuser";
 
@@ -110,7 +111,9 @@ fn version(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Finding> {
     }
     let now = &database.target.extensions.get(&entry.name)?.default_version;
     let mut extensions = database.facts.extensions.iter();
-    let was = &extensions.find(|it| it.name == entry.name)?.version;
+    let was = &extensions
+        .find(|extension| extension.name == entry.name)?
+        .version;
     let how = format!("version {now} instead of {was}");
     (was != now).then(|| Finding::changed(entry.display_name(), how))
 }
@@ -173,63 +176,6 @@ pub(super) fn names_after(text: &str, before: &[&str], stop: &[&str]) -> Vec<Str
     roles
 }
 
-pub(super) enum Token<'a> {
-    Word(&'a str),
-    Name(String),
-    Sign(char),
-}
-
-/// Splits a statement into words, quoted names and signs. A string literal counts as one sign.
-pub(super) struct Tokens<'a>(pub(super) &'a str);
-
-impl<'a> Iterator for Tokens<'a> {
-    type Item = Token<'a>;
-
-    fn next(&mut self) -> Option<Token<'a>> {
-        self.0 = self.0.trim_start();
-        let first = self.0.chars().next()?;
-        if first == '"' || first == '\'' {
-            let (text, rest) = quoted(self.0, first);
-            self.0 = rest;
-            return Some(if first == '"' {
-                Token::Name(text)
-            } else {
-                Token::Sign('\'')
-            });
-        }
-        let end = if first.is_alphanumeric() || first == '_' {
-            self.0
-                .find(|letter: char| !letter.is_alphanumeric() && letter != '_')
-                .unwrap_or(self.0.len())
-        } else {
-            first.len_utf8()
-        };
-        let (token, rest) = self.0.split_at_checked(end)?;
-        self.0 = rest;
-        Some(if first.is_alphanumeric() || first == '_' {
-            Token::Word(token)
-        } else {
-            Token::Sign(first)
-        })
-    }
-}
-
-/// Splits off a quoted string. Returns its unquoted content and the rest of the text.
-fn quoted(text: &str, quote: char) -> (String, &str) {
-    let mut content = String::new();
-    let mut letters = text.char_indices().skip(1).peekable();
-    while let Some((at, letter)) = letters.next() {
-        if letter != quote {
-            content.push(letter);
-        } else if letters.next_if(|(_, next)| *next == quote).is_some() {
-            content.push(quote);
-        } else {
-            return (content, text.get(at + 1..).unwrap_or_default());
-        }
-    }
-    (content, "")
-}
-
 fn collation(entry: &Entry, target: &TargetFacts) -> Option<Finding> {
     if entry.label != "COLLATION" {
         return None;
@@ -246,7 +192,7 @@ fn collation(entry: &Entry, target: &TargetFacts) -> Option<Finding> {
         .definition
         .split_once("locale = ")
         .or_else(|| entry.definition.split_once("lc_collate = "))?;
-    let (locale, _) = quoted(rest, '\'');
+    let locale = unquote(rest)?;
     if target.knows_locale(&locale) {
         return None;
     }
@@ -263,7 +209,8 @@ fn access_method(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Findi
     }
     // An access method that an extension or the schema itself creates does not exist yet.
     let mut others = database.archive.entries.iter();
-    let is_brought = others.any(|it| it.kind() == Kind::Extension || it.label == "ACCESS METHOD");
+    let is_brought =
+        others.any(|other| other.kind() == Kind::Extension || other.label == "ACCESS METHOD");
     (!is_brought).then(|| {
         Finding::blocks(
             entry.display_name(),

@@ -35,7 +35,12 @@ fn left_out<'a>(
     };
     let source: DatabaseName = database.source_name()?.to_owned();
     let patterns: Vec<&TableName> = names.iter().filter(|name| name.is_pattern()).collect();
-    let made: BTreeSet<EntryId> = definitions.subset.entries.iter().map(|it| it.id).collect();
+    let made: BTreeSet<EntryId> = definitions
+        .subset
+        .entries
+        .iter()
+        .map(|entry| entry.id)
+        .collect();
     let is_meant = |entry: &&Entry| {
         let Some(schema) = &entry.schema else {
             return false;

@@ -70,7 +70,9 @@ fn other_owners(settings: &ResultSettings) -> Vec<Finding> {
     for owner in others.iter().filter(|owner| owner.calls_functions) {
         let own = settings.values(Some(owner));
         let names = own.keys().chain(used.keys()).copied();
-        let names: BTreeSet<_> = names.filter(|it| own.get(it) != used.get(it)).collect();
+        let names: BTreeSet<_> = names
+            .filter(|name| own.get(name) != used.get(name))
+            .collect();
         if !names.is_empty() {
             findings.push(Finding::changed(
                 format!("tables of role {}", owner.role.escape_debug()),

@@ -303,7 +303,7 @@ impl<'a> Dependencies<'a> {
         let needs = entry.needs.iter().filter(|_| names_others);
         let needs = needs.filter_map(|need| self.by_id.get(need).copied());
         needs
-            .filter(|it| is_relation(it) && !self.chosen.contains(&it.oid))
+            .filter(|need| is_relation(need) && !self.chosen.contains(&need.oid))
             .collect()
     }
 

@@ -149,7 +149,8 @@ pub(super) async fn try_properties(
     let statements =
         facts.settings_statements(database.name, roles, options.rights, options.owners);
     let settings = statements.iter();
-    let settings = settings.filter_map(|it| Some((it.sql.as_str(), for_role(&it.sql, &name)?)));
+    let settings =
+        settings.filter_map(|setting| Some((setting.sql.as_str(), for_role(&setting.sql, &name)?)));
     let settings: Vec<(&str, String)> = settings.collect();
     let tried: Vec<&str> = settings.iter().map(|(_, sql)| sql.as_str()).collect();
     let refusals = refusals(server, &tried).await?;

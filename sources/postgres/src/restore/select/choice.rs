@@ -145,7 +145,10 @@ fn choose_tables<'a>(
             let unread = known.partitions.unread(parent.layout.oid);
             check_partitions(layer, parent, &unread, &exclude)?;
             let partitions = known.partitions.of(parent.layout.oid);
-            for entry in partitions.into_iter().filter(|it| !is_excluded(it)) {
+            for entry in partitions
+                .into_iter()
+                .filter(|partition| !is_excluded(partition))
+            {
                 let name = name_of(&requested.database, entry);
                 if !names.contains(&name) && taken.insert((oid, entry.layout.oid)) {
                     let (database, parent) = place_table(restore, &requested.database, parent)?;

@@ -98,7 +98,7 @@ pub(crate) fn before(layers: &[LayerCatalog]) -> Result<&LayerCatalog, Fault> {
 fn has_no_commits_between(before: &DatabaseCatalog, now: &DatabaseCatalog) -> bool {
     let snapshot = |catalog: &DatabaseCatalog| {
         let definitions = catalog.definitions.as_ref();
-        definitions.map(|it| it.snapshot.clone())
+        definitions.map(|definition| definition.snapshot.clone())
     };
     snapshot(before).is_some() && snapshot(before) == snapshot(now)
 }
@@ -237,7 +237,9 @@ mod tests {
                 object: number.to_string(),
                 first: WalPosition(commits[0].0),
                 last: WalPosition(commits[commits.len() - 1].0),
-                latest: Timestamp::from_micros(commits.iter().map(|it| it.1).max().unwrap_or(0)),
+                latest: Timestamp::from_micros(
+                    commits.iter().map(|commit| commit.1).max().unwrap_or(0),
+                ),
             });
         }
         let layer_reader = Blobs(blobs);

@@ -167,7 +167,10 @@ impl<'a> GapFinder<'a> {
         let skipped = entries.filter(|entry| selected.without.entries.contains(&entry.id));
         // Entries such as comments and privileges have no row of their own.
         let skipped = skipped.filter(|entry| entry.catalog != Oid(0));
-        let named = archive.entries.iter().filter(|it| it.catalog != Oid(0));
+        let named = archive
+            .entries
+            .iter()
+            .filter(|entry| entry.catalog != Oid(0));
         Ok(Self {
             restore,
             selected,
@@ -257,7 +260,7 @@ impl<'a> GapFinder<'a> {
     fn unread_sequences(&self, state: &SegmentState) -> Vec<Gap> {
         let values = state.description.sequences_with(&state.details);
         let unread = (self.sequences.iter())
-            .filter(|it| !values.contains_key(&it.oid) && !state.was_dropped(it));
+            .filter(|sequence| !values.contains_key(&sequence.oid) && !state.was_dropped(sequence));
         let gap = |sequence: &SequenceValue| Gap {
             key: ObjectKey::new(PG_CLASS, sequence.oid),
             relation: Some((sequence.schema.clone(), sequence.name.clone())),

@@ -112,7 +112,8 @@ fn add_unrecorded(
     let exclusions = [&by_backup, &selected.without.patterns];
     for (oid, (schema, name)) in seen {
         let is_known = then.objects.contains_key(&ObjectKey::new(PG_CLASS, oid));
-        let is_excluded = (exclusions.iter()).any(|it| it.has_table(database, &schema, &name));
+        let is_excluded =
+            (exclusions.iter()).any(|exclusion| exclusion.has_table(database, &schema, &name));
         if !is_known && !is_excluded {
             let shown = format!("{schema}.{name}").escape_debug().to_string();
             unknown.add(database, &shown, "possibly a partition at that time");

@@ -97,7 +97,7 @@ impl SkippedObjects {
         let layouts = newest.catalog.relations.iter().map(|entry| &entry.layout);
         let of_extension = Handling::Whole(WholeReason::ExtensionConfiguration);
         let mut names = Vec::new();
-        for layout in layouts.filter(|it| it.handling == of_extension) {
+        for layout in layouts.filter(|layout| layout.handling == of_extension) {
             names.push([database, layout.schema.as_str(), layout.name.as_str()]);
             if patterns.has_table(database, &layout.schema, &layout.name) {
                 without.relations.insert(layout.oid);
@@ -119,11 +119,12 @@ impl SkippedObjects {
         });
         let gone = archive.with_dependents(own.map(|entry| entry.id).collect());
         let tables = archive.entries.iter();
-        let tables = tables.filter(|it| it.kind() == Kind::Table && gone.contains(&it.id));
+        let tables = tables.filter(|table| table.kind() == Kind::Table && gone.contains(&table.id));
         self.relations.extend(tables.map(|entry| entry.oid));
         let layouts = newest.catalog.relations.iter().map(|entry| &entry.layout);
         let of_extension = Handling::Whole(WholeReason::ExtensionConfiguration);
-        let layouts = layouts.filter(|it| it.schema == CRON_SCHEMA && it.handling == of_extension);
+        let layouts = layouts
+            .filter(|layout| layout.schema == CRON_SCHEMA && layout.handling == of_extension);
         self.relations.extend(layouts.map(|layout| layout.oid));
         self.entries.extend(gone);
     }
@@ -137,9 +138,13 @@ impl SkippedObjects {
         mut names: Vec<[&'a str; 3]>,
     ) {
         let relations = archive.entries.iter().filter(|entry| is_relation(entry));
-        names.extend(
-            relations.map(|it| [database, it.schema.as_deref().unwrap_or_default(), &it.name]),
-        );
+        names.extend(relations.map(|relation| {
+            [
+                database,
+                relation.schema.as_deref().unwrap_or_default(),
+                &relation.name,
+            ]
+        }));
         for (text, pattern) in exclude.tables.iter().zip(&patterns.tables) {
             if names.iter().any(|name| pattern.matches(name)) {
                 self.used.insert(text.clone());
@@ -149,8 +154,8 @@ impl SkippedObjects {
             let mut schemas = archive
                 .entries
                 .iter()
-                .filter(|it| it.kind() == Kind::Schema);
-            if schemas.any(|it| pattern.matches(&[database, &it.name]))
+                .filter(|entry| entry.kind() == Kind::Schema);
+            if schemas.any(|schema| pattern.matches(&[database, &schema.name]))
                 || names
                     .iter()
                     .any(|[_, schema, _]| pattern.matches(&[database, schema]))
@@ -204,7 +209,7 @@ fn is_missed(
                 .needs
                 .iter()
                 .filter_map(|need| by_id.get(need).copied());
-            let mut tables = needs.filter(|it| is_relation(it) && it.schema == entry.schema);
+            let mut tables = needs.filter(|need| is_relation(need) && need.schema == entry.schema);
             let is_own = |table: &Entry| entry.own_name(&table.name).len() < entry.name.len();
             tables.any(|table| is_own(table) && is_wanted(table) && !gone.contains(&table.id))
         }
@@ -239,7 +244,11 @@ pub(crate) fn note_unused(restore: &LoggedRestore, databases: &[SelectedDatabase
         return;
     }
     let exclude = &restore.job_options.exclude;
-    let is_used = |text: &&String| databases.iter().any(|it| it.without.used.contains(*text));
+    let is_used = |text: &&String| {
+        databases
+            .iter()
+            .any(|database| database.without.used.contains(*text))
+    };
     let patterns = exclude.schemas.iter().chain(&exclude.tables);
     for text in patterns.filter(|text| !is_used(text)) {
         let text = text.escape_debug();

@@ -295,7 +295,10 @@ impl DefinitionChanges {
         else {
             let (then, now) = (archive(before).await?, archive(newest).await?);
             let mut changes = Self::of_texts(&texts(&then, chosen), &texts(&now, chosen));
-            let passed = now.entries.iter().filter(|it| without.contains(&it.id));
+            let passed = now
+                .entries
+                .iter()
+                .filter(|entry| without.contains(&entry.id));
             let passed: BTreeSet<String> = passed.map(Entry::display_name).collect();
             changes.0.retain(|(_, name, _)| !passed.contains(name));
             return Ok(changes);
@@ -323,7 +326,10 @@ impl DefinitionChanges {
             }
             return Ok(Self(changes));
         }
-        let passed = newest.entries.iter().filter(|it| without.contains(&it.id));
+        let passed = newest
+            .entries
+            .iter()
+            .filter(|entry| without.contains(&entry.id));
         let passed: BTreeSet<ObjectKey> = passed
             .map(|entry| ObjectKey::new(entry.catalog, entry.oid))
             .collect();

@@ -144,7 +144,7 @@ impl ResultSettings {
 
     /// Builds the settings of an older backup, which has only those of the database.
     pub(super) fn of_database<'a>(settings: impl Iterator<Item = &'a Setting>) -> Self {
-        let common = settings.filter_map(|it| relevant(&it.name, it.value.clone()));
+        let common = settings.filter_map(|setting| relevant(&setting.name, setting.value.clone()));
         Self {
             common: common.collect(),
             owners: Vec::new(),
@@ -158,7 +158,7 @@ impl ResultSettings {
 
     /// Returns the settings of a materialised view's owner, who refreshes it.
     pub(crate) fn for_view(&self, view: &(String, String)) -> Vec<&Setting> {
-        self.of_owner(self.owners.iter().find(|it| it.views.contains(view)))
+        self.of_owner(self.owners.iter().find(|owner| owner.views.contains(view)))
     }
 
     fn of_owner<'a>(&'a self, owner: Option<&'a OwnerSettings>) -> Vec<&'a Setting> {
@@ -172,7 +172,9 @@ impl ResultSettings {
         owner: Option<&'a OwnerSettings>,
     ) -> BTreeMap<&'a String, &'a String> {
         let settings = self.of_owner(owner).into_iter();
-        settings.map(|it| (&it.name, &it.value)).collect()
+        settings
+            .map(|setting| (&setting.name, &setting.value))
+            .collect()
     }
 }
 

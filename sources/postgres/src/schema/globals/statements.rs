@@ -404,7 +404,7 @@ mod tests {
         let of = |roles: &[&str], owners: bool| {
             let roles = roles.iter().map(|name| (*name).to_owned()).collect();
             let statements = facts.settings_statements("x", &roles, true, owners);
-            let sql = statements.into_iter().map(|it| it.sql);
+            let sql = statements.into_iter().map(|statement| statement.sql);
             let rights = sql.filter(|sql| sql.contains(" ON DATABASE "));
             rights.collect::<Vec<_>>()
         };

@@ -18,17 +18,12 @@ pub enum Kind {
     /// The database itself, with its settings, comment and privileges. The restore creates it under
     /// another name.
     Database,
-    /// A schema.
     Schema,
-    /// An extension.
     Extension,
     /// A plain or partitioned table.
     Table,
-    /// A foreign table.
     ForeignTable,
-    /// A sequence.
     Sequence,
-    /// A view.
     View,
     /// An unpopulated materialised view.
     MaterializedView,
@@ -36,17 +31,13 @@ pub enum Kind {
     Type,
     /// A function, procedure or aggregate.
     Function,
-    /// An index.
     Index,
     /// A primary key, unique or exclusion constraint.
     Constraint,
-    /// A foreign key.
     ForeignKey,
     /// A publication or one of its members.
     Publication,
-    /// A subscription.
     Subscription,
-    /// An event trigger.
     EventTrigger,
     /// Privileges.
     Rights,
@@ -66,7 +57,6 @@ pub enum Section {
     None,
     /// Before the rows.
     Before,
-    /// The rows.
     Rows,
     /// After the rows.
     After,
@@ -92,7 +82,6 @@ pub struct Entry {
     pub definition: String,
     /// The statement that drops it. Empty if it is dropped with another object.
     pub drop: String,
-    /// Its schema.
     pub schema: Option<String>,
     /// Its tablespace, if different from the database's. `Some("")` means the database's default.
     pub tablespace: Option<String>,
@@ -100,7 +89,6 @@ pub struct Entry {
     pub access_method: Option<String>,
     /// The kind of a relation, if the archive records it.
     pub relation_kind: Option<char>,
-    /// Its owner.
     pub owner: Option<String>,
     /// The entries that it depends on.
     pub needs: Vec<EntryId>,

@@ -37,7 +37,6 @@ const VERSION_DEADLINE: Duration = Duration::from_secs(10);
 /// A pg_dump that is compatible with the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DumpTool {
-    /// Its path.
     pub path: String,
     /// Its major version.
     pub major: u32,

@@ -121,7 +121,7 @@ async fn select(
     }
     let measured = relations
         .iter_mut()
-        .filter(|it| is_measured(&it.layout))
+        .filter(|relation| is_measured(&relation.layout))
         .collect();
     measure(session, measured).await?;
     Ok(relations)

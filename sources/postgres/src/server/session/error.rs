@@ -74,7 +74,7 @@ fn find_lasting(state: &SqlState, message: &str) -> Option<(ErrorCode, Option<&'
 /// Returns the SQLSTATE of a server error, or `None` for our own errors and connection errors.
 pub(crate) fn sql_state(fault: &Fault) -> Option<&str> {
     let (_, state) = fault.message.strip_suffix(')')?.rsplit_once('(')?;
-    let is_state = state.len() == 5 && state.bytes().all(|it| it.is_ascii_alphanumeric());
+    let is_state = state.len() == 5 && state.bytes().all(|byte| byte.is_ascii_alphanumeric());
     is_state.then_some(state)
 }
 

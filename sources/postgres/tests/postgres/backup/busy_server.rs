@@ -8,8 +8,8 @@ use holdfast_types::ErrorCode;
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::backup::store::SharedLayer;
 use crate::backup::support::{Job, limits};
+use crate::collection::SharedLayer;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, i FROM generate_series(1, 100) i";
 

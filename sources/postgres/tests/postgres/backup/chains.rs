@@ -181,21 +181,26 @@ async fn every_commit_is_in_a_history() {
     let other = catalog
         .relations
         .iter()
-        .find(|it| it.layout.name == "other");
+        .find(|relation| relation.layout.name == "other");
     let content = &other.expect("other").content;
     assert!(matches!(content, Content::Continued), "{content:?}");
     let times: usize = job.chain.0[1]
         .get()
         .blobs
         .iter()
-        .filter(|(name, _)| catalog.commit_times.iter().any(|it| it.object == **name))
+        .filter(|(name, _)| {
+            catalog
+                .commit_times
+                .iter()
+                .any(|time| time.object == **name)
+        })
         .map(|(_, bytes)| bytes.len() / 16)
         .sum();
     assert!(times >= 21, "{times}");
     let t = catalog
         .relations
         .iter()
-        .find(|it| it.layout.name == "t")
+        .find(|relation| relation.layout.name == "t")
         .expect("t");
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("UTF-8");
@@ -287,7 +292,7 @@ async fn whatever_happens_between_layers_and_in_them() {
     change("UPDATE t SET v = v + 1 WHERE id % 2 = 0");
     change("VACUUM FULL t");
     change("TRUNCATE other; INSERT INTO other (v) VALUES ('new')");
-    let layer = crate::backup::store::SharedLayer::default();
+    let layer = crate::collection::SharedLayer::default();
     job.read_all(&relations, &layer).await;
     change("ALTER TABLE shaped DROP extra");
     change("CREATE TABLE fresh (id int PRIMARY KEY, v text); INSERT INTO fresh VALUES (1, 'a')");

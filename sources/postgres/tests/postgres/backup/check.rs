@@ -9,7 +9,10 @@ use crate::backup::support::Job;
 const EVERYTHING: &str = include_str!("../../fixtures/every_object_kind.sql");
 
 fn said<'a>(check: &'a MemberCheck, object: &str) -> Vec<(CheckLevel, &'a str)> {
-    let of = check.findings.iter().filter(|it| it.object == object);
+    let of = check
+        .findings
+        .iter()
+        .filter(|finding| finding.object == object);
     of.map(|it| (it.level, it.what.as_str())).collect()
 }
 
@@ -45,7 +48,10 @@ async fn every_relation_is_named_with_what_is_done_about_it() {
     assert!(table("unlogged")[0].1.contains("unlogged"));
     assert_eq!(said(&check, "pg_dump")[0].0, CheckLevel::Fine);
     let keyless = format!("{other}.public.keyless");
-    let remedy = check.findings.iter().find(|it| it.object == keyless);
+    let remedy = check
+        .findings
+        .iter()
+        .find(|finding| finding.object == keyless);
     let remedy = remedy
         .and_then(|it| it.remedy.as_deref())
         .expect("a remedy");

@@ -8,8 +8,8 @@ use holdfast_source::{LoggedRelation, LoggedSource};
 use holdfast_types::{ErrorCode, Fault, KeyRange, Relation};
 use std::time::Duration;
 
-use crate::backup::store::SharedLayer;
 use crate::backup::support::{Job, limits};
+use crate::collection::SharedLayer;
 
 /// Returns limits slow enough for a test to interrupt the work.
 fn slow() -> Limits {
@@ -24,8 +24,8 @@ const TABLES: &str = "CREATE TABLE keyed (id int PRIMARY KEY, v text); INSERT IN
     CREATE TABLE keyless (v text); INSERT INTO keyless SELECT v FROM keyed";
 
 fn planned(relations: &[LoggedRelation]) -> (Vec<Relation>, Relation) {
-    let base = relations.iter().filter(|it| !it.settles);
-    let settling = relations.iter().find(|it| it.settles);
+    let base = relations.iter().filter(|relation| !relation.settles);
+    let settling = relations.iter().find(|relation| relation.settles);
     (
         base.map(|it| it.relation.clone()).collect(),
         settling.expect("a database").relation.clone(),

@@ -9,8 +9,8 @@ use holdfast_types::{
 };
 use std::collections::BTreeSet;
 
-use crate::backup::store::SharedLayer;
 use crate::backup::support::{Job, limits};
+use crate::collection::SharedLayer;
 
 /// An invalid page header.
 const BROKEN: &[u8] = &[0xff; 24];
@@ -98,7 +98,7 @@ async fn a_strict_backup_fails_at_a_damaged_table() {
     job.notes = Notes::strict();
     let backup = job.backup(false);
     let relations = job.member.begin(&backup).await.expect("begun");
-    let mut planned = relations.iter().map(|it| &it.relation);
+    let mut planned = relations.iter().map(|relation| &relation.relation);
     let bad = planned.find(|it| it.name.table == "public.bad");
     let bad = bad.expect("it is read in page ranges");
     let mut span = SharedLayer::default().span(bad.id, Bytes::new(), None);
@@ -180,7 +180,7 @@ async fn a_damaged_index_costs_no_table() {
     assert!(notes.iter().all(|note| !note.is_problem), "{notes:#?}");
     let is_told = notes
         .iter()
-        .any(|it| it.text.contains("public.doc is copied whole"));
+        .any(|note| note.text.contains("public.doc is copied whole"));
     assert!(is_told, "{notes:#?}");
     job.compare(&[&database]).await;
     job.member.release(job.hold).await.expect("released");

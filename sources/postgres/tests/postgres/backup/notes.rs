@@ -7,8 +7,8 @@ use holdfast_types::Relation;
 use std::time::Duration;
 
 use crate::backup::standby::follows;
-use crate::backup::store::SharedLayer;
 use crate::backup::support::Job;
+use crate::collection::SharedLayer;
 
 fn count(notes: &[String], sign: &str) -> usize {
     notes.iter().filter(|note| note.contains(sign)).count()
@@ -43,10 +43,10 @@ async fn relations_that_were_rewritten_are_named_and_a_repeated_plan_says_the_sa
     );
     let planned: Vec<Relation> = relations
         .iter()
-        .filter(|it| !it.settles)
-        .map(|it| it.relation.clone())
+        .filter(|relation| !relation.settles)
+        .map(|relation| relation.relation.clone())
         .collect();
-    let settling = relations.iter().find(|it| it.settles);
+    let settling = relations.iter().find(|relation| relation.settles);
     let settling = &settling.expect("a database").relation;
     let mut span = layer.span(settling.id, Bytes::new(), None);
     let settle = job.member.settle(&backup, settling, &planned, &mut span);

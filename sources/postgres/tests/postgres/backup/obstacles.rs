@@ -15,8 +15,8 @@ use holdfast_types::{ErrorCode, Target};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::backup::store::SharedLayer;
 use crate::backup::support::{Job, limits};
+use crate::collection::SharedLayer;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, i FROM generate_series(1, 100) i";
 
@@ -109,7 +109,7 @@ async fn another_server_and_no_log() {
         catalog
             .relations
             .iter()
-            .all(|it| it.layout.handling != Handling::Keyed)
+            .all(|relation| relation.layout.handling != Handling::Keyed)
     );
     let fault = plain.run(false).await.expect_err("no incremental");
     assert_eq!(fault.code, ErrorCode::ChainRule, "{fault}");
@@ -177,7 +177,10 @@ async fn parts_that_are_read_at_once_show_one_moment() {
     is_over.store(true, Ordering::Relaxed);
     assert!(writer.await.expect("a writer") > 10);
     let catalog = &job.catalogs().await[0][0];
-    let wide = catalog.relations.iter().find(|it| it.layout.name == "wide");
+    let wide = catalog
+        .relations
+        .iter()
+        .find(|relation| relation.layout.name == "wide");
     let Some(Content::Whole { objects }) = wide.map(|it| &it.content) else {
         panic!("{catalog:?}");
     };

@@ -5,8 +5,8 @@ use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedBackup, LoggedSource};
 use holdfast_types::{ErrorCode, TableName, Target};
 
-use crate::backup::store::SharedLayer;
 use crate::backup::support::{Job, State};
+use crate::collection::SharedLayer;
 
 fn table(database: &str, table: &str) -> TableName {
     TableName {

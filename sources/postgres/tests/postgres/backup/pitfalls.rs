@@ -8,15 +8,15 @@ use holdfast_types::{ErrorCode, Timestamp};
 use std::pin::pin;
 use std::time::Duration;
 
-use crate::backup::store::SharedLayer;
 use crate::backup::support::Job;
+use crate::collection::SharedLayer;
 use crate::waiting::{IS_LOCK_AWAITED, run_until};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, i FROM generate_series(1, 100) i";
 
 async fn entry(job: &Job, layer: usize, table: &str) -> RelationEntry {
     let catalogs = job.catalogs().await.swap_remove(layer);
-    let mut entries = catalogs.into_iter().flat_map(|it| it.relations);
+    let mut entries = catalogs.into_iter().flat_map(|catalog| catalog.relations);
     let entry = entries.find(|entry| entry.layout.name == table);
     entry.expect("it is there")
 }
@@ -48,14 +48,17 @@ async fn unlogged_tables_on_a_standby_are_definitions() {
     let check = job.member.check().await.expect("a check");
     assert_eq!(check.blocking().count(), 0, "{check:#?}");
     let fleeting = format!("{database}.public.fleeting");
-    let found = check.findings.iter().find(|it| it.object == fleeting);
+    let found = check
+        .findings
+        .iter()
+        .find(|finding| finding.object == fleeting);
     let found = found.expect("it is told");
     assert_eq!(found.level, CheckLevel::Handled);
     assert!(found.what.contains("only the primary has"), "{found:?}");
     let numbers = check
         .findings
         .iter()
-        .any(|it| it.object.contains("public.numbers"));
+        .any(|finding| finding.object.contains("public.numbers"));
     assert!(numbers, "{check:#?}");
     job.run(false).await.expect("a full");
     job.compare(&[&database]).await;
@@ -219,7 +222,7 @@ async fn a_truncation_cascades() {
             newest
                 .relations
                 .iter()
-                .map(|it| (&it.layout.name, &it.content))
+                .map(|relation| (&relation.layout.name, &relation.content))
         };
         let emptied = if history { 4 } else { 0 };
         assert_eq!(
@@ -231,7 +234,10 @@ async fn a_truncation_cascades() {
         let bytes = job.chain.0.last().expect("a layer").get().blobs[&newest.sequences].clone();
         let values: Vec<holdfast_postgres::schema::sequences::SequenceValue> =
             serde_json::from_slice(&bytes).expect("sequences");
-        assert!(values.iter().all(|it| it.last_value == 1), "{values:?}");
+        assert!(
+            values.iter().all(|value| value.last_value == 1),
+            "{values:?}"
+        );
         server.psql(&database, "TRUNCATE a RESTART IDENTITY CASCADE");
     }
     job.member.release(job.hold).await.expect("released");

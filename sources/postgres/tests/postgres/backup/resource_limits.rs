@@ -7,8 +7,8 @@ use holdfast_source::LoggedSource;
 use holdfast_types::{ErrorCode, Fault, KeyRange, Relation};
 use std::time::Duration;
 
-use crate::backup::store::SharedLayer;
 use crate::backup::support::{Job, limits};
+use crate::collection::SharedLayer;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t SELECT i, repeat(md5(i::text), 10) FROM generate_series(1, 4000) i";
 
@@ -74,7 +74,10 @@ async fn a_hold_that_keeps_more_log_than_its_budget_is_given_up() {
     let relations = reads.member.begin(&reads.backup(false)).await;
     let relations = relations.expect("begun");
     write_log(server, &database);
-    let base = relations.iter().find(|it| !it.settles).expect("a table");
+    let base = relations
+        .iter()
+        .find(|relation| !relation.settles)
+        .expect("a table");
     given_up(read(&reads, &base.relation).await, server, 50);
     // While another worker settles the database. The first one has just checked, and would not
     // check again for a while.
@@ -174,7 +177,7 @@ async fn reads_keep_to_the_rate_and_to_the_streams() {
     };
     let job = Job::over(server, &server.dsn("postgres"), &database, 54, limits);
     let relations = job.member.begin(&job.backup(false)).await.expect("begun");
-    let base = relations.iter().filter(|it| !it.settles);
+    let base = relations.iter().filter(|relation| !relation.settles);
     let reads = futures::future::try_join_all(base.map(|it| read(&job, &it.relation)));
     let peak = std::cell::Cell::new(0);
     let watch = async {

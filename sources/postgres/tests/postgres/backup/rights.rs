@@ -170,7 +170,7 @@ async fn rows_that_are_hidden_are_told_and_never_missing() {
     let backup = job.backup(false);
     let relations = job.member.begin(&backup).await.expect("begun");
     server.psql(&database, "ALTER ROLE hf_rls NOBYPASSRLS");
-    let layer = crate::backup::store::SharedLayer::default();
+    let layer = crate::collection::SharedLayer::default();
     let settled = job.settle_all(&backup, &relations, &layer).await;
     settled.expect("it goes on without the table");
     job.chain.0.push(layer);

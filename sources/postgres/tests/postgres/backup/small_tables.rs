@@ -10,8 +10,8 @@ use holdfast_types::{ErrorCode, Exclusions};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::backup::store::SharedLayer;
 use crate::backup::support::{Job, limits};
+use crate::collection::SharedLayer;
 
 /// Every kind of relation and column that needs special handling, among many plain ones.
 const KINDS: &str = "
@@ -81,7 +81,7 @@ async fn objects_follow_the_bytes_and_not_the_tables() {
     assert_eq!(catalog.version, 2);
     let content = |catalog: &DatabaseCatalog, name: &str| {
         let mut entries = catalog.relations.iter();
-        let entry = entries.find(|it| it.layout.name == name);
+        let entry = entries.find(|entry| entry.layout.name == name);
         entry.expect(name).content.clone()
     };
     for name in ["plain_1", "kinds", "loose", "bare", "heir", "counted"] {

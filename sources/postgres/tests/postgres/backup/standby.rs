@@ -8,8 +8,8 @@ use holdfast_types::{ErrorCode, Relation};
 use std::pin::pin;
 use std::time::Duration;
 
-use crate::backup::store::SharedLayer;
 use crate::backup::support::{Job, limits};
+use crate::collection::SharedLayer;
 use crate::waiting::run_until;
 
 pub(crate) async fn follows(primary: &Server, standby: &Server) {
@@ -47,7 +47,7 @@ async fn a_conflict_on_a_standby_passes() {
     let backup = job.backup(false);
     let relations = job.member.begin(&backup).await.expect("begun");
     let planned: Vec<Relation> = Vec::new();
-    let settling = relations.iter().find(|it| it.settles);
+    let settling = relations.iter().find(|relation| relation.settles);
     let settling = &settling.expect("a database").relation;
     let layer = SharedLayer::default();
     let mut span = layer.span(settling.id, Bytes::new(), None);

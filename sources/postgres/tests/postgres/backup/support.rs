@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::backup::store::{Chain, SharedLayer};
+use crate::collection::{Chain, SharedLayer};
 
 /// The sorted rows of each table, keyed by name.
 pub(crate) type State = BTreeMap<String, Vec<Bytes>>;
@@ -123,10 +123,11 @@ impl Job {
         let mut spans: Vec<(&Relation, KeyRange)> = relations
             .iter()
             .filter(|relation| !relation.settles)
-            .flat_map(|it| {
-                it.spans
+            .flat_map(|relation| {
+                relation
+                    .spans
                     .iter()
-                    .map(|(range, _)| (&it.relation, range.clone()))
+                    .map(|(range, _)| (&relation.relation, range.clone()))
             })
             .collect();
         spans.shuffle(&mut self.random);
@@ -190,7 +191,11 @@ impl Job {
             .settle(backup, database, &planned(relations), &mut span)
             .await?;
         // The catalog of a missing database is never requested.
-        if settled.relations.iter().all(|it| it.dropped_at.is_none()) {
+        if settled
+            .relations
+            .iter()
+            .all(|relation| relation.dropped_at.is_none())
+        {
             span.settled();
         }
         self.settled.push(settled);
@@ -213,7 +218,7 @@ impl Job {
         self.settle_all(&backup, &relations, &layer).await?;
         self.chain.0.push(layer);
         let end = self.settled.iter().rev().map(|it| it.end);
-        let end = end.take(relations.iter().filter(|it| it.settles).count());
+        let end = end.take(relations.iter().filter(|relation| relation.settles).count());
         if let Some(end) = end.reduce(holdfast_types::MemberEnd::and) {
             self.member.advance_hold(self.hold, end.position).await?;
         }

@@ -182,7 +182,12 @@ async fn what_the_source_tolerated_is_restored_with_a_warning() {
     let warnings = watch.warnings();
     // The child table has the check too.
     assert_eq!(warnings.len(), 4, "{warnings:?}");
-    let count = |sign| warnings.iter().filter(|it| it.starts_with(sign)).count();
+    let count = |sign| {
+        warnings
+            .iter()
+            .filter(|warning| warning.starts_with(sign))
+            .count()
+    };
     assert_eq!(count("put back NOT VALID: "), 3, "{warnings:?}");
     assert_eq!(count("left empty: "), 1, "{warnings:?}");
     let rows = "SELECT (SELECT count(*) FROM child), (SELECT count(*) FROM checked), (SELECT count(*) FROM pg_constraint WHERE NOT convalidated),

@@ -13,7 +13,9 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_types::JobId;
 
 fn blocking(findings: &[Finding]) -> Vec<String> {
-    let blocking = findings.iter().filter(|it| it.level == Level::Blocks);
+    let blocking = findings
+        .iter()
+        .filter(|finding| finding.level == Level::Blocks);
     blocking
         .map(|it| format!("{}: {}", it.object, it.what))
         .collect()
@@ -42,7 +44,11 @@ async fn every_object_has_a_finding_and_what_cannot_be_is_said_before() {
     let findings = on(&target(server), &here).await;
     assert_eq!(blocking(&findings), Vec::<String>::new());
     assert!(findings.len() > 150, "{}", findings.len());
-    assert!(!findings.iter().any(|it| it.object.contains("holdfast_x")));
+    assert!(
+        !findings
+            .iter()
+            .any(|finding| finding.object.contains("holdfast_x"))
+    );
 
     let bare = Server::start(Options::default());
     bare.psql("postgres", "CREATE ROLE weak LOGIN");
@@ -101,7 +107,7 @@ async fn every_object_has_a_finding_and_what_cannot_be_is_said_before() {
             "permission denied to create extension",
         ),
     ] {
-        let found = findings.iter().find(|it| it.object == object);
+        let found = findings.iter().find(|finding| finding.object == object);
         let found = found.expect(object);
         assert!(
             found.level == Level::Refused && found.what.contains(what),

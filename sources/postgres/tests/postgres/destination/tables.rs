@@ -64,7 +64,11 @@ async fn fill(
 ) -> Result<(), Fault> {
     let facts = TargetFacts::read(&session(Server::of_test(), "postgres").await).await?;
     let plan = restore.plan(&backup.archive, &facts).await?;
-    if let Some(found) = plan.findings.iter().find(|it| it.level == Level::Blocks) {
+    if let Some(found) = plan
+        .findings
+        .iter()
+        .find(|finding| finding.level == Level::Blocks)
+    {
         let message = format!("{}: {}", found.object, found.what);
         let help = found.help.clone().unwrap_or_default();
         return Err(Fault::precondition(message).hint(help));

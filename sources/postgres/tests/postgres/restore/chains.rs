@@ -4,7 +4,7 @@ use holdfast_postgres_testing::Server;
 use holdfast_source::LoggedSource;
 use holdfast_types::{HoldId, JobId, Target};
 
-use crate::restore::store::Store;
+use crate::collection::Chain;
 use crate::restore::{contents, hidden, member, renamed, restorer, schema_of};
 
 pub(crate) const EVERYTHING: &str = concat!(
@@ -32,7 +32,7 @@ async fn a_full_layer_comes_back_under_another_name_while_the_original_lives() {
     let server = Server::of_test();
     let database = make_everything(server);
     let source = member(server, "chains1");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 1, target, false, |_| {}).await;
     source.release(HoldId(1)).await.expect("released");
@@ -104,7 +104,7 @@ async fn a_full_layer_and_two_incrementals_are_the_last_state() {
         "CREATE TABLE loose (v text); INSERT INTO loose SELECT md5(n::text) FROM generate_series(1, 500) AS n",
     );
     let source = member(server, "chains2");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store
         .backup(&source, 2, target(), false, |number| {
@@ -131,7 +131,7 @@ async fn a_full_layer_and_two_incrementals_are_the_last_state() {
     source.release(HoldId(2)).await.expect("released");
     for (layers, truth) in truths.iter().enumerate() {
         let name = format!("{database}_{layers}");
-        let upto = Store(store.0[..=layers].to_vec());
+        let upto = Chain(store.0[..=layers].to_vec());
         let restore = renamed(510 + layers as u64, &database, &name, None);
         upto.restore(&restorer(server), &restore)
             .await

@@ -5,8 +5,8 @@ use holdfast_postgres_testing::Server;
 use holdfast_source::LoggedSource;
 use holdfast_types::{HoldId, Target};
 
+use crate::collection::Chain;
 use crate::restore::chains::{TABLES, change};
-use crate::restore::store::Store;
 use crate::restore::{contents, member, member_with, renamed, restorer, schema_of};
 
 /// The statements that start each layer's window, in addition to row changes. They create, drop,
@@ -47,7 +47,7 @@ async fn merge_all(server: &'static Server, source: PostgresMember, job: u64) {
          CREATE TABLE bare (id integer PRIMARY KEY, v text); INSERT INTO bare SELECT n, 'x' FROM generate_series(1, 90) AS n;
          CREATE SEQUENCE counted; CREATE VIEW seen AS SELECT v FROM rewritten",
     );
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     let changes = |number| change(server, &database, number);
     store.backup(&source, 7, target(), false, changes).await;

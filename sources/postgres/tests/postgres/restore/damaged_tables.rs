@@ -4,8 +4,8 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::{LoggedRestore, LoggedSource};
 use holdfast_types::{ErrorCode, HoldId, TableName, Target};
 
+use crate::collection::Chain;
 use crate::restore::history::now;
-use crate::restore::store::Store;
 use crate::restore::{member, renamed, restorer, rows_of};
 
 /// A table with out-of-line values, which are not logged when `n` is updated.
@@ -21,7 +21,7 @@ async fn everything_but_a_damaged_table_comes_back() {
     let database = server.create_database("part");
     server.psql(&database, SOURCE);
     let source = member(&server, "damaged");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store.backup(&source, 41, target(), false, |_| {}).await;
     let before = server.overwrite_page(&database, VALUES, 0, &[0; 8192]);
@@ -81,7 +81,7 @@ async fn a_partitioned_table_without_a_partition_is_refused_by_name() {
     );
     server.overwrite_page(&database, "'low'", 2, &[0xff; 24]);
     let source = member(&server, "parted");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let table = TableName {
         database: database.clone(),
         table: "public.p".to_owned(),

@@ -4,8 +4,8 @@ use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedSource, ObjectDefinition};
 use holdfast_types::{HoldId, Target};
 
+use crate::collection::Chain;
 use crate::restore::member;
-use crate::restore::store::Store;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn objects_are_told_with_what_belongs_to_them() {
@@ -19,7 +19,7 @@ async fn objects_are_told_with_what_belongs_to_them() {
          GRANT SELECT ON app.people TO PUBLIC; GRANT UPDATE (m) ON app.people TO PUBLIC",
     );
     let source = member(server, "defined");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 571, target, false, |_| {}).await;
     source.release(HoldId(571)).await.expect("released");

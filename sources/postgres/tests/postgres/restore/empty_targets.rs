@@ -4,7 +4,8 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::{CheckLevel, LoggedRestore, LoggedSource};
 use holdfast_types::{ErrorCode, HoldId, JobId, RestoreOptions, TableName, Target};
 
-use crate::restore::store::{LoadCounter, Store};
+use crate::collection::Chain;
+use crate::restore::driver::LoadCounter;
 use crate::restore::{member, renamed, restorer, restorer_as, rows_of, schema_of};
 
 const SHOP: &str = "CREATE SCHEMA app; CREATE TYPE app.mood AS ENUM ('sad', 'glad'); CREATE TABLE app.t (id serial PRIMARY KEY, m app.mood, v text);
@@ -12,11 +13,11 @@ const SHOP: &str = "CREATE SCHEMA app; CREATE TYPE app.mood AS ENUM ('sad', 'gla
     INSERT INTO u SELECT n, n FROM generate_series(1, 100) AS n; CREATE VIEW v AS SELECT count(*) FROM u; CREATE FUNCTION f(int) RETURNS int LANGUAGE sql AS 'SELECT 1';
     CREATE MATERIALIZED VIEW m AS SELECT count(*) FROM u; SELECT lo_from_bytea(4712, 'large'); CREATE EXTENSION citext";
 
-async fn backed_up(server: &Server, prefix: &str, hold: u64) -> (String, Store) {
+async fn backed_up(server: &Server, prefix: &str, hold: u64) -> (String, Chain) {
     let database = server.create_database(prefix);
     server.psql(&database, SHOP);
     let source = member(server, prefix);
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, hold, target, false, |_| {}).await;
     source.release(HoldId(hold)).await.expect("released");
@@ -126,7 +127,7 @@ async fn a_member_of_the_owners_restores_what_is_theirs() {
         "SET ROLE app; CREATE TABLE t (id serial PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 100); GRANT SELECT ON t TO PUBLIC",
     );
     let source = member(&server, "theirs");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 44, target, false, |_| {}).await;
     source.release(HoldId(44)).await.expect("released");
@@ -175,7 +176,7 @@ async fn rows_that_a_plain_check_refuses_come_back() {
          UPDATE pg_constraint SET convalidated = true WHERE conname = 'positive'",
     );
     let source = member(server, "refused");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 43, target, false, |_| {}).await;
     source.release(HoldId(43)).await.expect("released");
@@ -223,7 +224,7 @@ async fn what_a_pattern_leaves_out_is_named() {
     let view = found
         .findings
         .iter()
-        .find(|it| it.object.ends_with("view public.v"));
+        .find(|finding| finding.object.ends_with("view public.v"));
     let view = view.expect("named");
     assert!(
         view.level == CheckLevel::Handled && view.what.contains("left out"),
@@ -231,7 +232,7 @@ async fn what_a_pattern_leaves_out_is_named() {
     );
     store.restore(&worker, &restore).await.expect("restored");
     let notes = restore.notes.take();
-    let note = notes.iter().find(|it| it.contains("only tables"));
+    let note = notes.iter().find(|note| note.contains("only tables"));
     let note = note.expect("noted");
     for part in [
         "1 views (public.v)",

@@ -7,7 +7,7 @@ use holdfast_postgres_testing::{Options, Server, Version, client_tools_18};
 use holdfast_source::LoggedSource;
 use holdfast_types::{HoldId, Target};
 
-use crate::restore::store::Store;
+use crate::collection::Chain;
 use crate::restore::{member, member_with, renamed, restorer, rows_of};
 
 /// The trigger fails under an empty search path.
@@ -39,7 +39,7 @@ async fn a_chain_fires_no_event_trigger() {
             tools: Some(client_tools_18().display().to_string()),
             ..Limits::default()
         };
-        let (source, mut store) = (member_with(&server, "audited", limits), Store::default());
+        let (source, mut store) = (member_with(&server, "audited", limits), Chain::default());
         store
             .backup(&source, 1, target.clone(), false, |_| {})
             .await;
@@ -85,7 +85,7 @@ async fn a_trigger_that_cannot_be_stopped_leads_to_snapshot_mode() {
     assert_eq!(report().await.mode, Mode::Log);
 
     let source = member(&server, "always");
-    Store::default()
+    Chain::default()
         .backup(&source, 1, target.clone(), false, |_| {})
         .await;
     server.psql(&database, &format!("CREATE TABLE later (); {ALWAYS}"));
@@ -95,7 +95,7 @@ async fn a_trigger_that_cannot_be_stopped_leads_to_snapshot_mode() {
         .expect("the slot is dropped");
     assert_eq!(server.psql(&database, LEFT), "0|1");
 
-    let mut store = Store::default();
+    let mut store = Chain::default();
     store.backup(&source, 2, target, false, |_| {}).await;
     assert_eq!(server.psql(&database, LEFT), "0|1");
     let request = renamed(1, &database, "again", None);

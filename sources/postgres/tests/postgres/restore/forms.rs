@@ -6,7 +6,8 @@ use holdfast_postgres_testing::Server;
 use holdfast_source::LoggedSource;
 use holdfast_types::{ErrorCode, HoldId, JobId, Target};
 
-use crate::restore::store::{LoadCounter, Store};
+use crate::collection::Chain;
+use crate::restore::driver::LoadCounter;
 use crate::restore::{contents, hidden, member, renamed, restorer};
 
 const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'ok'); CREATE TYPE pair AS (a int, b text); CREATE DOMAIN feeling AS mood;
@@ -19,8 +20,8 @@ const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'ok'); CREATE TYPE pair A
     CREATE TABLE allowed (id int PRIMARY KEY, acl aclitem); CREATE ROLE hf_before;
     INSERT INTO allowed SELECT i, makeaclitem('hf_before'::regrole, 'hf_before'::regrole, 'SELECT', false) FROM generate_series(1, 20) i";
 
-fn entry(store: &Store, layer: usize, table: &str) -> RelationEntry {
-    let catalog = DatabaseCatalog::decode(&store.0[layer].catalogs[0]).expect("a catalog");
+fn entry(store: &Chain, layer: usize, table: &str) -> RelationEntry {
+    let catalog = DatabaseCatalog::decode(&store.0[layer].catalogs()[0]).expect("a catalog");
     let mut entries = catalog.relations.into_iter();
     let entry = entries.find(|entry| entry.layout.name == table);
     entry.expect("it is there")
@@ -34,7 +35,7 @@ async fn rows_of_types_that_are_altered_are_read_again() {
     let database = server.create_database("forms");
     server.psql(&database, TABLES);
     let source = member(server, "forms");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     // Three tables have a key and one span each, so the hook before the fourth span runs after all
     // of them are read.
@@ -81,7 +82,7 @@ async fn rows_of_types_that_are_altered_are_read_again() {
             server.psql("postgres", "CREATE ROLE hf_before");
         }
         let name = format!("{database}_{layers}");
-        let upto = Store(store.0[..=layers].to_vec());
+        let upto = Chain(store.0[..=layers].to_vec());
         let restore = renamed(700 + layers as u64, &database, &name, None);
         let restored = upto.restore(&restorer(server), &restore).await;
         restored.expect("restored");
@@ -106,7 +107,7 @@ async fn a_row_that_goes_behind_the_restores_back_is_noticed() {
         "DO $$ BEGIN FOR i IN 1..6 LOOP EXECUTE format('CREATE TABLE wide%s AS SELECT repeat(''x'', 900000) AS v', i); END LOOP; END $$",
     );
     let source = member(server, "held");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 2, target, false, |_| {}).await;
     source.release(HoldId(2)).await.expect("released");

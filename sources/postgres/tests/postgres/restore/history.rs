@@ -4,8 +4,8 @@ use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedRestore, LoggedSource};
 use holdfast_types::{ErrorCode, Hlc, HoldId, Lsn, Position, TableName, Target, Timestamp};
 
+use crate::collection::Chain;
 use crate::restore::chains::{TABLES, change};
-use crate::restore::store::Store;
 use crate::restore::{hidden, member, renamed, restorer, rows_of};
 
 pub(crate) fn log_end(server: &Server) -> Position {
@@ -32,7 +32,7 @@ async fn every_commit_of_a_history_is_as_it_was() {
     let database = server.create_database("history");
     server.psql(&database, TABLES);
     let source = member(server, "history1");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store
         .backup(&source, 3, target(), false, |number| {
@@ -68,7 +68,7 @@ async fn every_commit_of_a_history_is_as_it_was() {
         server.psql("postgres", &format!("DROP DATABASE {name}"));
     }
     // A position that no layer covers is rejected before anything is created.
-    let older = Store(store.0[..2].to_vec());
+    let older = Chain(store.0[..2].to_vec());
     let restore = renamed(550, &database, "never", Some(before));
     let refused = older.restore(&restorer(server), &restore).await;
     assert_eq!(refused.expect_err("no history").code, ErrorCode::NotCovered);
@@ -84,7 +84,7 @@ async fn what_a_history_has_only_at_its_end_is_named() {
         "CREATE TABLE keyed (id integer PRIMARY KEY); CREATE TABLE keyless (v integer); CREATE TABLE gone (id integer PRIMARY KEY)",
     );
     let source = member(server, "history2");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store.backup(&source, 4, target(), false, |_| {}).await;
     server.psql(&database, "INSERT INTO keyed VALUES (1)");
@@ -114,7 +114,7 @@ async fn a_table_that_lost_a_partition_in_the_layer_is_refused() {
          CREATE TABLE high PARTITION OF p FOR VALUES FROM (10) TO (20); INSERT INTO p VALUES (1), (11)",
     );
     let source = member(server, "history3");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let table = TableName {
         database: database.clone(),
         table: "public.p".to_owned(),
@@ -148,7 +148,7 @@ async fn a_table_is_refused_while_it_may_have_had_a_short_lived_partition() {
     run("CREATE TABLE p (id integer PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE low PARTITION OF p FOR VALUES FROM (0) TO (10);
          CREATE TABLE other (id integer PRIMARY KEY); INSERT INTO p VALUES (1)");
     let source = member(server, "history4");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let whole = || Target::Databases(vec![database.clone()]);
     store.backup(&source, 7, whole(), false, |_| {}).await;
     let before = run("INSERT INTO p VALUES (2)");
@@ -203,7 +203,7 @@ async fn a_view_that_was_filled_or_emptied_in_the_layer_is_refused() {
     let server = Server::of_test();
     let database = server.create_database("refilled");
     let whole = || Target::Databases(vec![database.clone()]);
-    let (source, mut store) = (member(server, "history5"), Store::default());
+    let (source, mut store) = (member(server, "history5"), Chain::default());
     server.psql(
         &database,
         "CREATE MATERIALIZED VIEW filled AS SELECT 1 WITH NO DATA; CREATE MATERIALIZED VIEW emptied AS SELECT 1;

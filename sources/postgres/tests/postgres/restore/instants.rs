@@ -13,8 +13,8 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::collection::Chain;
 use crate::restore::history::{log_end, now};
-use crate::restore::store::Store;
 use crate::restore::{PART, member, restorer, rows_of, schema_of};
 
 /// The number of layers with history in each chain.
@@ -240,14 +240,14 @@ impl World {
     }
 
     /// Takes a layer and releases the log before it, as jobs do.
-    async fn back_up(&mut self, store: &mut Store, history: bool) {
+    async fn back_up(&mut self, store: &mut Chain, history: bool) {
         // An idle member would prevent a database from being dropped.
         let source = member(&self.server, "instants");
         store
             .backup(&source, HOLD, Target::Source, history, |_| {})
             .await;
-        let layer = store.0.last().expect("a layer").catalogs.iter();
-        let ends = layer.map(|bytes| DatabaseCatalog::decode(bytes).expect("a catalog").end);
+        let layer = store.0.last().expect("a layer").catalogs().into_iter();
+        let ends = layer.map(|bytes| DatabaseCatalog::decode(&bytes).expect("a catalog").end);
         let end = last_before(ends.min().expect("a database"));
         let moved = source.advance_hold(HoldId(HOLD), end).await;
         moved.expect("moved on");
@@ -258,7 +258,7 @@ impl World {
     async fn run(&mut self) -> (usize, usize) {
         self.make_database();
         self.make_database();
-        let mut store = Store::default();
+        let mut store = Chain::default();
         self.back_up(&mut store, false).await;
         let mut windows: Vec<(Vec<Moment>, UnloggedChanges)> = Vec::new();
         for _ in 0..LAYERS {
@@ -297,7 +297,7 @@ impl World {
             .expect("released");
         let (mut restored, mut refused) = (0, 0);
         for (number, (moments, untold)) in windows.iter().enumerate() {
-            let layers = Store(store.0[..number + 2].to_vec());
+            let layers = Chain(store.0[..number + 2].to_vec());
             for moment in moments {
                 if Box::pin(self.restore_all(&layers, moment, untold)).await {
                     restored += 1
@@ -336,7 +336,7 @@ impl World {
     /// Restores everything, and returns whether that was possible.
     async fn restore_all(
         &mut self,
-        layers: &Store,
+        layers: &Chain,
         moment: &Moment,
         untold: &UnloggedChanges,
     ) -> bool {
@@ -392,7 +392,7 @@ impl World {
     }
 
     /// Restores the tables that had only logged changes, which is always possible.
-    async fn restore_tables(&mut self, layers: &Store, moment: &Moment, untold: &UnloggedChanges) {
+    async fn restore_tables(&mut self, layers: &Chain, moment: &Moment, untold: &UnloggedChanges) {
         let Some((old, (rows, _))) = moment.databases.first_key_value() else {
             return;
         };

@@ -4,8 +4,8 @@ use holdfast_postgres_testing::Server;
 use holdfast_source::LoggedSource;
 use holdfast_types::{ErrorCode, HoldId, Target};
 
+use crate::collection::Chain;
 use crate::restore::history::log_end;
-use crate::restore::store::Store;
 use crate::restore::{contents, member, renamed, restorer, rows_of, schema_of};
 
 /// Enum labels added between layers, before or after existing ones, are restored for the rows that
@@ -20,7 +20,7 @@ async fn labels_that_come_between_layers_come_back() {
          CREATE TABLE t (id int PRIMARY KEY, m mood, ms mood[], s small); INSERT INTO t SELECT i, 'sad', '{happy,sad}', i FROM generate_series(1, 50) i",
     );
     let source = member(server, "labels1");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store
         .backup(&source, 34, target(), false, |number| {

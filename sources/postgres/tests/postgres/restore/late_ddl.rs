@@ -8,7 +8,7 @@ use holdfast_types::{HoldId, Target};
 use std::time::Duration;
 use tokio_postgres::Client;
 
-use crate::restore::store::Store;
+use crate::collection::Chain;
 use crate::restore::{member_with, renamed, restorer, rows_of, schema_of, scratch};
 
 /// `calm` is complete before the final snapshot. The row of `reread` needs a fix-up, and the last
@@ -92,7 +92,7 @@ async fn is_included(read: Before, sql: &str) -> bool {
         run(&writer, "COMMIT").await;
         run(&gate, "SELECT pg_advisory_unlock_all()").await;
     };
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     let touch = |_| drop(server.psql(&database, "UPDATE reread SET a = a"));
     let backup = Box::pin(store.backup(&source, HOLD, target, false, touch));

@@ -5,8 +5,8 @@ use holdfast_postgres::restore::Restorer;
 use holdfast_postgres_testing::{Options, Server, Version, client_tools_18, pg_dump_19};
 use holdfast_types::{HoldId, Target};
 
+use crate::collection::Chain;
 use crate::restore::chains::{EVERYTHING, make, make_everything};
-use crate::restore::store::Store;
 use crate::restore::{contents, member, renamed, restorer, schema_by, scratch};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -15,7 +15,7 @@ async fn every_kind_of_object_goes_from_15_to_18() {
     let new = Server::start_alike(Options::of(Version::V18));
     let database = make_everything(old);
     let source = member(old, "newer1");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 8, target, false, |_| {}).await;
     holdfast_source::LoggedSource::release(&source, HoldId(8))
@@ -72,7 +72,7 @@ async fn every_kind_of_object_goes_from_19_to_19() {
     let dsn = server.dsn("postgres").parse().expect("a connection string");
     let env = holdfast_env::Env::system();
     let source = PostgresMember::new(env, dsn, "newer2", scratch(), limits).expect("a member");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store.backup(&source, 9, target(), false, |_| {}).await;
     server.psql(
@@ -127,7 +127,7 @@ async fn materialized_views_whose_functions_need_a_search_path_are_filled() {
     let again = format!("{database}_again");
     for (hold, server, from, to) in [(65, old, &database, &again), (66, &new, &again, &database)] {
         let source = crate::restore::member_with(server, &format!("filled{hold}"), limits.clone());
-        let mut store = Store::default();
+        let mut store = Chain::default();
         let target = Target::Databases(vec![from.clone()]);
         store.backup(&source, hold, target, false, |_| {}).await;
         holdfast_source::LoggedSource::release(&source, HoldId(hold))

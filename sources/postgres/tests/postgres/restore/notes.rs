@@ -5,7 +5,8 @@ use holdfast_source::{LoggedSource, StepProgress};
 use holdfast_types::{HoldId, JobId, Target};
 use std::time::Duration;
 
-use crate::restore::store::{LoadCounter, Store};
+use crate::collection::Chain;
+use crate::restore::driver::LoadCounter;
 use crate::restore::{member, renamed, restorer};
 
 /// An index whose build stalls late in its table while a gate file exists, a key that the rows
@@ -37,7 +38,7 @@ async fn differences_are_noted_and_phases_are_shown() {
     let database = server.create_database("noted");
     server.psql(&database, SOURCE);
     let source = member(&server, "noted");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 31, target, false, |_| {}).await;
     source.release(HoldId(31)).await.expect("released");

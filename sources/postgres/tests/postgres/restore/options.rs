@@ -4,12 +4,13 @@ use holdfast_postgres_testing::Server;
 use holdfast_source::{CheckLevel, LoggedRestore, LoggedSource, MemberCheck};
 use holdfast_types::{ErrorCode, HoldId, RestoreOptions, TableName, Target};
 
-use crate::restore::store::{LoadCounter, Store};
+use crate::collection::Chain;
+use crate::restore::driver::LoadCounter;
 use crate::restore::{hidden, member, renamed, restorer, rows_of};
 
-async fn backed_up(server: &Server, database: &str, tag: &str, hold: u64) -> Store {
+async fn backed_up(server: &Server, database: &str, tag: &str, hold: u64) -> Chain {
     let source = member(server, tag);
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.to_owned()]);
     store.backup(&source, hold, target, false, |_| {}).await;
     source.release(HoldId(hold)).await.expect("released");

@@ -7,7 +7,7 @@ use holdfast_source::{CheckLevel, LoggedRestore, LoggedSource, MemberCheck, Note
 use holdfast_types::{Hlc, HoldId, JobId, Position, RestoreOptions, TableName, Target, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::restore::store::Store;
+use crate::collection::Chain;
 use crate::restore::{PART, contents, hidden, member, renamed, restorer, restorer_as};
 
 fn table(database: &str, table: &str) -> TableName {
@@ -54,7 +54,7 @@ fn everything(server: &Server, databases: &[&str]) -> String {
 /// created.
 async fn refused(
     server: &Server,
-    store: &Store,
+    store: &Chain,
     restore: &LoggedRestore,
     databases: &[&str],
     expected: &[&str],
@@ -70,10 +70,12 @@ async fn refused(
     }
     let fault = worker.begin(restore, store).await.expect_err("refused");
     // Errors in the request itself are reported before the target is examined.
-    let named = findings.iter().map(|it| match it.object.as_str() {
-        "the backup" => it.what.clone(),
-        object => format!("{object}: {}", it.what),
-    });
+    let named = findings
+        .iter()
+        .map(|finding| match finding.object.as_str() {
+            "the backup" => finding.what.clone(),
+            object => format!("{object}: {}", finding.what),
+        });
     let named = named.collect::<Vec<_>>().join("; ");
     assert!(fault.message.ends_with(&named), "{named}: {fault}");
     assert!(fault.hint.is_some(), "{fault:?}");
@@ -95,7 +97,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
     // An empty database would be replaced by the restored one.
     server.psql(&other, "CREATE SCHEMA theirs");
     let source = member(server, "survey1");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 30, target, false, |_| {}).await;
     source.release(HoldId(30)).await.expect("released");
@@ -175,7 +177,10 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
     let found = worker.check(&orders, &store).await.expect("looked at");
     assert_eq!(blocking(&found), Vec::<String>::new());
     let said = |object: &str| {
-        let finding = found.findings.iter().find(|it| it.object.ends_with(object));
+        let finding = found
+            .findings
+            .iter()
+            .find(|finding| finding.object.ends_with(object));
         finding.map(|it| (it.level, it.what.clone())).expect(object)
     };
     assert_eq!(said(": table app.orders").0, CheckLevel::Fine);
@@ -193,7 +198,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
         !found
             .findings
             .iter()
-            .any(|it| it.object.contains("customers")),
+            .any(|finding| finding.object.contains("customers")),
         "not restored: {:#?}",
         found.findings
     );
@@ -231,7 +236,7 @@ async fn more_tables_than_promised_locks_are_told_of_and_restored() {
         "DO $$ BEGIN FOR i IN 1..255 LOOP EXECUTE format('CREATE TABLE t%s (id int)', i); END LOOP; END $$",
     );
     let source = member(server, "survey3");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 33, target, false, |_| {}).await;
     source.release(HoldId(33)).await.expect("released");
@@ -252,7 +257,10 @@ async fn more_tables_than_promised_locks_are_told_of_and_restored() {
     let check = worker.check(&restore, &store).await.expect("looked at");
     assert!(blocking(&check).is_empty(), "{check:#?}");
     let remedy = "max_locks_per_transaction = ";
-    let told = check.findings.iter().filter(|it| it.what.contains(remedy));
+    let told = check
+        .findings
+        .iter()
+        .filter(|finding| finding.what.contains(remedy));
     assert_eq!(told.count(), 1, "{check:#?}");
     store.restore(&worker, &restore).await.expect("restored");
     let notes = restore.notes.take().concat();
@@ -264,7 +272,7 @@ async fn more_tables_than_promised_locks_are_told_of_and_restored() {
 /// Checks that the objects a dry run reports as missing are the problems of the real restore.
 async fn same_problems(
     worker: &Restorer,
-    store: &Store,
+    store: &Chain,
     restore: &LoggedRestore,
     expected: &[&str],
 ) {
@@ -279,7 +287,10 @@ async fn same_problems(
         .await
         .expect("restored");
     let notes = restore.notes.take_all().into_iter();
-    let problems: Vec<String> = notes.filter(|it| it.is_problem).map(|it| it.text).collect();
+    let problems: Vec<String> = notes
+        .filter(|note| note.is_problem)
+        .map(|note| note.text)
+        .collect();
     let told = problems.iter().map(|text| match text.split_once(": ") {
         Some((database, rest)) => {
             let object = rest.split(" is missing").next().unwrap_or_default();
@@ -313,7 +324,7 @@ async fn a_dry_run_names_the_problems_that_the_restore_then_has() {
         ),
     );
     let source = member(&server, "troubled");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 33, target, false, |_| {}).await;
     source.release(HoldId(33)).await.expect("released");
@@ -370,7 +381,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
     old.psql("postgres", "CREATE DATABASE survey_shop OWNER survey_app");
     old.psql("survey_shop", "CREATE TABLE t (id int PRIMARY KEY) TABLESPACE fast; INSERT INTO t SELECT generate_series(1, 50); ALTER TABLE t OWNER TO survey_app; CREATE SEQUENCE u");
     let source = member(&old, "survey2");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     store
         .backup(&source, 31, Target::Source, false, |_| {})
         .await;
@@ -392,7 +403,10 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
     let found = worker.check(&whole, &store).await.expect("looked at");
     assert_eq!(blocking(&found), Vec::<String>::new());
     let level = |object: &str| {
-        let finding = found.findings.iter().find(|it| it.object == object);
+        let finding = found
+            .findings
+            .iter()
+            .find(|finding| finding.object == object);
         finding.map(|it| it.level)
     };
     assert_eq!(level("role survey_app"), Some(CheckLevel::Fine));
@@ -454,7 +468,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
 
     // An empty database is skipped. The restored tablespace keeps its contents.
     old.psql("postgres", "DROP TABLE here");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     store
         .backup(&source, 32, Target::Source, false, |_| {})
         .await;

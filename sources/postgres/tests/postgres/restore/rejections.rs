@@ -5,19 +5,20 @@ use holdfast_postgres_testing::Server;
 use holdfast_source::{LoggedRestore, LoggedSource, Notes};
 use holdfast_types::{Fault, HoldId, TableName, Target};
 
-use crate::restore::store::{LoadCounter, Store};
+use crate::collection::Chain;
+use crate::restore::driver::LoadCounter;
 use crate::restore::{member_with, renamed, restorer};
 
 /// Takes a full backup after `full`, and an incremental after `later`. Tables of a few rows are
 /// restored in a group, and larger ones in several parts.
-async fn back_up(full: &str, later: &str) -> (&'static Server, String, Store) {
+async fn back_up(full: &str, later: &str) -> (&'static Server, String, Chain) {
     let server = Server::of_test();
     let database = server.create_database("rejected");
     let limits = Limits {
         small_relation: 64 << 10,
         ..Limits::default()
     };
-    let (source, mut store) = (member_with(server, &database, limits), Store::default());
+    let (source, mut store) = (member_with(server, &database, limits), Chain::default());
     for sql in [full, later] {
         server.psql(&database, sql);
         let target = Target::Databases(vec![database.clone()]);
@@ -31,7 +32,7 @@ async fn back_up(full: &str, later: &str) -> (&'static Server, String, Store) {
 /// the notes.
 async fn restore(
     server: &Server,
-    store: &Store,
+    store: &Chain,
     request: &LoggedRestore,
 ) -> Result<(u64, String), Fault> {
     let mut loads = 0;

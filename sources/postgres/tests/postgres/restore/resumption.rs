@@ -4,8 +4,9 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::LoggedSource;
 use holdfast_types::{ErrorCode, HoldId, JobId, Target};
 
+use crate::collection::Chain;
 use crate::restore::chains::{TABLES, change};
-use crate::restore::store::{LoadCounter, Store};
+use crate::restore::driver::LoadCounter;
 use crate::restore::{contents, hidden, member, renamed, restorer};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -14,7 +15,7 @@ async fn a_load_stopped_at_any_part_goes_on_and_loads_nothing_twice() {
     let database = server.create_database("stopped");
     server.psql(&database, TABLES);
     let source = member(server, "killed1");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store
         .backup(&source, 6, target(), false, |number| {
@@ -76,7 +77,7 @@ async fn a_server_that_is_killed_while_it_is_restored_has_every_row_in_the_end()
          CREATE INDEX ON quiet (m); ALTER TABLE pair ADD UNIQUE (a, b)",
     );
     let source = member(&server, "killed2");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store.backup(&source, 9, target(), false, |_| {}).await;
     (0..8).for_each(|number| change(&server, &database, number));
@@ -149,7 +150,7 @@ async fn a_finished_restore_survives_a_crash_of_the_server() {
     let database = server.create_database("durable");
     server.psql(&database, TABLES);
     let source = member(&server, "killed3");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 10, target, false, |_| {}).await;
     source.release(HoldId(10)).await.expect("released");
@@ -180,7 +181,7 @@ async fn a_restore_that_may_have_missed_a_crash_is_not_published() {
              ORDER BY backend_start LIMIT 1), 60000), true)",
     );
     let source = member(&server, "unseen");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 8, target, false, |_| {}).await;
     source.release(HoldId(8)).await.expect("released");

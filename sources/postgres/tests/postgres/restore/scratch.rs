@@ -6,7 +6,8 @@ use holdfast_source::{LoggedRestore, LoggedSource};
 use holdfast_types::{ErrorCode, JobId, ScratchMark, Target};
 use std::time::Duration;
 
-use crate::restore::store::{LoadCounter, Store};
+use crate::collection::Chain;
+use crate::restore::driver::LoadCounter;
 use crate::restore::{hidden, member, member_with, renamed, restorer};
 
 const JOB: u64 = 950;
@@ -47,7 +48,7 @@ async fn a_restore_test_changes_and_drops_only_its_own_databases() {
     );
     server.psql("jobs", include_str!("../../ordinary/pg_cron.sql"));
     server.psql("jobs", LIVELY);
-    let (source, mut store) = (member(&server, "scratch"), Store::default());
+    let (source, mut store) = (member(&server, "scratch"), Chain::default());
     store
         .backup(&source, 41, Target::Source, false, |_| {})
         .await;
@@ -102,7 +103,7 @@ async fn a_restore_test_stops_before_its_wal_ends_a_chain() {
         wal_budget: Some(64 << 20),
         ..Limits::default()
     };
-    let (source, mut store) = (member_with(&server, "wal", limits), Store::default());
+    let (source, mut store) = (member_with(&server, "wal", limits), Chain::default());
     let target = Target::Databases(vec![database.clone()]);
     store
         .backup(&source, 42, target.clone(), false, |_| {})

@@ -5,7 +5,7 @@ use holdfast_source::{LoggedRestore, LoggedSource, Notes};
 use holdfast_types::{HoldId, JobId, TableName, Target};
 use std::collections::BTreeMap;
 
-use crate::restore::store::Store;
+use crate::collection::Chain;
 use crate::restore::{contents, member, renamed, restorer, schema_of};
 
 /// A file of `tests/ordinary`, with the name of its database.
@@ -44,7 +44,7 @@ async fn definitions_mean_what_they_meant() {
     ] {
         let database = make(server, file);
         let source = member(server, &format!("meaning{job}"));
-        let mut store = Store::default();
+        let mut store = Chain::default();
         let target = Target::Databases(vec![database.clone()]);
         store.backup(&source, job, target, false, |_| {}).await;
         source.release(HoldId(job)).await.expect("released");
@@ -77,7 +77,7 @@ async fn an_index_on_a_function_that_needs_a_search_path_stops_no_incremental() 
         &format!("ALTER DATABASE {database} SET search_path = public, tools"),
     );
     let source = member(server, "wrapped");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store.backup(&source, 630, target(), false, |_| {}).await;
     server.psql(
@@ -110,7 +110,7 @@ async fn a_table_comes_back_beside_functions_with_named_arguments() {
          INSERT INTO t SELECT n, 'E' || n FROM generate_series(1, 50) n; CREATE INDEX ON t (twice(n, 'x')) WHERE NULLIF(e, 'E1') IS NOT NULL",
     );
     let source = member(server, "named");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 640, target, false, |_| {}).await;
     source.release(HoldId(640)).await.expect("released");

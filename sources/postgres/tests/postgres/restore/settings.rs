@@ -5,7 +5,7 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::LoggedSource;
 use holdfast_types::{HoldId, TableName, Target};
 
-use crate::restore::store::Store;
+use crate::collection::Chain;
 use crate::restore::{member, renamed, restorer, scratch};
 
 /// A check, a generated column and a view that depend on the time zone. The instant is on January 2
@@ -27,8 +27,8 @@ fn server_in(zone: &str) -> Server {
     Server::start_alike(Options::default().set("timezone", zone))
 }
 
-async fn back_up(source: &PostgresMember, database: &str) -> Store {
-    let mut store = Store::default();
+async fn back_up(source: &PostgresMember, database: &str) -> Chain {
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.to_owned()]);
     Box::pin(store.backup(source, 80, target, false, |_| {})).await;
     source.release(HoldId(80)).await.expect("released");
@@ -36,7 +36,7 @@ async fn back_up(source: &PostgresMember, database: &str) -> Store {
 }
 
 /// Restores the database as `again`, and returns the notes.
-async fn restore(store: &Store, database: &str, target: &Server) -> Vec<String> {
+async fn restore(store: &Chain, database: &str, target: &Server) -> Vec<String> {
     let request = renamed(800, database, "again", None);
     let restored = Box::pin(store.restore(&restorer(target), &request)).await;
     restored.expect("restored");

@@ -6,7 +6,8 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::LoggedSource;
 use holdfast_types::{ErrorCode, HoldId, KeyRange, Lsn, Position, Relation, TableName, Target};
 
-use crate::restore::store::{LoadCounter, Store};
+use crate::collection::Chain;
+use crate::restore::driver::LoadCounter;
 use crate::restore::{contents, member_with, renamed, restorer};
 
 /// More tables than fit into one transaction. Some of them are loaded individually.
@@ -32,7 +33,7 @@ async fn workers_and_the_server_are_killed_and_every_row_is_there_once() {
     let database = server.create_database("together");
     server.psql(&database, TABLES);
     let source = member_with(&server, "together", Limits::default());
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store.backup(&source, 3, target(), false, |_| {}).await;
     let first = contents(&server, &database);
@@ -69,7 +70,7 @@ async fn workers_and_the_server_are_killed_and_every_row_is_there_once() {
     assert_eq!(contents(&server, &name), truth);
 
     // Restore only the first layer, without interruption.
-    let older = Store(store.0[..1].to_vec());
+    let older = Chain(store.0[..1].to_vec());
     let name = format!("{database}_older");
     let restore = renamed(702, &database, &name, None);
     let restored = older.restore(&restorer(&server), &restore).await;
@@ -81,7 +82,7 @@ async fn workers_and_the_server_are_killed_and_every_row_is_there_once() {
     let restore = renamed(704, &database, &name, None);
     let worker = restorer(&server);
     worker.begin(&restore, &older).await.expect("begun");
-    let catalog = DatabaseCatalog::decode(&older.0[0].catalogs[0]).expect("a catalog");
+    let catalog = DatabaseCatalog::decode(&older.0[0].catalogs()[0]).expect("a catalog");
     for entry in catalog.relations.iter().take(12) {
         let relation = Relation {
             id: catalog.relation_id(entry.layout.oid),
@@ -132,7 +133,7 @@ async fn what_is_refused_of_one_small_table_is_named_and_the_others_hold() {
     );
     server.psql(&database, PARTICULAR);
     let source = member_with(server, "particular", Limits::default());
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 4, target, false, |_| {}).await;
     source.release(HoldId(4)).await.expect("released");
@@ -143,9 +144,14 @@ async fn what_is_refused_of_one_small_table_is_named_and_the_others_hold() {
     restored.expect("restored");
     assert_eq!(contents(server, &name), contents(server, &database));
     let notes = restore.notes.take_all().into_iter();
-    let problems: Vec<String> = notes.filter(|it| it.is_problem).map(|it| it.text).collect();
+    let problems: Vec<String> = notes
+        .filter(|note| note.is_problem)
+        .map(|note| note.text)
+        .collect();
     assert!(!problems.is_empty());
-    let are_of_it = problems.iter().all(|it| it.contains("picky_index"));
+    let are_of_it = problems
+        .iter()
+        .all(|problem| problem.contains("picky_index"));
     assert!(are_of_it, "{problems:#?}");
     let indexes = "SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' AND indexname <> 'picky_index' ORDER BY 1";
     assert_eq!(server.psql(&name, indexes), server.psql(&database, indexes));

@@ -5,8 +5,9 @@ use holdfast_source::{LoggedRestore, LoggedSource, Notes, Steps};
 use holdfast_types::{HoldId, JobId, JobOptions, RestoreOptions, TableName, Target};
 use std::collections::BTreeMap;
 
+use crate::collection::Chain;
 use crate::restore::chains::{TABLES, change};
-use crate::restore::store::{LoadCounter, Store};
+use crate::restore::driver::LoadCounter;
 use crate::restore::{PART, hidden, member, renamed, restorer};
 
 fn table(database: &str, table: &str) -> TableName {
@@ -30,7 +31,7 @@ async fn tables_come_back_beside_the_living_ones_under_new_names() {
     let other = server.create_database("others");
     server.psql(&database, TABLES);
     let source = member(server, "tables1");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store
         .backup(&source, 5, target(), false, |number| {
@@ -128,7 +129,7 @@ async fn a_partitioned_table_brings_its_partitions() {
          INSERT INTO whole SELECT n, md5(n::text) FROM generate_series(0, 999) AS n",
     );
     let source = member(server, "tables2");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 7, target, false, |_| {}).await;
     source.release(HoldId(7)).await.expect("released");
@@ -193,7 +194,7 @@ async fn a_backup_of_a_partitioned_table_is_all_of_it() {
     );
     server.psql(&other, "CREATE SCHEMA parts");
     let source = member(server, "tables4");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Tables(vec![table(&database, "public.whole")]);
     store.backup(&source, 9, target(), false, |_| {}).await;
     server.psql(&database, "DELETE FROM whole WHERE id % 7 = 0");
@@ -233,7 +234,7 @@ async fn all_tables_of_a_schema_go_into_another_schema_and_another_database() {
          INSERT INTO app.parts VALUES (1), (2); CREATE TABLE apple.a (id integer PRIMARY KEY); INSERT INTO apple.a VALUES (7)",
     );
     let source = member(server, "tables3");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Tables(vec![table(&database, "app.*")]);
     store.backup(&source, 10, target(), false, |_| {}).await;
     server.psql(&database, "CREATE TABLE app.late (id integer PRIMARY KEY, v text); INSERT INTO app.late VALUES (1, 'x'); DELETE FROM app.b WHERE id < 10; INSERT INTO apple.a VALUES (8)");
@@ -313,7 +314,7 @@ async fn foreign_keys_that_point_nowhere_are_refused_or_skipped_and_rights_are_f
         ),
     );
     let source = member(server, "tables5");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 11, target, false, |_| {}).await;
     source.release(HoldId(11)).await.expect("released");
@@ -407,7 +408,7 @@ async fn tables_get_free_names_together_with_their_partitions() {
          CREATE VIEW days_then AS SELECT 1",
     );
     let source = member(server, "beside1");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store.backup(&source, 6, target, false, |_| {}).await;
     source.release(HoldId(6)).await.expect("released");

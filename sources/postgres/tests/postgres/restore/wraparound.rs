@@ -6,8 +6,8 @@ use holdfast_types::{HoldId, Target};
 use std::process::Command;
 use std::time::Duration;
 
+use crate::collection::Chain;
 use crate::restore::chains::{TABLES, change};
-use crate::restore::store::Store;
 use crate::restore::{contents, member, renamed, restorer};
 
 /// Transactions per `pg_xact` file: four per byte, 8192 bytes per page, 32 pages.
@@ -55,7 +55,7 @@ async fn a_chain_across_the_end_of_transaction_numbers() {
     let database = server.create_database("wrap");
     server.psql(&database, TABLES);
     let source = member(server, "wrap");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     // The hold waits for a writer that starts before the wraparound and ends after it.
     let writer = connect(server, &database).await;
@@ -93,7 +93,7 @@ async fn a_chain_across_the_end_of_transaction_numbers() {
     source.release(HoldId(61)).await.expect("released");
     for (layers, truth) in truths.iter().enumerate() {
         let name = format!("{database}_{layers}");
-        let upto = Store(store.0[..=layers].to_vec());
+        let upto = Chain(store.0[..=layers].to_vec());
         upto.restore(
             &restorer(server),
             &renamed(610 + layers as u64, &database, &name, None),
@@ -114,7 +114,7 @@ async fn an_incremental_across_the_end_of_transaction_numbers() {
     let database = server.create_database("wrap");
     server.psql(&database, TABLES);
     let source = member(server, "wrap2");
-    let mut store = Store::default();
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store.backup(&source, 62, target(), false, |_| {}).await;
     assert!(next(server) < WRAP - 20, "{}", next(server));

@@ -92,7 +92,10 @@ fn add_name(params: &mut CertificateParams, name: &str) {
 }
 
 fn bundle(identities: &[&Identity]) -> String {
-    identities.iter().map(|it| it.pem.as_str()).collect()
+    identities
+        .iter()
+        .map(|identity| identity.pem.as_str())
+        .collect()
 }
 
 /// A server whose certificate can be changed. The role `secure` needs TLS, and `postgres` does not.

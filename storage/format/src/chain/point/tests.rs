@@ -138,7 +138,7 @@ proptest! {
     fn a_time_gets_the_segment_that_contains_it(model in models(), second in FIRST - 3..FIRST + 70) {
         let (chain, request) = (model.chain(), PointRequest::Time(at(second)));
         let chosen = chain.choose_point(&request, &model.runs(&chain, &request));
-        let is_named = chain.all_layers().any(|it| [it.manifest.end, it.manifest.ended_by()].contains(&at(second)));
+        let is_named = chain.all_layers().any(|layer| [layer.manifest.end, layer.manifest.ended_by()].contains(&at(second)));
         let segments = model.segments();
         let own = segments.iter().find(|id| id.until == at(second).wall);
         let ends = model.ends();

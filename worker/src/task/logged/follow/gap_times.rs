@@ -42,7 +42,7 @@ impl GapTimes {
             let last_change = dropped.get(object).copied();
             let new = self
                 .others
-                .map(|it| last_change.map_or(it, |at| at.max(it)));
+                .map(|other| last_change.map_or(other, |at| at.max(other)));
             let until = self.known.get(object).copied().or(new);
             LogGap {
                 object: object.clone(),

@@ -143,7 +143,10 @@ impl LogFollower for VersionFollower {
 
         let relations = self.describe(self.after.into(), upto.into()).await?;
         let mut written = 0;
-        for table in relations.iter().filter(|it| !it.name.is_database()) {
+        for table in relations
+            .iter()
+            .filter(|relation| !relation.name.is_database())
+        {
             written += self.copy(table, upto.into(), sink).await?;
         }
         self.after = upto;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use crate::numbered;
 
 /// A layer of one member.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Layer {
     /// Tuple objects, each with its column count and blocks.
     pub(crate) tuples: BTreeMap<String, (u16, Vec<Bytes>)>,
@@ -33,12 +33,17 @@ pub(crate) struct Layer {
 
 /// A layer shared by writers and readers.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SharedLayer(Arc<Mutex<Layer>>);
+pub(crate) struct SharedLayer(pub(crate) Arc<Mutex<Layer>>);
 
 impl SharedLayer {
     /// Locks and returns the layer.
     pub(crate) fn get(&self) -> MutexGuard<'_, Layer> {
         self.0.lock()
+    }
+
+    /// Returns the catalog file of each database.
+    pub(crate) fn catalogs(&self) -> Vec<Bytes> {
+        self.get().catalogs.values().cloned().collect()
     }
 
     /// Returns the writer for a span. To simulate a dying worker, it fails at call number `dies_at`
@@ -249,7 +254,7 @@ impl LayerReader for Chain {
     }
 
     async fn catalogs(&self, layer: usize) -> Result<Vec<Bytes>, Fault> {
-        Ok(self.0[layer].get().catalogs.values().cloned().collect())
+        Ok(self.0[layer].catalogs())
     }
 
     async fn blob(&self, layer: usize, name: &str) -> Result<Bytes, Fault> {
@@ -271,13 +276,16 @@ impl LayerReader for Chain {
             .get(name)
             .expect("it is there")
             .clone();
-        let blocks = blocks.into_iter().map(move |bytes| {
-            Ok(TupleBlock {
-                rows: whole_rows(&bytes, columns),
-                bytes,
-            })
-        });
-        stream::iter(blocks).boxed()
+        // Small blocks make readers cross their borders.
+        let mut small = Vec::new();
+        for block in blocks {
+            for rows in whole_rows(&block, columns).chunks(50) {
+                let bytes = block.slice(rows[0].start..rows[rows.len() - 1].end);
+                let rows = whole_rows(&bytes, columns);
+                small.push(Ok(TupleBlock { bytes, rows }));
+            }
+        }
+        stream::iter(small).boxed()
     }
 
     fn numbered_rows(
@@ -303,7 +311,7 @@ impl LayerReader for Chain {
             .cloned()
             .collect();
         rows.sort_by(|a, b| (&a.key, b.position).cmp(&(&b.key, a.position)));
-        let batches: Vec<_> = rows.chunks(100).map(|batch| Ok(batch.to_vec())).collect();
+        let batches: Vec<_> = rows.chunks(40).map(|batch| Ok(batch.to_vec())).collect();
         stream::iter(batches).boxed()
     }
 }
