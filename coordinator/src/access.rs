@@ -5,6 +5,7 @@
 //! While an admitted call runs, [`call`] lets its commands and its questions to the leader name
 //! the caller.
 
+mod answers;
 pub(crate) mod audit;
 pub(crate) mod call;
 mod calls;
