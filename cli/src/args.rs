@@ -15,6 +15,7 @@ mod member;
 mod node;
 mod notify;
 mod options;
+mod point;
 mod schedule;
 mod store;
 mod times;
@@ -40,8 +41,10 @@ pub use node::{
     NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs, WorkerCommand,
 };
 pub use notify::{ChannelArgs, NotifyCommand};
+pub use point::{CreatePointArgs, PointCommand};
 pub use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
 pub use store::StoreArgs;
+pub use times::RestoreTime;
 pub use user::{UserArgs, UserCommand};
 pub use words::{
     RestoreOperands, StoreUris, first_and_others, read_backup, read_collection, stores,
@@ -112,6 +115,9 @@ pub enum Command {
     /// Read every object of a backup and compare it with its digest
     #[command(alias = "check", after_help = help::VERIFY)]
     Verify(VerifyArgs),
+    /// Name the present state of a followed server, to restore it later
+    #[command(subcommand, alias = "points", after_help = help::POINT)]
+    Point(PointCommand),
     /// Manage the keys of an encrypted chain
     #[command(subcommand, alias = "key")]
     Keys(KeysCommand),

@@ -18,6 +18,7 @@ mod known_backups;
 mod login;
 mod mvcc;
 mod notify;
+mod point;
 mod restore;
 mod schedule;
 mod sibling_programs;
@@ -62,6 +63,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Backup(arguments) => backup::run(context, arguments).await,
         Command::Restore(arguments) => restore::run(context, arguments).await,
         Command::Verify(arguments) => verify::run(context, arguments).await,
+        Command::Point(command) => point::run(context, command).await,
         Command::Backups(arguments) => backups::run(context, arguments).await,
         Command::Snapshots(arguments) => backups::list(context, arguments).await,
         Command::Schedule(command) => schedule::run(context, command).await,

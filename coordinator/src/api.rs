@@ -21,6 +21,7 @@ mod keys;
 mod log_windows;
 mod misspelt;
 mod peers;
+mod points;
 mod protection;
 mod residency;
 mod restores;

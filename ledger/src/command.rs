@@ -3,10 +3,10 @@
 
 use holdfast_types::{
     ByteCount, ClusterId, ConnectionName, ConnectionRecord, ControlVerb, Digest, Epoch, Fault,
-    Findings, HoldId, Incarnation, JobId, JobSpec, KeepChange, LayerPath, Locality, LogReport,
-    MemberName, NewSchedule, ObjectRef, Party, PlannedSpan, Relation, RequestKey, RowCount,
-    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase, SourceName,
-    SourceRecord, TaskId, Timestamp, UserName, UserRecord, WorkerId, added,
+    Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, Locality,
+    LogReport, MemberName, NewSchedule, ObjectRef, Party, PlannedSpan, Relation, RequestKey,
+    RowCount, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase,
+    SourceName, SourceRecord, TaskId, Timestamp, UserName, UserRecord, WorkerId, added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -363,13 +363,8 @@ impl Action {
             }
             // Release 0.1.0 would report the missing verifier as damage.
             Self::PutUser { user, .. } if !user.has_password() => 1,
-            Self::SubmitJob { spec, .. }
-                if spec
-                    .job_options()
-                    .is_some_and(|it| !it.shortfalls.is_empty()) =>
-            {
-                2
-            }
+            _ if self.job_options().is_some_and(JobOptions::needs_level_2) => 2,
+
             // No user requests these.
             Self::Reports { .. }
             | Self::FormerHoldReleased { .. }
@@ -377,6 +372,16 @@ impl Action {
             | Self::Reseal { .. }
             | Self::RaiseLevel { .. } => 0,
             _ => u32::from(!version_1::expresses(self)),
+        }
+    }
+
+    /// Returns the options that the action gives to a job or a schedule.
+    fn job_options(&self) -> Option<&JobOptions> {
+        match self {
+            Self::SubmitJob { spec, .. } => spec.job_options(),
+            Self::CreateSchedule { schedule, .. } => Some(&schedule.template.job_options),
+            Self::AlterSchedule { change, .. } => change.job_options.as_ref(),
+            _ => None,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_types::{
-    BackupSpec, DatabaseName, HoldId, HoldUse, JobId, JobSpec, LogGap, Timestamp,
+    BackupSpec, DatabaseName, HoldId, HoldUse, JobId, JobSpec, LogGap, Timestamp, added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +37,12 @@ pub struct FollowedDatabase {
     pub gaps_total: u64,
     /// Why the log is not being collected, if it is not.
     pub error: Option<String>,
+    /// The time of the newest complete point, if it restores all that the chain covers.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub complete_until: Option<Timestamp>,
+    /// Why the next complete point is overdue, if it is.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub hindrance: Option<String>,
 }
 
 impl Job {

@@ -51,7 +51,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ExpiredChain", &[]),
     ("ExpiringChain", &[(NULL, "end reason")]),
     ("Fault", &[(NULL, "hint")]),
-    ("FollowedDatabase", &[(NULL, "position error")]),
+    ("FollowedDatabase", &[(NULL, "position error complete_until hindrance")]),
     ("Hold", &[(ID, "id"), (ID_OR_EMPTY, "job"), (NULL, "collection chain left_on")]),
     ("HoldStanding", &[]),
     ("Job", &[
@@ -79,7 +79,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ListChannelsResponse", &[]),
     ("ListGrantsResponse", &[]),
     ("LogGap", &[]),
-    ("LogWindow", &[]),
+    ("LogWindow", &[(NULL, "complete_until")]),
     ("Member", &[
         (NULL, "locality"),
         // It is redacted for requests, where it may hold a password by mistake.
@@ -88,6 +88,8 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (SKIP, "clear_password"),
     ]),
     ("MemberResidency", &[(NULL, "locality")]),
+    ("NamedPoint", &[]),
+    ("NamedPoints", &[]),
     ("Notification", &[(ID, "id"), (NULL, "source resolved")]),
     ("NotificationChannel", &[(NULL, "source last_delivery failing_since last_error")]),
     ("ProcessKeys", &[]),

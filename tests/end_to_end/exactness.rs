@@ -10,9 +10,12 @@ mod follow;
 mod follow_drops;
 mod follow_gaps;
 mod follow_limits;
+mod follow_points;
 mod follow_scene;
 mod follow_slots;
 mod injection;
+mod points;
+mod scripts;
 mod stories;
 mod truth;
 // Reuse the writers of the in-process exactness tests.

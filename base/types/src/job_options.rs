@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+use crate::complete_point::Fallback;
 use crate::error::Fault;
 use crate::log::LogPoint;
 use crate::name_pattern::NamePattern;
@@ -44,8 +45,12 @@ pub struct JobOptions {
     /// For a restore, the collected log to apply after the newest layer.
     pub log_point: Option<LogPoint>,
     /// For a restore of the newest state, the newer parts of the collection that it cannot reach.
-    /// Each becomes a problem of the job. Needs command level 2.
+    /// Each becomes a problem of the job.
     pub shortfalls: Vec<String>,
+    /// The share of one of a member's cores that its complete points may use, in percent.
+    pub point_budget: Option<u8>,
+    /// For a restore from the collected log, the earlier states that it may give instead.
+    pub fallback: Option<Fallback>,
 }
 
 /// Exclusion patterns, in the syntax of [`NamePattern`].
@@ -90,6 +95,8 @@ pub(crate) enum StoredOption {
     UsesLog,
     LogPoint(LogPoint),
     Shortfalls(Vec<String>),
+    PointBudget(u8),
+    Fallback(Fallback),
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -118,6 +125,8 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.uses_log.then_some(StoredOption::UsesLog),
             options.log_point.map(StoredOption::LogPoint),
             patterns(options.shortfalls, StoredOption::Shortfalls),
+            options.point_budget.map(StoredOption::PointBudget),
+            options.fallback.map(StoredOption::Fallback),
         ];
         all.into_iter().flatten().collect()
     }
@@ -142,6 +151,8 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::UsesLog => options.uses_log = true,
                 StoredOption::LogPoint(point) => options.log_point = Some(point),
                 StoredOption::Shortfalls(list) => options.shortfalls = list,
+                StoredOption::PointBudget(share) => options.point_budget = Some(share),
+                StoredOption::Fallback(fallback) => options.fallback = Some(fallback),
             }
         }
         options
@@ -153,6 +164,12 @@ impl JobOptions {
     #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Returns whether an option is set that releases before 0.3.0 cannot decode.
+    #[must_use]
+    pub fn needs_level_2(&self) -> bool {
+        !self.shortfalls.is_empty() || self.point_budget.is_some() || self.fallback.is_some()
     }
 }
 
@@ -306,6 +323,12 @@ mod tests {
                 is_upper_bound: true,
             }),
             shortfalls: vec!["a layer".into()],
+            point_budget: Some(20),
+            fallback: Some(Fallback {
+                points: Vec::new(),
+                recovery_point: Millis(10_000),
+                request: crate::TimeRequest::Latest,
+            }),
         }
     }
 
@@ -320,7 +343,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', new_name_if_exists"
         );
     }
 

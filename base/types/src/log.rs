@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
+use crate::added;
 use crate::error::Fault;
 use crate::ids::{Epoch, JobId, MemberName, RelationId};
 use crate::position::Hlc;
@@ -162,9 +163,18 @@ pub struct LogReport {
     pub needs_layer: bool,
     /// Why the log is not being collected, if it is not.
     pub error: Option<String>,
+    /// The time of the newest durable complete point, if it restores all that the chain covers.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub complete_until: Option<Timestamp>,
+    /// Why the next complete point is overdue, if it is.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub hindrance: Option<String>,
 }
 
 impl LogReport {
+    /// The command level from which every coordinator keeps what is reported of complete points.
+    pub const POINTS_LEVEL: u32 = 2;
+
     /// The maximum number of gaps in a report.
     pub const MAX_GAPS: usize = 8;
     /// The maximum length of each text in a report, in bytes.
@@ -176,7 +186,7 @@ impl LogReport {
         self.gaps.truncate(Self::MAX_GAPS);
         let gaps = self.gaps.iter_mut();
         let texts = gaps.flat_map(|gap| [&mut gap.object, &mut gap.reason]);
-        for text in texts.chain(&mut self.error) {
+        for text in texts.chain(&mut self.error).chain(&mut self.hindrance) {
             text.truncate(text.floor_char_boundary(Self::MAX_TEXT_BYTES));
         }
         self

@@ -129,6 +129,16 @@ impl JobOption {
             help: "Follow the log afterwards, and store each commit within this time (10s)",
             field: Field::Duration(|options| &mut options.recovery_point),
         },
+        Self {
+            name: "point_budget",
+            flag: "point-budget",
+            short: None,
+            jobs: &[Backup],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: let complete points use this share of one server core (5%)",
+            field: Field::Percent(|options| &mut options.point_budget),
+        },
     ];
 }
 
@@ -157,6 +167,7 @@ enum Field {
     Patterns(fn(&mut JobOptions) -> &mut Vec<String>),
     Duration(fn(&mut JobOptions) -> &mut Option<Millis>),
     Text(fn(&mut JobOptions) -> &mut String),
+    Percent(fn(&mut JobOptions) -> &mut Option<u8>),
 }
 
 impl JobOption {
@@ -185,7 +196,7 @@ impl JobOption {
             },
             Field::Patterns(_) => ValueKind::Patterns,
             Field::Duration(_) => ValueKind::Duration,
-            Field::Text(_) => ValueKind::Text,
+            Field::Text(_) | Field::Percent(_) => ValueKind::Text,
         }
     }
 
@@ -208,6 +219,7 @@ impl JobOption {
             Field::Patterns(field) => return std::mem::take(field(options)),
             Field::Duration(field) => field(options).map(Millis::in_words),
             Field::Text(field) => Some(std::mem::take(field(options))).filter(|it| !it.is_empty()),
+            Field::Percent(field) => field(options).map(|share| format!("{share}%")),
         })
     }
 
@@ -250,6 +262,7 @@ impl JobOption {
                 }
             }
             Field::Text(field) => *field(options) = line(single()?)?,
+            Field::Percent(field) => *field(options) = percent(single()?)?,
         }
         Ok(())
     }
@@ -330,6 +343,17 @@ impl JobOptions {
             .as_ref()
             .map(|_| "new_name_if_exists".to_owned());
         given.chain(renames).collect()
+    }
+}
+
+fn percent(text: &str) -> Result<Option<u8>, Fault> {
+    match text.strip_suffix('%').unwrap_or(text).trim().parse() {
+        Ok(share @ 1..=100) => Ok(Some(share)),
+        _ if text.is_empty() => Ok(None),
+        _ => {
+            let message = format!("\"{}\" is not a percentage", text.escape_debug());
+            Err(Fault::invalid(message).hint("write a whole number from 1% to 100%"))
+        }
     }
 }
 

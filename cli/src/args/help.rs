@@ -16,7 +16,7 @@ pub(super) const CLUSTER: &str = "With a cluster";
 const GROUPS: [(&str, &[&str]); 3] = [
     (
         "Commands",
-        &["backup", "restore", "backups", "verify", "keys"],
+        &["backup", "restore", "backups", "verify", "point", "keys"],
     ),
     (
         "With a cluster",
@@ -39,18 +39,7 @@ const GROUPS: [(&str, &[&str]); 3] = [
             "sql",
         ],
     ),
-    (
-        "Other",
-        &[
-            "demo",
-            "mvcc",
-            "sim",
-            "bench",
-            "completions",
-            "man",
-            "version",
-        ],
-    ),
+    ("Other", &["demo", "mvcc", "sim", "bench", "version"]),
 ];
 
 /// The commands about access. They share a line, so that the help still fits one screen.
@@ -65,6 +54,9 @@ const ACCESS: [&str; 9] = [
     "audit",
     "cluster-key",
 ];
+
+/// The commands that write files for the shell. They share a line too.
+const SHELL: [&str; 2] = ["completions", "man"];
 
 const START: &str = "\
 Start with:
@@ -119,6 +111,13 @@ pub(super) const VERIFY: &str = "\
 Examples:
   holdfast verify /backups/shop
   holdfast verify /backups/shop --check-files";
+
+pub(super) const POINT: &str = "\
+Examples:
+  holdfast point create before-deploy
+  holdfast point create before-deploy /backups/shop
+  holdfast point list /backups/shop
+  holdfast restore /backups/shop --as-of before-deploy --to postgres://localhost/shop_before";
 
 pub(super) const CONFIG: &str = "\
 Examples:
@@ -218,6 +217,7 @@ fn template(command: &Command) -> String {
             text.push_str(&format!("  {name:<12}{about}\n"));
         }
     }
+    text.push_str(&format!("Shell: {}\n", SHELL.join(", ")));
     text.push_str(&format!("Access: {}\n", ACCESS.join(", ")));
     format!("{text}Options:\n{{options}}\n\n{START}")
 }
@@ -232,7 +232,10 @@ mod tests {
         let help = command.render_help().to_string();
         for subcommand in Cli::command().get_subcommands() {
             let line = format!("\n  {} ", subcommand.get_name());
-            let is_there = help.contains(&line) || ACCESS.contains(&subcommand.get_name());
+            let is_there = help.contains(&line)
+                || [&ACCESS[..], &SHELL]
+                    .concat()
+                    .contains(&subcommand.get_name());
             assert_eq!(is_there, !subcommand.is_hide_set(), "{line}: {help}");
         }
         assert!(help.contains(&ACCESS.join(", ")), "{help}");
@@ -247,7 +250,7 @@ mod tests {
     fn every_example_is_understood() {
         let texts = [
             START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
-            ROLE, TOKEN, STORE, AUDIT, NOTIFY,
+            ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

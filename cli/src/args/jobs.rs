@@ -1,5 +1,6 @@
 //! Arguments of the commands for backups, restores and jobs.
 
+use super::RestoreTime;
 use clap::{Args, Subcommand, ValueHint};
 use holdfast_types::{AsOf, Fault, Locality};
 use std::convert::Infallible;
@@ -190,10 +191,10 @@ pub struct RestoreArgs {
     #[command(flatten)]
     pub target: TargetArgs,
     /// Any time that the chain covers, such as "2026-12-22 06:00", 06:00 or "10 minutes ago" in
-    /// this machine's time zone, or an LSN of one PostgreSQL server, such as 16/B374D848. Default:
-    /// the chain's end
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
-    pub as_of: Option<AsOf>,
+    /// this machine's time zone, the name of a point, or an LSN of one PostgreSQL server, such as
+    /// 16/B374D848. Default: the chain's end
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::restore_time)]
+    pub as_of: Option<RestoreTime>,
     /// Restore only this member of the backup, to the member of the same name or to MEMBER; may be
     /// repeated
     #[arg(long, value_name = "NAME[=MEMBER]")]
@@ -287,6 +288,16 @@ pub struct RestoreArgs {
         help_heading = CLUSTER
     )]
     pub schedule_keys: Option<std::num::NonZeroU64>,
+}
+
+impl RestoreArgs {
+    /// Returns `--as-of`, unless it names a point.
+    pub fn time(&self) -> Option<AsOf> {
+        match self.as_of.as_ref()? {
+            RestoreTime::At(as_of) => Some(*as_of),
+            RestoreTime::Point(_) => None,
+        }
+    }
 }
 
 impl RestoreArgs {

@@ -2,7 +2,8 @@
 
 use holdfast_client::Zone;
 use holdfast_env::{Clock, SystemClock};
-use holdfast_types::{Age, AsOf, Fault, Millis, Timestamp};
+use holdfast_types::{Age, AsOf, Fault, Millis, PointName, Timestamp};
+use std::fmt;
 
 fn now() -> Timestamp {
     SystemClock::new().now()
@@ -15,6 +16,28 @@ pub(super) fn as_of(text: &str) -> Result<AsOf, Fault> {
         Some(time) => Ok(AsOf::Time(time)),
         None => zone.as_of(text, now),
     }
+}
+
+/// The argument of `restore --as-of`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RestoreTime {
+    At(AsOf),
+    Point(PointName),
+}
+
+impl fmt::Display for RestoreTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::At(as_of) => as_of.fmt(f),
+            Self::Point(name) => name.fmt(f),
+        }
+    }
+}
+
+/// Parses an as-of time, or else the name of a point.
+pub(super) fn restore_time(text: &str) -> Result<RestoreTime, Fault> {
+    let point = |fault| text.parse().map(RestoreTime::Point).map_err(|_| fault);
+    as_of(text).map(RestoreTime::At).or_else(point)
 }
 
 /// Parses the cutoff for expiry: an age or a time.

@@ -65,7 +65,7 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
             "name the collection: FROM /backups/shop",
         )?
     };
-    print_resolved_time(context, "as of", arguments.as_of);
+    print_resolved_time(context, "as of", arguments.time());
     let from: Vec<String> = if !is_cluster {
         (from.iter())
             .map(CollectionArg::uri)
@@ -84,7 +84,7 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
     };
     let now = context.env.clock.now();
     let request = RestoreInvocation {
-        utc_offset: Zone::of_machine().utc_offset(arguments.as_of, now),
+        utc_offset: Zone::of_machine().utc_offset(arguments.time(), now),
         arguments,
         encryption,
         from: first_and_others(from),
@@ -115,7 +115,7 @@ async fn find_from(context: &Context, arguments: &RestoreArgs) -> Result<Vec<Str
         databases: arguments.target.database.clone(),
         tables: arguments.target.table.clone(),
     };
-    let finding = find_collection(context, &api, &target, arguments.as_of, Some("--from"));
+    let finding = find_collection(context, &api, &target, arguments.time(), Some("--from"));
     finding.await.map_err(without_cluster)
 }
 
@@ -306,7 +306,7 @@ impl RestoreInvocation {
             more_collections: self.from.1.clone(),
             encryption: self.encryption.clone(),
             list_files: false,
-            as_of: wire_text(self.arguments.as_of),
+            as_of: wire_text(self.arguments.time()),
             log_windows: false,
         }
     }
@@ -387,7 +387,7 @@ impl RestoreInvocation {
             more_from: self.from.1,
             subdir: arguments.subdir,
             target: Some(wire_target(&arguments.target)?),
-            as_of: wire_text(arguments.as_of),
+            as_of: wire_text(arguments.as_of.as_ref()),
             into_source: arguments.into_source.unwrap_or_default(),
             into_db: arguments.into_db.unwrap_or_default(),
             new_db_name: arguments.new_db_name.unwrap_or_default(),

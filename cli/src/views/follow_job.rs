@@ -1,6 +1,6 @@
 //! The databases of a follow job, and the windows of a collected log.
 
-use holdfast_client::{v1, window_rows};
+use holdfast_client::{point_row, v1, window_rows};
 use holdfast_types::printable;
 
 use crate::output::Table;
@@ -23,6 +23,18 @@ pub(super) fn followed_text(databases: &[v1::FollowedDatabase]) -> String {
         ]);
         if !database.error.is_empty() {
             lines.push(format!("error: {name}: {}", printable(&database.error)));
+        }
+        if database.gaps_total > 0 && !database.complete_until.is_empty() {
+            let until = &database.complete_until;
+            lines.push(format!(
+                "complete point: {name}: {until}, also for the objects with a gap"
+            ));
+        }
+        if !database.hindrance.is_empty() {
+            lines.push(format!(
+                "no recent complete point: {name}: {}",
+                printable(&database.hindrance)
+            ));
         }
         for gap in &database.gaps {
             let (object, until) = (printable(&gap.object), &gap.restorable_until);
@@ -57,7 +69,7 @@ pub(super) fn windows_text(windows: &[v1::LogWindow]) -> String {
         "reason",
     ]);
     for window in windows {
-        for row in window_rows(window) {
+        for row in window_rows(window).into_iter().chain(point_row(window)) {
             table.row([
                 window.start.clone(),
                 window.member.clone(),
@@ -82,6 +94,7 @@ mod tests {
     #[test]
     fn a_window_is_followed_by_the_objects_that_differ() {
         let text = windows_text(&[v1::LogWindow {
+            complete_until: String::new(),
             member: "m".to_owned(),
             database: "shop".to_owned(),
             start: "T1".to_owned(),

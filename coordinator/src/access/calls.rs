@@ -1,5 +1,5 @@
-//! The rule of every call. `ControlApi` has no default methods, so a new call does not compile
-//! until it has one here. `docs/reference/SECURITY.md` shows the rules as a table.
+//! The rule of every call. A call without one here does not compile, or is refused.
+//! `docs/reference/SECURITY.md` shows the rules as a table.
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -62,6 +62,22 @@ impl ControlApi for Guard {
         let rule = Rule::change("SubmitVerify", Stores(EITHER)).stores(&it.from, &it.more_from);
         let rule = rule.keys(&it.encryption).with("chain", &it.subdir);
         self.submit(rule, self.inner.submit_verify(it)).await
+    }
+
+    async fn create_point(&self, it: v1::CreatePointRequest) -> Result<v1::NamedPoints, Fault> {
+        let rule = if it.collection.is_empty() {
+            Rule::change("CreatePoint", Source(OPERATOR, it.source.clone()))
+        } else {
+            Rule::change("CreatePoint", Stores(OPERATOR))
+                .stores(&it.collection, &it.more_collections)
+        };
+        let rule = rule.keys(&it.encryption).with("point", &it.name);
+        self.outside_ledger(rule, self.inner.create_point(it)).await
+    }
+
+    async fn list_points(&self, it: v1::ListPointsRequest) -> Result<v1::NamedPoints, Fault> {
+        let rule = Rule::read("ListPoints", Stores(EITHER)).stores(&it.collection, &[]);
+        self.run(rule, self.inner.list_points(it)).await
     }
 
     async fn expire_backups(

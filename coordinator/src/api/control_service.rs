@@ -114,6 +114,8 @@ control_service! {
     submit_backup(SubmitBackupRequest) -> SubmitJobResponse: Mutation, long;
     submit_restore(SubmitRestoreRequest) -> SubmitJobResponse: Mutation, long;
     submit_verify(SubmitVerifyRequest) -> SubmitJobResponse: Mutation, long;
+    create_point(CreatePointRequest) -> NamedPoints: Repeatable, long;
+    list_points(ListPointsRequest) -> NamedPoints: Repeatable, long;
     expire_backups(ExpireBackupsRequest) -> ExpireBackupsResponse: Mutation, long;
     get_job(GetJobRequest) -> Job: Repeatable, short,
         |api, request| api.get_job(request.job).await;

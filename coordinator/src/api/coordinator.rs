@@ -1,5 +1,6 @@
 //! The in-process [`ControlApi`].
 
+use super::points;
 use async_trait::async_trait;
 use holdfast_client::{ControlApi, JobStream};
 use holdfast_ledger::{AccessChange, Action, Setting};
@@ -151,6 +152,17 @@ impl ControlApi for Coordinator {
         request: v1::SubmitVerifyRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
         submit::submit_verify(&self.core, request).await
+    }
+
+    async fn create_point(
+        &self,
+        request: v1::CreatePointRequest,
+    ) -> Result<v1::NamedPoints, Fault> {
+        Box::pin(points::create(&self.core, request)).await
+    }
+
+    async fn list_points(&self, request: v1::ListPointsRequest) -> Result<v1::NamedPoints, Fault> {
+        points::list(&self.core, request).await
     }
 
     async fn expire_backups(

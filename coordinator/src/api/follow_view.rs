@@ -40,6 +40,11 @@ pub(super) fn followed(job: &Job, now: Timestamp) -> Vec<v1::FollowedDatabase> {
             gaps: database.gaps.iter().map(gap_view).collect(),
             gaps_total: database.gaps_total,
             error: database.error.clone().unwrap_or_default(),
+            complete_until: database
+                .complete_until
+                .map(|time| time.to_string())
+                .unwrap_or_default(),
+            hindrance: database.hindrance.clone().unwrap_or_default(),
         })
         .collect()
 }
@@ -53,5 +58,16 @@ pub(super) fn following_status(job: &Job) -> String {
             name.escape_debug()
         ))
     });
-    failed.unwrap_or_else(|| "following".to_owned())
+    let hindered = || {
+        job.followed().find_map(|(_, name, database)| {
+            let why = database.hindrance.as_ref()?;
+            Some(format!(
+                "following, but database {} has no recent complete point: {why}",
+                name.escape_debug()
+            ))
+        })
+    };
+    failed
+        .or_else(hindered)
+        .unwrap_or_else(|| "following".to_owned())
 }

@@ -67,7 +67,9 @@ pub(super) async fn log_end(
     layer: &Manifest,
 ) -> Result<Option<Timestamp>, Fault> {
     let windows = log_windows(store, &[layer]).await?;
-    let end = |it: &v1::LogWindow| restorable_without_gap(&it.end, &it.gaps, it.gaps_total);
+    let end = |it: &v1::LogWindow| {
+        restorable_without_gap(&it.end, &it.gaps, it.gaps_total).max(it.complete_until.parse().ok())
+    };
     let end = windows.iter().map(end).min().flatten();
     Ok(end.filter(|end| *end > layer.ended_by().wall))
 }
@@ -89,12 +91,15 @@ async fn of_database(
     let mut windows = Vec::new();
     for start in starts {
         let run = run_until(&segments, start.position, start.limit);
-        let (reached, gaps) = read_end(&log, start.layer, &run).await?;
+        let (reached, gaps, point) = read_end(&log, start.layer, &run).await?;
         let after = start.layer.ended_by().wall;
         let end = start.limit.map_or(reached, |limit| limit.min(reached));
         let window = v1::LogWindow {
             member: start.member.to_string(),
             database: start.database.to_owned(),
+            complete_until: (point.filter(|time| after < *time && *time <= end))
+                .map(|time| time.to_string())
+                .unwrap_or_default(),
             ..view(after, end.max(after), gaps)
         };
         windows.push((start.layer.end, window));
@@ -110,25 +115,26 @@ fn run_until(all: &[SegmentId], position: u64, limit: Option<Timestamp>) -> Vec<
     SegmentId::run_from(position, last.map_or(later, |at| &later[..=at]).to_vec())
 }
 
-/// Returns the last time of a run whose gaps are known for the layer `base`, and those
-/// gaps. Gaps that refer to an older layer include them.
+/// Returns the last time of a run whose gaps are known for the layer `base`, those gaps, and the time
+/// of the last complete point. Gaps that refer to an older layer include them.
 async fn read_end(
     log: &DatabaseLog,
     base: &Manifest,
     run: &[SegmentId],
-) -> Result<(Timestamp, SegmentGaps), Fault> {
+) -> Result<(Timestamp, SegmentGaps, Option<Timestamp>), Fault> {
     let (mut until, mut description) = (base.ended_by().wall, None);
     for id in run.iter().rev().take(MAX_READS) {
         let segment = log.segment(id).await?;
+        let point = segment.point().map(|point| point.time);
         // Segments with the same description have the same gaps.
         if description.as_ref() != Some(&segment.description) {
             (until, description) = (id.until, Some(segment.description));
         }
         if segment.gaps.base <= base.end {
-            return Ok((until, segment.gaps));
+            return Ok((until, segment.gaps, point));
         }
     }
-    Ok((base.ended_by().wall, SegmentGaps::default()))
+    Ok((base.ended_by().wall, SegmentGaps::default(), None))
 }
 
 /// Builds a window with the gaps that begin before its end.

@@ -4,7 +4,7 @@ use holdfast_ledger::{Checkpoint, Report, ReportBody};
 use holdfast_proto::{
     CheckAnswer, HoldAnswer, Lease, LeaseReport, LeaseReportBody, fault_to_wire, v1, wire_to_fault,
 };
-use holdfast_types::{Fault, NodeId, WorkerId};
+use holdfast_types::{Fault, LogReport, NodeId, WorkerId};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -401,7 +401,12 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
         }
         LeaseReportBody::Notes { notes, problems } => ReportBody::Notes { notes, problems },
         LeaseReportBody::Held { relations } => ReportBody::Held { relations },
-        LeaseReportBody::Collected(report) => ReportBody::Collected(report),
+        LeaseReportBody::Collected(mut report) => {
+            if !core.replica.decodes(LogReport::POINTS_LEVEL) {
+                (report.complete_until, report.hindrance) = (None, None);
+            }
+            ReportBody::Collected(report)
+        }
         LeaseReportBody::Released => ReportBody::Released,
         LeaseReportBody::Failed { fault } if core.replica.is_upgraded() => ReportBody::FailedBy {
             party: fault.party,

@@ -1,5 +1,6 @@
 //! The submission of restores.
 
+mod fallback;
 mod free_names;
 mod from_log;
 mod members;
@@ -11,12 +12,13 @@ mod shortfalls;
 use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, ChainKey, Fault, Globals, JobKind, JobOptions, JobSpec, Locality, RequestKey,
+    AsOf, ChainKey, Fault, Globals, JobKind, JobOptions, JobSpec, Locality, PointName, RequestKey,
     RestoreOptions, RestoreSpec, SourceKind, SourceName, SourceRecord, TableName, Target,
-    Timestamp,
+    TimeRequest, Timestamp,
 };
 use std::collections::BTreeSet;
 
+use self::fallback::find_fallback;
 use self::free_names::free_names;
 
 use self::members::{MemberMapping, check_missing, choose, map_members, read_choices};
@@ -40,6 +42,8 @@ struct RestoreRequest {
     subdir: String,
     target: Target,
     as_of: Option<AsOf>,
+    /// The name that was given instead of a time.
+    point: Option<PointName>,
     into_source: Option<SourceName>,
     names: NewNames,
     /// The UTC offset in seconds for the time in the new names of tables whose names are taken.
@@ -57,6 +61,14 @@ struct RestoreRequest {
 }
 
 impl RestoreRequest {
+    fn time_request(&self) -> TimeRequest {
+        match (self.as_of, &self.point) {
+            (_, Some(_)) => TimeRequest::Name,
+            (None | Some(AsOf::Latest), None) => TimeRequest::Latest,
+            (Some(_), None) => TimeRequest::Time,
+        }
+    }
+
     /// Returns whether the user named the chain to read.
     fn names_chain(&self) -> bool {
         !self.subdir.eq_ignore_ascii_case("LATEST")
@@ -71,14 +83,17 @@ fn read(
     request: v1::SubmitRestoreRequest,
     collection: Collection,
 ) -> Result<RestoreRequest, Fault> {
+    let point: Option<PointName> = request.as_of.parse().ok();
     let parsed = RestoreRequest {
         request: own_key(&request.request_key)?,
         collection,
         subdir: non_empty(request.subdir).unwrap_or_else(|| "LATEST".to_owned()),
         target: read_target(request.target)?,
         as_of: non_empty(request.as_of)
+            .filter(|_| point.is_none())
             .map(|text| text.parse())
             .transpose()?,
+        point,
         into_source: non_empty(request.into_source)
             .map(|text| text.parse())
             .transpose()?,
@@ -264,9 +279,12 @@ async fn resolve(
     let exclude = parsed.job_options.exclude.read()?;
     check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
     let shortfalls = Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?;
+    let fallback = find_fallback(core, parsed, &found, (newest, plan.at), log_point.as_ref());
+    let fallback = Box::pin(fallback).await?;
     let mut spec = resolve_in(core, parsed, &found.chain, plan, found.encryption)?;
     let mut notes: Vec<String> = found.note.into_iter().collect();
     spec.job_options.log_point = log_point;
+    spec.job_options.fallback = fallback;
     spec.job_options.shortfalls = shortfalls;
     if let Some(utc_offset) = parsed.name_clock {
         notes.extend(

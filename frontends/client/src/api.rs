@@ -9,6 +9,11 @@ use std::fmt::Debug;
 /// A stream of a job's state after each change. It ends when the job is terminal.
 pub type JobStream = BoxStream<'static, Result<v1::Job, Fault>>;
 
+/// The answer of an implementation that was written for an earlier release.
+fn no_points() -> Fault {
+    Fault::unsupported("this cluster has no named points")
+}
+
 /// The operations of a cluster. The coordinator implements them in process, and
 /// [`crate::GrpcClient`] remotely.
 ///
@@ -32,6 +37,19 @@ pub trait ControlApi: Debug + Send + Sync {
         &self,
         request: v1::SubmitVerifyRequest,
     ) -> Result<v1::SubmitJobResponse, Fault>;
+    /// Has a complete point made, and names it once it is durable.
+    async fn create_point(
+        &self,
+        request: v1::CreatePointRequest,
+    ) -> Result<v1::NamedPoints, Fault> {
+        let _ = request;
+        Err(no_points())
+    }
+    /// Lists the named points of a collection, oldest first.
+    async fn list_points(&self, request: v1::ListPointsRequest) -> Result<v1::NamedPoints, Fault> {
+        let _ = request;
+        Err(no_points())
+    }
     /// Returns the expired chains of a collection, and starts the job that removes them.
     async fn expire_backups(
         &self,

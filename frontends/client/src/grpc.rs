@@ -92,6 +92,17 @@ impl ControlApi for GrpcClient {
         call!(self, Repeatable, long, submit_verify, request)
     }
 
+    async fn create_point(
+        &self,
+        request: v1::CreatePointRequest,
+    ) -> Result<v1::NamedPoints, Fault> {
+        call!(self, Repeatable, long, create_point, request)
+    }
+
+    async fn list_points(&self, request: v1::ListPointsRequest) -> Result<v1::NamedPoints, Fault> {
+        call!(self, Repeatable, long, list_points, request)
+    }
+
     async fn expire_backups(
         &self,
         mut request: v1::ExpireBackupsRequest,

@@ -19,7 +19,9 @@ use std::time::Duration;
 pub use self::alerts::{Alert, Event};
 pub use self::followers::has_recovery_point;
 use self::protection::restorable_until;
-pub use self::protection::{part_protected_until, protected_until, restorable_without_gap};
+pub use self::protection::{
+    part_protected_until, protected_until, restorable_whole, restorable_without_gap,
+};
 pub use self::source_status::{HealthBySource, RestoreTestState, SourceState, SourceStatus};
 use crate::ControlApi;
 

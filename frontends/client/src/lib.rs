@@ -28,11 +28,11 @@ pub use cron::Cron;
 pub use grpc::GrpcClient;
 pub use health::{
     Alert, Event, Health, HealthBySource, Level, Problem, RestoreTestState, SourceState,
-    SourceStatus, has_recovery_point, part_protected_until, protected_until,
+    SourceStatus, has_recovery_point, part_protected_until, protected_until, restorable_whole,
     restorable_without_gap,
 };
 pub use holdfast_proto::{RestorableTimes, parse_instant, v1};
-pub use log_window::{WindowRow, window_rows};
+pub use log_window::{WindowRow, point_row, window_rows};
 pub use login::{Credential, Credentials, Interface, Logins, Origin, Proof, TOKEN_PREFIX};
 pub use quoting::{is_reserved, quote_name, quote_text};
 pub use retry::{ClientOptions, MAX_ADDRESSES};

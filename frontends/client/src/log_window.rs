@@ -39,3 +39,13 @@ pub fn window_rows(window: &v1::LogWindow) -> Vec<WindowRow<'_>> {
     }
     rows
 }
+
+/// Returns the row of a window's last complete point, if that makes up for any gap.
+#[must_use]
+pub fn point_row(window: &v1::LogWindow) -> Option<WindowRow<'_>> {
+    (window.gaps_total > 0 && !window.complete_until.is_empty()).then(|| WindowRow {
+        object: Some("the whole database".to_owned()),
+        until: &window.complete_until,
+        reason: "its last complete point",
+    })
+}

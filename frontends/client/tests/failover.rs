@@ -133,6 +133,8 @@ impl Control for Fake {
     unused! {
         submit_restore(SubmitRestoreRequest) -> SubmitJobResponse,
         submit_verify(SubmitVerifyRequest) -> SubmitJobResponse,
+        create_point(CreatePointRequest) -> NamedPoints,
+        list_points(ListPointsRequest) -> NamedPoints,
         expire_backups(ExpireBackupsRequest) -> ExpireBackupsResponse,
         list_jobs(ListJobsRequest) -> ListJobsResponse,
         control_job(ControlJobRequest) -> ControlJobResponse,

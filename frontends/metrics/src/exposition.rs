@@ -1,6 +1,6 @@
 //! Renders the metrics as text.
 
-use holdfast_client::{Health, Level, protected_until, v1};
+use holdfast_client::{Health, Level, protected_until, restorable_whole, v1};
 use holdfast_types::{JobKind, JobState, Timestamp};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::family::Family;
@@ -361,6 +361,14 @@ fn followers(jobs: &[v1::Job], page: &mut Page) {
         "holdfast_log_gaps",
         "Objects of a followed database that its collected log cannot restore",
         |database| database.gaps_total as f64,
+    );
+    add(
+        "holdfast_log_complete_lag_seconds",
+        "The age of the latest time that a followed database can be restored to with all its objects",
+        |database| {
+            let end = seconds(database.restorable_until.parse().ok());
+            database.lag_seconds + end - seconds(restorable_whole(database))
+        },
     );
 }
 

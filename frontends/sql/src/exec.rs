@@ -13,6 +13,7 @@ pub(crate) mod local;
 mod meaningless;
 mod notifications;
 mod objects;
+mod points;
 mod queries;
 mod restore_test;
 mod schedule_options;
@@ -232,7 +233,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Returns the rows of a read-only statement.
+    /// Runs a statement that only returns rows.
     async fn show(&self, statement: &Statement) -> Result<Rows, SqlError> {
         if let Some(error) = meaningless::refusal(statement) {
             return Err(error);
@@ -241,6 +242,8 @@ impl Execution<'_> {
         let rows = Rows::new(columns);
         match statement {
             Statement::ShowJobs(show) => self.show_jobs(show, rows).await,
+            Statement::CreatePoint(create) => self.create_point(create, rows).await,
+            Statement::ShowPoints(collection) => self.show_points(collection, rows).await,
             Statement::ShowBackups(show) => self.show_backups(show, rows).await,
             Statement::ShowBackup(show) => self.show_backup(show, rows).await,
             Statement::ShowConnections(name) => self.show_connections(name.as_ref(), rows).await,

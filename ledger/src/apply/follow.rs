@@ -159,7 +159,12 @@ impl Apply<'_> {
         let databases = body.members.get_mut(member.unwrap_or_default() as usize);
         // The newest layer may lack the database, and the follower has yet to notice.
         if let Some(known) = databases.and_then(|it| it.get_mut(&report.database)) {
+            // A follower that cannot connect knows of no point.
+            let kept = known.complete_until.filter(|_| report.error.is_some());
             *known = FollowedDatabase {
+                complete_until: report.complete_until.max(kept),
+                hindrance: report.hindrance.clone(),
+
                 end: known.end.max(report.end),
                 until: known.until.max(report.until),
                 gaps: report.gaps.clone(),
@@ -208,6 +213,8 @@ impl Apply<'_> {
             end: Hlc::at(end),
             job_options: JobOptions {
                 recovery_point: None,
+                point_budget: None,
+
                 description: describe(report),
                 ..spec.job_options.clone()
             },
@@ -285,6 +292,7 @@ fn follow_spec(backup: &BackupSpec, hold: HoldId) -> BackupSpec {
 /// Returns whether a follower must be replaced to obey a new specification.
 fn differs(old: &BackupSpec, new: &BackupSpec) -> bool {
     old.job_options.recovery_point != new.job_options.recovery_point
+        || old.job_options.point_budget != new.job_options.point_budget
         || old.execution_locality != new.execution_locality
         || old.history != new.history
 }

@@ -5,8 +5,8 @@ use holdfast_ledger::{
     TaskView,
 };
 use holdfast_types::{
-    BackupSpec, ByteCount, ControlVerb, ErrorCode, Fault, Hlc, HoldId, HoldUse, JobId, JobKind,
-    JobSpec, JobState, LogGap, LogReport, Millis, Timestamp,
+    BackupSpec, ByteCount, ControlVerb, ErrorCode, Fallback, Fault, Hlc, HoldId, HoldUse, JobId,
+    JobKind, JobSpec, JobState, LogGap, LogReport, Millis, TimeRequest, Timestamp,
 };
 
 use crate::logged::{finish, full, on, run, world};
@@ -30,6 +30,8 @@ pub(crate) fn report(base: Hlc, end: u64, needs_layer: bool) -> ReportBody {
         gaps_total: u64::from(needs_layer) * 20,
         needs_layer,
         error: None,
+        complete_until: None,
+        hindrance: None,
     }))
 }
 
@@ -103,6 +105,53 @@ pub(crate) fn commands() -> Vec<Command> {
     chain.world.accepted(&chain.tasks[1], failure);
     let log = chain.world.log.into_iter();
     log.map(|(_, command)| command).collect()
+}
+
+/// A report with a complete point, or with an error instead.
+fn point_report(chain: &FollowedChain, point: Option<u64>, error: Option<&str>) -> ReportBody {
+    let mut body = report(chain.layer.end, 30, false);
+    if let ReportBody::Collected(report) = &mut body {
+        report.complete_until = point.map(Timestamp::from_millis);
+        report.hindrance = point.map(|_| "public.events is locked".to_owned());
+        report.error = error.map(str::to_owned);
+    }
+    body
+}
+
+/// Returns the commands of a follower that makes complete points.
+pub(crate) fn point_commands() -> Vec<Command> {
+    let mut chain = FollowedChain::new();
+    chain.world.done(Action::RaiseLevel { level: 2 });
+    let body = point_report(&chain, Some(29_000), None);
+    chain.world.accepted(&chain.tasks[0], body);
+    let mut spec = specs::restore("app", &["eu"]);
+    if let JobSpec::Restore(restore) = &mut spec {
+        restore.job_options.point_budget = Some(20);
+        restore.job_options.fallback = Some(Fallback {
+            points: Vec::new(),
+            recovery_point: Millis(10_000),
+            request: TimeRequest::Latest,
+        });
+    }
+    assert_eq!(chain.world.submission(spec.clone()).level(), 2);
+    chain.world.submit(spec);
+    let log = chain.world.log.into_iter();
+    log.map(|(_, command)| command).collect()
+}
+
+#[test]
+fn an_error_does_not_take_back_a_complete_point() {
+    let mut chain = FollowedChain::new();
+    let point = Some(Timestamp::from_millis(29_000));
+    for (reported, error, expected) in [
+        (Some(29_000), None, point),
+        (None, Some("the server is gone"), point),
+        (None, None, None),
+    ] {
+        let body = point_report(&chain, reported, error);
+        chain.world.accepted(&chain.tasks[0], body);
+        assert_eq!(chain.shop().complete_until, expected);
+    }
 }
 
 #[test]

@@ -90,6 +90,8 @@ impl LogFollower for ModelFollower {
             details: Bytes::new(),
             gaps: uncovered.clone().map(gap).collect(),
             dropped: Vec::new(),
+            lacks_database: false,
+
             needs_layer: uncovered.clone().any(|entry| entry.layout.is_published()),
         })
     }

@@ -7,10 +7,13 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use holdfast_types::{Fault, HoldId, JobOptions, RelationId, SegmentId, Target, Timestamp};
+use holdfast_types::{
+    CompletePoint, Fault, HoldId, JobOptions, RelationId, SegmentId, Target, Timestamp,
+};
 use std::fmt::Debug;
 
 use crate::logged::LayerReader;
+use crate::point::PointMaker;
 
 /// A request to follow one database.
 #[derive(Debug, Clone)]
@@ -60,6 +63,8 @@ pub struct LogRound {
     pub dropped: Vec<(String, Timestamp)>,
     /// Whether a new layer would close a gap.
     pub needs_layer: bool,
+    /// Whether the chain lacks a new database. No complete point makes up for that.
+    pub lacks_database: bool,
 }
 
 /// Follows the log of one database. After an error or a cancelled call it must be dropped.
@@ -67,6 +72,13 @@ pub struct LogRound {
 pub trait LogFollower: Send {
     /// Makes a newer layer the one that gaps refer to. Fails if it is of another timeline.
     async fn rebase(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault>;
+
+    /// Returns a maker of complete points, if the source needs any. It must be dropped with this
+    /// follower. `previous` is the newest point that the collected log has.
+    fn point_maker(&self, previous: Option<CompletePoint>) -> Option<Box<dyn PointMaker>> {
+        let _ = previous;
+        None
+    }
 
     /// Reads the log from the previous round's end.
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault>;
@@ -98,6 +110,26 @@ pub trait LogReader: Debug + Send + Sync {
         timeline: u32,
         start: u64,
     ) -> Result<Vec<SegmentId>, Fault>;
+
+    /// Returns the segments that continue the log from `start` without a gap, up to the first that
+    /// reaches `last`.
+    async fn segments_to(
+        &self,
+        database: RelationId,
+        start: u64,
+        last: SegmentId,
+    ) -> Result<Vec<SegmentId>, Fault>;
+
+    /// Returns the segment that names the last complete point until a restore's time, if the
+    /// restore may use one.
+    fn point_segment(&self, database: RelationId) -> Option<SegmentId>;
+
+    /// Returns the newest complete point that a segment names.
+    async fn point(
+        &self,
+        database: RelationId,
+        segment: SegmentId,
+    ) -> Result<Option<CompletePoint>, Fault>;
 
     /// Returns the segments that follow one without a gap, in order. It may omit those that are
     /// more than an hour later.

@@ -10,6 +10,7 @@ mod definition;
 mod follow;
 mod logged;
 mod notes;
+mod point;
 mod row;
 mod source;
 mod steps;
@@ -23,6 +24,7 @@ pub use logged::{
     LoggedRestore, LoggedSource, NumberedRows, PLANNED_BYTES, TupleBlock, TupleWriter,
 };
 pub use notes::{Note, Notes};
+pub use point::{POINT_LAYER, PointAttempt, PointMaker, PointSink};
 pub use row::{Change, Row, RowBatch};
 pub use source::{
     Capabilities, Fingerprint, ReadRequest, RestoreTable, RowStream, Source, SourceFactory,

@@ -3,7 +3,7 @@
 //! 1. `preflight` checks the server, and `begin` places the hold and plans.
 //! 2. `read` copies the page ranges of large tables, each part under its own snapshot.
 //! 3. `settle` ends each database at an exact position, and writes its catalog.
-//! 4. `follow` collects the log between backups.
+//! 4. `follow` collects the log between backups, and `point` adds what the log lacks.
 //!
 //! # Invariants
 //! * Later steps can run on any worker. They rely only on the definitions that
@@ -25,12 +25,14 @@ mod follow;
 mod hold_status;
 mod holds;
 mod idle_sessions;
+mod late_ddl;
 mod logged_source;
 mod missing_names;
 mod named_tables;
 mod notes;
 pub mod omissions;
 mod plan;
+mod point;
 pub mod preflight;
 mod read;
 pub mod settle;
@@ -40,6 +42,7 @@ mod taken_names;
 mod unreadable_objects;
 mod wal_budget;
 mod wal_watch;
+mod yielding_dump;
 
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault, HoldId};
@@ -122,6 +125,8 @@ pub struct PostgresMember {
     unplaced: Arc<UnplacedHolds>,
     /// Held while a follower connects to its slot.
     connecting: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the schema of a complete point is dumped.
+    dumping: Arc<tokio::sync::Mutex<()>>,
     /// The cached `pg_dump`, with the server major version that it was found for.
     tool: Arc<Mutex<Option<(u32, DumpTool)>>>,
     restorer: Arc<Restorer>,
@@ -177,6 +182,8 @@ impl PostgresMember {
             idle: Arc::default(),
             unplaced: Arc::default(),
             connecting: Arc::default(),
+            dumping: Arc::default(),
+
             tool: Arc::default(),
             restorer: Arc::new(restorer),
             env,

@@ -7,3 +7,4 @@ pub mod hold;
 pub mod key;
 pub mod pages;
 pub mod snapshot;
+pub mod visibility;

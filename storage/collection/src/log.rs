@@ -2,13 +2,16 @@
 //!
 //! ```text
 //! log/<full>/<member>-<database>/<hour>/<segment>.hfl    segments, by the hour of their time
-//! log/<full>/<member>-<database>/data/<name>.hfc         descriptions, and parts of large segments
+//! log/<full>/<member>-<database>/data/<name>.hfc         descriptions, parts and objects of points
+//! log/<full>/points/<mark>                               requests for complete points, and names
+
 //! ```
 //!
 //! A segment states facts about flushed log, so it is valid whoever wrote it and whether or not a
 //! coordinator heard of it. It is written after the objects that it names.
 
 mod check;
+mod point_names;
 mod upload;
 
 use bytes::Bytes;
@@ -21,6 +24,7 @@ use crate::deadline::within;
 use crate::names::DataName;
 use crate::store::{CollectionStore, LIST_DEADLINE, StoredObject, damaged};
 pub use check::HourCheck;
+use point_names::PointMark;
 pub use upload::{LogUpload, PackedObject};
 
 /// The directory of all logs.
@@ -41,6 +45,13 @@ pub(crate) fn directory(full: &str) -> Path {
 
 /// Returns whether a key below a log's directory names one of its objects.
 pub(crate) fn is_log_object(at: &Path) -> bool {
+    has_member_data(at)
+        || at
+            .filename()
+            .is_some_and(|name| name.parse::<PointMark>().is_ok())
+}
+
+fn has_member_data(at: &Path) -> bool {
     let name = at.filename().unwrap_or_default();
     name.parse::<SegmentId>().is_ok() || name.parse::<DataName>().is_ok()
 }

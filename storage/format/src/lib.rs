@@ -50,7 +50,7 @@ pub use manifest::{LayerRelation, LayerTotals, Manifest, ManifestMember, PartRef
 pub use merge::{MergeStep, Merger};
 pub use part::{ManifestEntry, PartReader, PartSummary, PartWriter};
 pub use read_at::ReadAt;
-pub use segment::{Segment, SegmentGaps};
+pub use segment::{Segment, SegmentGaps, SegmentPoints};
 pub use span_file::{
     Block, GroupValues, SpanFileOptions, SpanFileReader, SpanFileSummary, SpanFileWriter,
     SpanIndex, SpanTail,

@@ -3,14 +3,17 @@
 
 use bytes::Bytes;
 use holdfast_types::{
-    ByteCount, Fault, Hlc, LogGap, ObjectRef, RelationId, RowCount, SegmentId, Timestamp,
+    ByteCount, CompletePoint, Fault, Hlc, LogGap, Millis, ObjectRef, RelationId, RowCount,
+    SegmentId, Timestamp,
 };
 
 use crate::catalog_file::CatalogFile;
 use crate::wire::{Decoder, Encoder};
 
 const MAGIC: &[u8; 8] = b"HFSEGM\r\n";
-const VERSION: u16 = 1;
+/// The version without [`SegmentPoints`], which release 0.2.0 also reads.
+const WITHOUT_POINTS: u16 = 1;
+const VERSION: u16 = 2;
 
 /// The maximum length of an object's name, in bytes.
 const MAX_NAME: usize = 255;
@@ -35,6 +38,21 @@ pub struct Segment {
     pub parts: Vec<ObjectRef>,
     /// The remaining bytes of the changes.
     pub tail: Bytes,
+    /// `None` if its writer makes no complete points.
+    pub points: Option<SegmentPoints>,
+}
+
+/// What a segment records about complete points.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SegmentPoints {
+    /// The recovery point that its writer was asked to keep.
+    pub recovery_point: Millis,
+    /// The newest point whose log and objects are stored with this segment or before it.
+    pub newest: Option<CompletePoint>,
+    /// The number of the last request for a point that was made before that point's snapshot.
+    pub request: u64,
+    /// The objects that were stored for points since the previous segment.
+    pub objects: Vec<ObjectRef>,
 }
 
 /// The gaps that a segment's writer found. They let any program list what can be restored, without
@@ -56,7 +74,8 @@ impl Segment {
     /// None in practice: every segment has an encoding.
     pub fn encode(&self) -> Result<Bytes, Fault> {
         let mut out = Encoder(Vec::new());
-        out.raw(MAGIC).u16(VERSION).u16(0);
+        let version = self.points.as_ref().map_or(WITHOUT_POINTS, |_| VERSION);
+        out.raw(MAGIC).u16(version).u16(0);
         out.u16(self.member).u64(self.database.0);
         out.text(&self.id.to_string());
         write_object(&mut out, &self.description);
@@ -67,11 +86,12 @@ impl Segment {
             out.u64(gap.until.as_micros());
             Ok(())
         })?;
-        out.list(&self.parts, |out, part| {
-            write_object(out, part);
-            Ok(())
-        })?;
+        write_objects(&mut out, &self.parts)?;
         out.bytes(&self.tail);
+        if let Some(points) = &self.points {
+            write_points(&mut out, points)?;
+        }
+
         Ok(out.finish())
     }
 
@@ -85,7 +105,7 @@ impl Segment {
             return Err(input.damaged("it does not start like one"));
         }
         let (version, flags) = (input.u16()?, input.u16()?);
-        if (version, flags) != (VERSION, 0) {
+        if !matches!((version, flags), (WITHOUT_POINTS | VERSION, 0)) {
             let message = format!("a segment has version {version} and flags {flags}");
             return Err(Fault::unsupported(message)
                 .hint("use the version of Holdfast that wrote it, or a newer one"));
@@ -103,10 +123,59 @@ impl Segment {
             },
             parts: input.list(read_object)?,
             tail: bytes.slice_ref(input.bytes(CatalogFile::MAX_CONTENT)?),
+            points: match version {
+                WITHOUT_POINTS => None,
+                _ => Some(read_points(&mut input)?),
+            },
         };
         input.end()?;
         Ok(segment)
     }
+
+    /// Returns the newest complete point that the segment names.
+    #[must_use]
+    pub fn point(&self) -> Option<&CompletePoint> {
+        self.points.as_ref()?.newest.as_ref()
+    }
+
+    /// Returns the objects that the segment names.
+    pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        let of_points = self.points.iter().flat_map(|points| &points.objects);
+        (std::iter::once(&self.description).chain(&self.parts)).chain(of_points)
+    }
+}
+
+fn write_points(out: &mut Encoder, points: &SegmentPoints) -> Result<(), Fault> {
+    out.varint(points.recovery_point.0);
+    out.option(points.newest.as_ref(), |out, point| {
+        out.u64(point.time.as_micros()).u64(point.end);
+        out.bytes(&point.details);
+        Ok(())
+    })?;
+    write_objects(out.varint(points.request), &points.objects)
+}
+
+fn read_points(input: &mut Decoder<'_>) -> Result<SegmentPoints, Fault> {
+    Ok(SegmentPoints {
+        recovery_point: Millis(input.varint()?),
+        newest: input.option(|input| {
+            Ok(CompletePoint {
+                time: Timestamp::from_micros(input.u64()?),
+                end: input.u64()?,
+                details: Bytes::copy_from_slice(input.bytes(CatalogFile::MAX_CONTENT)?),
+            })
+        })?,
+        request: input.varint()?,
+        objects: input.list(read_object)?,
+    })
+}
+
+fn write_objects(out: &mut Encoder, objects: &[ObjectRef]) -> Result<(), Fault> {
+    out.list(objects, |out, object| {
+        write_object(out, object);
+        Ok(())
+    })?;
+    Ok(())
 }
 
 fn write_object(out: &mut Encoder, object: &ObjectRef) {
@@ -139,17 +208,21 @@ mod tests {
     use super::*;
     use holdfast_types::ErrorCode;
 
-    /// The first version, as hexadecimal digits. Every later release must read it.
+    /// The versions, as hexadecimal digits. Every later release must read them.
     const VERSION_1: &str = include_str!("../../../tests/compat/segment-v1.hex");
+    const VERSION_2: &str = include_str!("../../../tests/compat/segment-v2.hex");
 
-    fn example() -> Segment {
-        let object = |name: &str, byte: u8| ObjectRef {
+    fn object(name: &str, byte: u8) -> ObjectRef {
+        ObjectRef {
             name: name.to_owned(),
             length: ByteCount(300),
             digest: Digest([byte; 32]),
             rows: RowCount(0),
             logical: ByteCount(5),
-        };
+        }
+    }
+
+    fn example() -> Segment {
         Segment {
             member: 1,
             database: RelationId(5 << 32),
@@ -175,11 +248,12 @@ mod tests {
             },
             parts: vec![object("7-1-2-2.hfc", 0xbb)],
             tail: Bytes::from_static(b"tail"),
+            points: None,
         }
     }
 
-    fn fixture() -> Bytes {
-        let digits: String = VERSION_1.split_whitespace().collect();
+    fn fixture(text: &str) -> Bytes {
+        let digits: String = text.split_whitespace().collect();
         let pairs = (0..digits.len()).step_by(2);
         pairs
             .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal"))
@@ -188,13 +262,38 @@ mod tests {
 
     #[test]
     fn version_1_is_read_and_written() {
-        assert_eq!(Segment::decode(&fixture()).expect("a segment"), example());
-        assert_eq!(example().encode().expect("bytes"), fixture());
+        assert_eq!(
+            Segment::decode(&fixture(VERSION_1)).expect("a segment"),
+            example()
+        );
+        assert_eq!(example().encode().expect("bytes"), fixture(VERSION_1));
+    }
+
+    #[test]
+    fn version_2_is_read_and_written() {
+        let points = SegmentPoints {
+            recovery_point: Millis(100),
+            newest: Some(CompletePoint {
+                time: Timestamp::from_micros(7),
+                end: 24,
+                details: Bytes::from_static(b"{}"),
+            }),
+            request: 4,
+            objects: vec![object("7-1-2-0.hfc", 0xcc)],
+        };
+        let segment = Segment {
+            points: Some(points),
+            ..example()
+        };
+        let bytes = fixture(VERSION_2);
+        assert_eq!(Segment::decode(&bytes).expect("a segment"), segment);
+        assert_eq!(segment.encode().expect("bytes"), bytes);
+        assert_eq!(segment.objects().count(), 3);
     }
 
     #[test]
     fn a_truncated_segment_is_rejected() {
-        let bytes = fixture();
+        let bytes = fixture(VERSION_2);
         for length in 0..bytes.len() {
             let fault = Segment::decode(&bytes.slice(..length)).expect_err("truncated");
             assert_eq!(fault.code, ErrorCode::Corrupted, "{length}");
@@ -203,8 +302,8 @@ mod tests {
 
     #[test]
     fn a_newer_version_is_rejected() {
-        let mut bytes = fixture().to_vec();
-        bytes[MAGIC.len()] = 2;
+        let mut bytes = fixture(VERSION_2).to_vec();
+        bytes[MAGIC.len()] = 3;
         let fault = Segment::decode(&bytes.into()).expect_err("newer");
         assert_eq!(fault.code, ErrorCode::Unsupported);
     }

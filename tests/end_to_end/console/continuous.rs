@@ -73,18 +73,20 @@ async fn a_followed_source_is_green_only_while_its_log_restores_everything() {
     assert!(!between(&overview, "id=\"source-shop\"", "</tr>").contains("status ok"));
     node.holdfast(&format!("job resume {job}"));
 
-    // The new table causes an incremental, and still has a gap after it.
+    // The new table causes an incremental, and still has a gap after it. Complete points cover that.
     protected(&node, now(&server)).await;
     server.psql("shop", "CREATE TABLE notes (line text)");
-    let overview = shows(
+    shows(
         &visitor,
-        "/",
-        "public.notes in database shop (copied whole: no primary key",
+        &format!("/jobs/{job}"),
+        "copied whole: no primary key",
     )
     .await;
+    commit(&node, &server, "INSERT INTO notes VALUES ('late')").await;
+    let overview = shows(&visitor, "/", "behind").await;
     let line = between(&overview, "id=\"source-shop\"", "</tr>");
     assert!(
-        line.contains("Needs attention") && line.contains("other tables"),
+        line.contains("status ok") && !line.contains("other tables"),
         "{line}"
     );
 
@@ -105,6 +107,7 @@ async fn a_followed_source_is_green_only_while_its_log_restores_everything() {
     assert_ne!(closed["gaps"][0]["restorable_until"], closed["start"]);
     assert_eq!(open["gaps"][0]["object"], "public.notes");
     assert_eq!(open["gaps"][0]["restorable_until"], open["start"]);
+    assert!(open["complete_until"].is_string(), "{shown}");
 
     node.holdfast(&format!("job cancel {job}"));
     shows(&visitor, "/", "no job follows its log").await;

@@ -100,8 +100,20 @@ impl FollowedWorld {
         self.until("the log is collected", reaches).await
     }
 
+    /// Waits for a complete point whose snapshot was taken after a time, and returns its time.
+    pub(crate) async fn reach_point(&self, time: Timestamp) -> Timestamp {
+        let mut last = time;
+        // The snapshot of the first one may precede the time.
+        for _ in 0..2 {
+            let point = |database: &v1::FollowedDatabase| database.complete_until.parse().ok();
+            let is_later = |database: &v1::FollowedDatabase| point(database) > Some(last);
+            last = point(&self.until("a complete point", is_later).await).expect("a time");
+        }
+        last
+    }
+
     /// Kills and restarts all workers, or the leader.
-    async fn kill_something(&mut self, random: &mut StdRng) {
+    pub(crate) async fn kill_something(&mut self, random: &mut StdRng) {
         let cluster = &mut self.world.cluster;
         let leader = cluster.leader().await;
         let processes = if random.random_bool(0.7) {

@@ -34,7 +34,15 @@ impl Scene {
 
     pub(crate) async fn with(more: &str, options: &[(&str, &str)]) -> Self {
         let server = Server::start(Options::default()).keep_for_test();
-        let database = server.create_database("shop");
+        Self::on(server, server.create_database("shop"), more, options).await
+    }
+
+    pub(crate) async fn on(
+        server: &'static Server,
+        database: String,
+        more: &str,
+        options: &[(&str, &str)],
+    ) -> Self {
         server.psql(&database, &format!("{SCHEMA}; {more}"));
         Self {
             followed: FollowedWorld::start_with(server, &database, Millis(1000), options).await,
@@ -52,18 +60,43 @@ impl Scene {
         time
     }
 
-    /// Restores tables, or the whole database, into a new database. Returns its name, or the error.
+    /// Runs statements, and returns the time of a complete point that has their effects.
+    pub(crate) async fn run_to_point(&self, sql: &str) -> Timestamp {
+        self.server.psql(&self.database, sql);
+        self.followed.reach_point(clock(self.server)).await
+    }
+
+    /// Restores tables, or the whole database, exactly into a new database. Returns its name, or the
+    /// error.
     pub(crate) async fn restore(
         &mut self,
         time: impl ToString,
         tables: &[&str],
     ) -> Result<String, v1::Fault> {
+        let (name, job) = self.run_restore(time, tables, true).await;
+        job.error.map_or(Ok(name), Err)
+    }
+
+    /// Like [`Self::restore`], but it also returns the job, and may accept an earlier state.
+    pub(crate) async fn run_restore(
+        &mut self,
+        time: impl ToString,
+        tables: &[&str],
+        is_strict: bool,
+    ) -> (String, v1::Job) {
         self.restores += 1;
         let name = format!("copy_{}", self.restores);
         let cluster = &self.followed.world.cluster;
         let mut request = cluster.restore_request(&time.to_string(), &name);
         request.target = self.followed.world.target();
         request.last_state = request.as_of.is_empty();
+        let strict = v1::JobOption {
+            name: "strict".to_owned(),
+            values: vec![is_strict.to_string()],
+        };
+        request.options = Some(v1::JobOptions {
+            given: vec![strict],
+        });
         if !tables.is_empty() {
             (self.server).psql("postgres", &format!("CREATE DATABASE {name}"));
             let named = |table: &&str| format!("{}.public.{table}", self.database);
@@ -75,8 +108,7 @@ impl Scene {
         }
         let submitted = cluster.client().submit_restore(request).await;
         let job = submitted.expect("a restore job").job;
-        let job = cluster.until(job, "the restore ends", is_over).await;
-        job.error.map_or(Ok(name), Err)
+        (name, cluster.until(job, "the restore ends", is_over).await)
     }
 
     pub(crate) async fn refusal(

@@ -4,7 +4,7 @@ use holdfast_postgres_testing::Server;
 use std::collections::BTreeMap;
 use std::process::Command;
 
-/// Rows of every table, and the schema.
+/// Rows of every table, the large objects, and the schema.
 pub(crate) struct Truth {
     tables: BTreeMap<String, Vec<String>>,
     schema: Vec<String>,
@@ -22,11 +22,16 @@ impl Truth {
             let text = server.psql(database, &sql);
             text.lines().map(ToOwned::to_owned).collect()
         };
+        let mut tables: BTreeMap<_, _> = (names.lines())
+            .map(|name| (name.to_owned(), rows(name)))
+            .collect();
+        let objects = "(SELECT oid, md5(lo_get(oid)), obj_description(oid, 'pg_largeobject')
+                        FROM pg_largeobject_metadata)";
+        let objects = server.psql(database, &format!("SELECT * FROM {objects} o ORDER BY 1"));
+        let objects = objects.lines().map(ToOwned::to_owned).collect();
+        tables.insert("large objects".to_owned(), objects);
         Self {
-            tables: names
-                .lines()
-                .map(|name| (name.to_owned(), rows(name)))
-                .collect(),
+            tables,
             schema: schema(server, database),
         }
     }

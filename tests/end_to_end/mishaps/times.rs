@@ -99,7 +99,7 @@ async fn a_table_that_lived_while_a_backup_waited_is_not_left_out_in_silence() {
     eventually("the backup ends", || async { has_ended().then_some(()) }).await;
     scene.wait_for_log().await;
     let restore = scene.types(&format!(
-        "holdfast restore ./c --to $SERVER/copy --as-of {time}"
+        "holdfast restore ./c --to $SERVER/copy --strict --as-of {time}"
     ));
     assert_ends(&restore, 4, "brief");
 }

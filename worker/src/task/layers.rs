@@ -8,7 +8,8 @@ use futures::StreamExt;
 use holdfast_collection::CollectionStore;
 use holdfast_format::{Chain, Layer, ManifestEntry, MemberPlan, RestorePlan, RestoreRelation};
 use holdfast_types::{
-    Digest, Fault, JobId, JobSpec, KeyRange, LayerPath, LogPoint, MemberName, Position, RelationId,
+    Digest, Fallback, Fault, JobId, JobSpec, KeyRange, LayerPath, LogPoint, MemberName, Position,
+    RelationId,
 };
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,6 +32,8 @@ pub(crate) struct JobLayers {
     pub(super) listings: Listings,
     /// The collected log that a restore applies after the newest layer.
     pub(super) log_point: Option<LogPoint>,
+    pub(super) fallback: Option<Fallback>,
+
     /// For a source that is read by versions, the rows already read from that log.
     pub(super) changed_rows: ChangedRowCache,
 }
@@ -210,6 +213,7 @@ impl JobLayers {
             listings: Listings::default(),
             changed_rows: ChangedRowCache::default(),
             log_point: restore.and_then(|spec| spec.job_options.log_point.clone()),
+            fallback: restore.and_then(|spec| spec.job_options.fallback.clone()),
         })
     }
 
@@ -222,6 +226,7 @@ impl JobLayers {
             listings: Listings::default(),
             changed_rows: ChangedRowCache::default(),
             log_point: None,
+            fallback: None,
         }
     }
 

@@ -26,6 +26,7 @@ mod merge;
 mod notes;
 mod object_writer;
 mod plan;
+mod point_objects;
 mod progress;
 mod restore_check;
 mod restore_end;

@@ -1,5 +1,6 @@
 //! Asks at a terminal before a restore leaves out the collected log.
 
+use crate::args::RestoreTime;
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{AsOf, Timestamp};
 use std::io::{BufRead, Write, stderr, stdin};
@@ -32,7 +33,7 @@ impl RestoreInvocation {
         let mut answer = String::new();
         let _ = stdin().lock().read_line(&mut answer);
         if !answer.trim_start().starts_with(['n', 'N']) {
-            self.arguments.as_of = Some(AsOf::Latest);
+            self.arguments.as_of = Some(RestoreTime::At(AsOf::Latest));
         }
     }
 }

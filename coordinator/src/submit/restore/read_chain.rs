@@ -9,7 +9,7 @@ use holdfast_format::{
     Chain, ChosenPoint, DatabaseRun, PointRequest, RestorePlan, describe_log_end,
 };
 use holdfast_types::{
-    AsOf, ChainKey, ErrorCode, Fault, Hlc, LogPoint, Millis, Position, Target, Timestamp,
+    AsOf, ChainKey, ErrorCode, Fault, Hlc, LogPoint, Millis, PointName, Position, Target, Timestamp,
 };
 
 use super::RestoreRequest;
@@ -67,6 +67,9 @@ pub(super) async fn find_chain(
         store,
         chosen,
     };
+    if let Some(name) = &parsed.point {
+        return Box::pin(finder.find_named(name)).await;
+    }
     match parsed.as_of {
         Some(AsOf::Latest) => Box::pin(finder.find_latest()).await,
         Some(as_of) => Box::pin(finder.find_covering(as_of.resolve(now))).await,
@@ -118,6 +121,43 @@ impl ChainFinder<'_> {
         let summaries = self.core.bounded(what, self.store.summaries()).await?;
         let older = summaries.into_iter().rev();
         Ok(older.filter(|it| it.full < self.chosen.full).collect())
+    }
+
+    /// Finds the newest point with a name, in the chain that has it.
+    async fn find_named(&self, name: &PointName) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        let mut chains = vec![self.chosen.clone()];
+        if !parsed.names_chain() {
+            let older = self.list_older().await?.into_iter();
+            chains.extend(older.map(|it| ChainSelection {
+                full: it.full,
+                last: None,
+            }));
+        }
+        for chosen in &chains {
+            let what = format!("listing the points in {}", parsed.collection);
+            let mut named = self
+                .core
+                .bounded(what, self.store.named_points(&chosen.full))
+                .await?;
+            named.retain(|(own, _)| own == name);
+            if let Some((_, time)) = named.pop() {
+                let found = self
+                    .open(chosen)
+                    .await?
+                    .at(parsed, Hlc::at(time).into())
+                    .await?;
+                let note = Some(format!("restoring the point {name}, as of {time}"));
+                return Ok(RestoreChain { note, ..found });
+            }
+        }
+        let message = format!(
+            "\"{name}\" is neither a time, nor a point in {}",
+            parsed.collection
+        );
+        Err(Fault::invalid(message).hint(
+            "write a time such as '2026-11-23 19:08:00', or a name that `holdfast point list` shows",
+        ))
     }
 
     /// Finds the newest chain that covers a position.

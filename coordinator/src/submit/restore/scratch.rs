@@ -8,6 +8,7 @@ use holdfast_types::{
 };
 use std::collections::BTreeSet;
 
+use super::fallback::find_fallback;
 use super::members::check_missing;
 use super::read_chain::find_chain;
 use super::{newest_layer, read, resolve_in};
@@ -60,13 +61,16 @@ pub(crate) async fn submit_scratch_restore(
     let newest = newest_layer(&found.chain, &plan)?;
     check_missing(newest, &parsed.target, &[], &ExclusionPatterns::default())?;
     let databases = databases_of(&plan);
-    // A gap must not fail the test, so it applies only as much of the log as covers everything.
+    // A gap must not fail the test, so it gets the last state that has everything.
     let log_point = match template.job_options.recovery_point {
         Some(_) => found.log_after(&parsed, test.end).await?,
         None => None,
     };
+    let fallback = find_fallback(core, &parsed, &found, (newest, plan.at), log_point.as_ref());
+    let fallback = Box::pin(fallback).await?;
     let mut spec = resolve_in(core, &parsed, &found.chain, plan, found.encryption)?;
     spec.job_options.log_point = log_point;
+    spec.job_options.fallback = fallback;
     let mark = ScratchMark::new(core.env.entropy.next_u64());
     make_scratch(&mut spec, databases, mark);
     propose(core, JobSpec::Restore(spec), Some(test.request), now).await?;

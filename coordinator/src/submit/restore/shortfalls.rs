@@ -3,7 +3,7 @@
 
 use holdfast_collection::BackupId;
 use holdfast_format::describe_unreachable_log;
-use holdfast_types::{AsOf, ErrorCode, Fault, Position};
+use holdfast_types::{ErrorCode, Fault, Position, TimeRequest};
 
 use super::RestoreRequest;
 use super::read_chain::RestoreChain;
@@ -24,8 +24,8 @@ pub(super) async fn find_shortfalls(
     found: &RestoreChain,
     at: Position,
 ) -> Result<Vec<String>, Fault> {
-    let asks_for_newest = parsed.as_of.is_none_or(|as_of| as_of == AsOf::Latest)
-        && parsed.subdir.parse::<BackupId>().is_err();
+    let asks_for_newest =
+        parsed.time_request() == TimeRequest::Latest && parsed.subdir.parse::<BackupId>().is_err();
     let newest = found.later_chain.as_deref().unwrap_or(found);
     let (Position::Hlc(reached), Some(layer), true) = (at, newest.chain.last(), asks_for_newest)
     else {

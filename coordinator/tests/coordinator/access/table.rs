@@ -69,6 +69,8 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         SubmitRestore: RESTORER, api.submit_restore(restore("bank"));
         CheckRestore: RESTORER, api.check_restore(restore("bank"));
         SubmitVerify: EITHER, api.submit_verify(with!(SubmitVerifyRequest { from: VAULT }));
+        CreatePoint: OPERATOR, api.create_point(with!(CreatePointRequest { source: "bank" }));
+        ListPoints: EITHER, api.list_points(v1::ListPointsRequest { collection: VAULT.to_owned() });
         ExpireBackups: SOURCE_ADMIN,
             api.expire_backups(with!(ExpireBackupsRequest { collection: VAULT }));
         GetJob: VIEWER, api.get_job(ids.job);

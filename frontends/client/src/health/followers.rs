@@ -21,19 +21,23 @@ pub fn has_recovery_point(schedule: &v1::Schedule) -> bool {
     options.any(|option| option.name == "recovery_point")
 }
 
-/// Reports the objects that a job's log cannot restore, by the oldest gap.
+/// Returns whether a database has gaps that no recent complete point makes up for.
+fn lacks_point(database: &v1::FollowedDatabase) -> bool {
+    let times = time(&database.restorable_until).zip(time(&database.complete_until));
+    let lag = times.map(|(log, point)| log.since(point).0 as f64 / 1000.0);
+    database.gaps_total > 0
+        && lag.is_none_or(|lag| lag > database.recovery_point_seconds + TOLERANCE_SECONDS)
+}
+
+/// Reports the objects that a job's log and points cannot restore, by the oldest gap.
 fn check_gaps(job: &v1::Job, found: &mut Problems) {
-    let all = (job.followed.iter())
+    let databases = job.followed.iter().filter(|database| lacks_point(database));
+    let all = (databases.clone())
         .flat_map(|database| database.gaps.iter().map(move |gap| (database, gap)));
     let Some((database, gap)) = all.min_by_key(|(_, gap)| time(&gap.restorable_until)) else {
         return;
     };
-    let others = match job
-        .followed
-        .iter()
-        .map(|database| database.gaps_total)
-        .sum::<u64>()
-    {
+    let others = match databases.map(|database| database.gaps_total).sum::<u64>() {
         0 | 1 => String::new(),
         total => format!(" and {} more", total - 1),
     };
@@ -47,11 +51,18 @@ fn check_gaps(job: &v1::Job, found: &mut Problems) {
         printable(&gap.object),
         gap.reason
     );
-    let remedy = format!(
-        "a backup closes the gap of a schema change; a table without a primary key needs one; see holdfast job show {}",
-        job.id
-    );
-    found.add(Level::Warning, what, &gap.restorable_until, remedy);
+    let cause = match database.hindrance.as_str() {
+        "" => "a backup closes the gap of a schema change; a table without a primary key needs one"
+            .to_owned(),
+        why => format!(
+            "no recent complete point makes up for it: {}",
+            printable(why)
+        ),
+    };
+    let remedy = format!("{cause}; see holdfast job show {}", job.id);
+    let since = time(&gap.restorable_until).max(time(&database.complete_until));
+    let since = since.map(|time| time.to_string()).unwrap_or_default();
+    found.add(Level::Warning, what, &since, remedy);
 }
 
 /// Names one database with its member, or else the members of several.
@@ -216,7 +227,13 @@ mod tests {
         };
         let expected = "the collected log of source shop cannot restore s.old in database app \
                         (no key) and 2 more";
-        assert_eq!(problems(Some(vec![job])), [expected]);
+        assert_eq!(problems(Some(vec![job.clone()])), [expected]);
+        for (point, count) in [("00:55", 0), ("00:15", 1)] {
+            let mut job = job.clone();
+            job.followed[0].restorable_until = "2026-01-01T00:01:00Z".to_owned();
+            job.followed[0].complete_until = format!("2026-01-01T00:{point}Z");
+            assert_eq!(problems(Some(vec![job])).len(), count, "{point}");
+        }
         let expected = "source shop has a recovery point, but no job follows its log";
         assert_eq!(problems(Some(Vec::new())), [expected]);
         assert!(problems(None).is_empty());

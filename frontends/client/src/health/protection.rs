@@ -26,14 +26,15 @@ pub(super) fn restorable_until(source: &v1::Source, part: &v1::Protection) -> Op
 #[must_use]
 pub fn part_protected_until(part: &v1::Protection) -> Option<Timestamp> {
     let databases = part.log.iter().flat_map(|log| &log.databases);
-    let ends = databases.map(|database| {
-        restorable_without_gap(
-            &database.restorable_until,
-            &database.gaps,
-            database.gaps_total,
-        )
-    });
+    let ends = databases.map(restorable_whole);
     ends.min().flatten().max(time(&part.until))
+}
+
+/// Returns the latest time to which a followed database can be restored with all its objects.
+#[must_use]
+pub fn restorable_whole(database: &v1::FollowedDatabase) -> Option<Timestamp> {
+    let (end, gaps) = (&database.restorable_until, &database.gaps);
+    restorable_without_gap(end, gaps, database.gaps_total).max(time(&database.complete_until))
 }
 
 /// Like [`protected_until`], for only the objects without a gap.

@@ -6,6 +6,9 @@ use holdfast_types::{Millis, Timestamp};
 use super::protection::logged_until;
 use super::{Health, Level, Problem, has_all, names, protected_until, time};
 
+/// The time by which complete points may follow the log before that is worth a second figure.
+const USUAL_POINT_LAG: Millis = Millis(10_000);
+
 /// How well a source is protected. The worst state comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourceState {
@@ -58,7 +61,7 @@ pub struct SourceStatus {
     pub protected_until: Option<Timestamp>,
     /// The period whose changes would be lost if the source were lost now.
     pub exposure: Option<Millis>,
-    /// The same for the objects without a gap in the collected log, if that is shorter.
+    /// The same for the objects without a gap in the collected log, if that is much shorter.
     pub exposure_without_gaps: Option<Millis>,
     /// The databases and tables that are backed up. Empty: the whole source, or nothing.
     pub parts: Vec<String>,
@@ -178,7 +181,9 @@ impl Health {
             protected_until,
             exposure: protected_until.map(|until| now.since(until)),
             exposure_without_gaps: logged_until(source)
-                .filter(|until| Some(*until) > protected_until)
+                .filter(|until| {
+                    protected_until.is_none_or(|whole| until.since(whole) > USUAL_POINT_LAG)
+                })
                 .map(|until| now.since(until)),
             parts,
             next_run: next_runs.min(),

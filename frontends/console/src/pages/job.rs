@@ -176,10 +176,11 @@ fn followed(cx: &Context, job: &v1::Job) -> Markup {
         @for database in &job.followed {
             tr {
                 td.wrap { (database.member) }
-                td.wrap { (database.database) small { (database.error) } }
+                td.wrap { (database.database) small { (database.error) " " (database.hindrance) } }
                 td.num { (cx.time(&database.restorable_until)) }
                 td.num { (ui::duration(Millis((database.lag_seconds * 1000.0) as u64))) }
                 td.num { (ui::count(database.gaps_total)) }
+                td.num { (cx.time(&database.complete_until)) }
             }
         }
     };
@@ -195,7 +196,14 @@ fn followed(cx: &Context, job: &v1::Job) -> Markup {
         }
     };
     let until = "Restorable until|num";
-    let columns = ["Member", "Database", until, "Lag|num", "Gaps|num"];
+    let columns = [
+        "Member",
+        "Database",
+        until,
+        "Lag|num",
+        "Gaps|num",
+        "Complete point|num",
+    ];
     html! {
         @if !job.followed.is_empty() { div.card { (ui::table("Databases", &columns, databases)) } }
         @if !gaps.0.is_empty() {

@@ -8,6 +8,9 @@ use super::objects::Object;
 /// The databases of a running follower end at most this far apart.
 const USUAL_LAG: Millis = Millis(60_000);
 
+/// A restore gets a complete point that is earlier by the default recovery point.
+const USUAL_POINT_LAG: Millis = Millis(10_000);
+
 /// The collected log after one backup.
 #[derive(Debug, Clone)]
 pub(super) struct LogPeriod {
@@ -28,6 +31,20 @@ pub(super) struct ObjectGap {
 
 fn time(text: &str) -> Timestamp {
     text.parse().unwrap_or_default()
+}
+
+/// Returns the last time at which a window restores an object whose gap begins at `from`. Complete
+/// points restore those that the log never covered, such as tables without a key.
+fn last_time(window: &v1::LogWindow, from: &str) -> Timestamp {
+    if from != window.start || window.complete_until.is_empty() {
+        return time(from);
+    }
+    let (point, end) = (time(&window.complete_until), time(&window.end));
+    if end.since(point) <= USUAL_POINT_LAG {
+        end
+    } else {
+        point
+    }
 }
 
 /// Returns an object's name with its database.
@@ -76,7 +93,7 @@ impl LogPeriod {
                         "its log was not collected",
                     ),
                 };
-                let (reason, from) = (reason.to_owned(), time(row.until));
+                let (reason, from) = (reason.to_owned(), last_time(window, row.until));
                 gaps.push(ObjectGap {
                     name,
                     reason,
@@ -106,7 +123,12 @@ impl LogPeriod {
             limits.push((time(&window.end), None));
             let own =
                 (window.gaps.iter()).filter(|gap| full_name(window, &gap.object) == object.name());
-            limits.extend(own.map(|gap| (time(&gap.restorable_until), Some(gap.reason.as_str()))));
+            limits.extend(own.map(|gap| {
+                (
+                    last_time(window, &gap.restorable_until),
+                    Some(gap.reason.as_str()),
+                )
+            }));
         }
         limits.into_iter().min().unwrap_or((self.after, None))
     }
@@ -133,6 +155,7 @@ pub(super) mod tests {
             restorable_until: at(*until).to_string(),
         };
         v1::LogWindow {
+            complete_until: String::new(),
             member: "m".to_owned(),
             database: database.to_owned(),
             start: at(start).to_string(),

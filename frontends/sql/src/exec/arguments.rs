@@ -1,7 +1,7 @@
 //! Evaluates a statement's arguments, substituting placeholders.
 
 use holdfast_client::v1;
-use holdfast_types::{AsOf, JobOption};
+use holdfast_types::{AsOf, JobOption, PointName};
 
 use super::Execution;
 use crate::error::{SqlError, state};
@@ -168,6 +168,16 @@ impl Execution<'_> {
             Some(expr) => self.position("AS OF SYSTEM TIME", expr),
             None => Ok(String::new()),
         }
+    }
+
+    /// Like [`Self::as_of`], but it may also be the name of a point.
+    pub(super) fn restore_point(&self, as_of: Option<&Expr>) -> Result<String, SqlError> {
+        self.as_of(as_of).or_else(|error| {
+            match as_of.map(|expr| constant(&self.eval_context(), expr)) {
+                Some(Ok(Value::Text(text))) if text.parse::<PointName>().is_ok() => Ok(text),
+                _ => Err(error),
+            }
+        })
     }
 
     /// Converts a time in any supported form to the cluster's format. `what` names the enclosing

@@ -1,6 +1,6 @@
 //! SHOW BACKUPS, SHOW BACKUP and ALTER BACKUP.
 
-use holdfast_client::{v1, window_rows};
+use holdfast_client::{point_row, v1, window_rows};
 use holdfast_types::{JobOption, Timestamp, printable};
 use std::collections::BTreeMap;
 
@@ -292,7 +292,7 @@ fn validation(shown: &v1::ShowBackupResponse, mut rows: Rows) -> Rows {
 /// Returns one row for each database after each backup, and for each object with a gap there.
 fn windows(shown: &v1::ShowBackupResponse, mut rows: Rows) -> Rows {
     for window in &shown.log_windows {
-        for row in window_rows(window) {
+        for row in window_rows(window).into_iter().chain(point_row(window)) {
             rows.push(vec![
                 Value::text(window.member.as_str()),
                 Value::text(window.database.as_str()),

@@ -23,6 +23,12 @@ pub(super) fn columns_of(
         Statement::Restore(restore) => Ok(Some(columns_of_job(restore.options.has("detached")))),
         Statement::Verify(verify) => Ok(Some(columns_of_job(verify.options.has("detached")))),
         Statement::Compact(compact) => Ok(Some(columns_of_job(compact.options.has("detached")))),
+        Statement::CreatePoint(_) | Statement::ShowPoints(_) => fixed(&[
+            ("point_name", Text),
+            ("point_time", Time),
+            ("collection", Text),
+            ("path", Text),
+        ]),
         Statement::Expire(_) => fixed(&[
             ("path", Text),
             ("end_time", Time),
@@ -261,6 +267,7 @@ pub(super) fn columns_of(
 pub(super) fn tag_of(statement: &Statement) -> &'static str {
     match statement {
         Statement::CheckSource { .. } | Statement::CheckConnection { .. } => "CHECK",
+        Statement::CreatePoint(_) => "CREATE POINT",
         _ => "SHOW",
     }
 }

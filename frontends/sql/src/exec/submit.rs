@@ -165,7 +165,7 @@ impl Execution<'_> {
             self.option_text(options, name)
                 .map(Option::unwrap_or_default)
         };
-        let as_of = self.as_of(restore.as_of.as_ref())?;
+        let as_of = self.restore_point(restore.as_of.as_ref())?;
         let (zone, now) = (self.session.zone(), self.executor.env.clock.now());
         let members = text("members")?;
         let members = members.split(',').map(str::trim);

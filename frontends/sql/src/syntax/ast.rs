@@ -11,6 +11,9 @@ pub(crate) enum Statement {
     Backup(Backup),
     Restore(Restore),
     Verify(Verify),
+    CreatePoint(CreatePoint),
+    /// `SHOW POINTS IN collection`
+    ShowPoints(Vec<Str>),
     Compact(Compact),
     Expire(Expire),
     ShowBackups(ShowBackups),
@@ -184,6 +187,15 @@ pub(crate) struct Verify {
     pub(crate) collection: Vec<Str>,
     /// The end time of the only layer to verify.
     pub(crate) layer: Option<Str>,
+    pub(crate) options: Options,
+}
+
+/// CREATE POINT. It has a source, a collection, or neither.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct CreatePoint {
+    pub(crate) name: Str,
+    pub(crate) source: Option<String>,
+    pub(crate) collection: Vec<Str>,
     pub(crate) options: Options,
 }
 

@@ -279,6 +279,13 @@ pub(crate) static VERIFY: OptionTable = OptionTable {
     refused: &[],
 };
 
+/// The options of CREATE POINT.
+pub(crate) static CREATE_POINT: OptionTable = OptionTable {
+    options: &[option("encryption_passphrase", Secret), option("kms", Uris)],
+    aliases: &[],
+    refused: &[],
+};
+
 /// The options of COMPACT BACKUP.
 pub(crate) static COMPACT: OptionTable = OptionTable {
     options: &[
@@ -348,12 +355,13 @@ pub(crate) static CHANNEL: OptionTable = OptionTable {
 
 /// Every table, for tests.
 #[cfg(test)]
-pub(crate) fn all() -> [&'static OptionTable; 10] {
+pub(crate) fn all() -> [&'static OptionTable; 11] {
     [
         &BACKUP,
         &RESTORE,
         &SHOW_BACKUP,
         &VERIFY,
+        &CREATE_POINT,
         &COMPACT,
         &EXPIRE,
         &SHOW_JOBS,

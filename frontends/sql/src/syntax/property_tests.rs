@@ -360,6 +360,17 @@ fn shows() -> BoxedStrategy<Statement> {
                 })
             }
         ),
+        uris().prop_map(Statement::ShowPoints),
+        (text(), uris(), options_of(&options::CREATE_POINT)).prop_map(
+            |(name, collection, options)| {
+                Statement::CreatePoint(CreatePoint {
+                    name,
+                    source: None,
+                    collection,
+                    options,
+                })
+            }
+        ),
         (subdir(), uris(), of(text()), options_of(&options::VERIFY)).prop_map(
             |(subdir, collection, layer, options)| {
                 Statement::Verify(Verify {

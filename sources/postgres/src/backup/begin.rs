@@ -413,7 +413,7 @@ async fn start(
     };
     let dsn = member.dsn.with_database(&database.name);
     let session = member.pooled(&database.name, Purpose::Control).await?;
-    let omitted = OmittedObjects::find(&session, backup, &database.name).await?;
+    let omitted = OmittedObjects::of_backup(&session, backup, &database.name).await?;
     // pg_dump runs last, so check now that it supports the exclusions, before any rows are read.
     let major = session.info().major();
     member
@@ -574,7 +574,7 @@ async fn read_relations(
     session.execute("COMMIT").await?;
     let covered = covered_relations(&backup.target, database, &BTreeSet::new(), &facts);
     facts.retain(|facts| covered.contains(&facts.layout.oid));
-    let omitted = OmittedObjects::find(session, backup, database).await?;
+    let omitted = OmittedObjects::of_backup(session, backup, database).await?;
     let left = (facts.into_iter()).filter(|facts| !omitted.has(facts.layout.oid));
     Ok((left.map(RelationSize::from).collect(), stamps))
 }

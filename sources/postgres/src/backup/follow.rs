@@ -7,24 +7,25 @@
 mod feed;
 mod last_changes;
 mod observer;
+mod partition_watch;
 mod rest;
 mod visibility;
 pub(super) mod waiting_backup;
 
 use async_trait::async_trait;
-use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow};
-use holdfast_types::{Fault, RelationId, Timestamp};
+use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow, PointMaker};
+use holdfast_types::{CompletePoint, Fault, RelationId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use self::rest::rest;
 use super::PostgresMember;
-use super::settle::clock;
+use super::point::{DatabasePoints, FollowedServer, read_start_time};
 use crate::layer::catalog::split_relation_id;
 use crate::layer::gaps::{BaseState, GapReport};
 use crate::log::changes::wait_until_flushed;
 use crate::log::hold;
-use crate::log::snapshot::log_end;
+use crate::log::snapshot::{clock, log_end};
 use crate::server::layout::{Oid, WalPosition};
 use crate::server::session::Session;
 use feed::{Feed, RoundSummary};
@@ -42,6 +43,7 @@ const MAX_READS: u32 = 3;
 /// Follows one database over a control session and a feed.
 struct Follower {
     request: LoggedFollow,
+    server: FollowedServer,
     base: BaseState,
     session: Session,
     feed: Feed,
@@ -80,6 +82,13 @@ pub(crate) async fn start(
     Ok(Box::new(Follower {
         observer: Observer::new(&base.catalog, names, request.job_options.globals),
         request: request.clone(),
+        server: FollowedServer {
+            member: member.clone(),
+            dsn: member.dsn.with_database(&base.catalog.facts.name),
+            timeline: base.catalog.timeline,
+            started_at: read_start_time(&session).await?,
+        },
+
         base,
         session,
         feed,
@@ -160,6 +169,11 @@ impl LogFollower for Follower {
         Ok(())
     }
 
+    fn point_maker(&self, previous: Option<CompletePoint>) -> Option<Box<dyn PointMaker>> {
+        let (server, request) = (self.server.clone(), self.request.clone());
+        Some(Box::new(DatabasePoints::new(server, request, previous)))
+    }
+
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
         let (mut read, mut reads) = (RoundSummary::default(), 0);
         let read_end = loop {
@@ -204,6 +218,7 @@ impl LogFollower for Follower {
             gaps: gaps.objects.clone(),
             dropped: self.observer.dropped(),
             needs_layer: gaps.needs_layer,
+            lacks_database: gaps.lacks_database,
         };
         self.gaps = Some(gaps);
         Ok(round)

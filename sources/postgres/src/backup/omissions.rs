@@ -15,7 +15,7 @@ use crate::backup::preflight::{Finding, Report, Severity, relation};
 use crate::layer::omissions::Omissions;
 use crate::schema::coverage::with_partitions;
 use crate::schema::definition_marks::ObjectKey;
-use crate::schema::sequences::SequenceValue;
+use crate::schema::sequences::{SequenceFacts, SequenceValue};
 use crate::schema::system_catalog::Database;
 use crate::schema::{DumpExclusions, PG_CLASS};
 use crate::server::identifier::{qualified, quote};
@@ -93,13 +93,27 @@ WHERE d.deptype = 'n' AND (
 ORDER BY 1, 2";
 
 impl OmittedObjects {
-    /// Determines the omitted objects of the session's database.
-    pub(crate) async fn find(
+    /// Determines the objects of the session's database that a backup omits.
+    pub(crate) async fn of_backup(
         session: &Session,
         backup: &LoggedBackup,
         database: &str,
     ) -> Result<Self, Fault> {
-        let exclude = &backup.job_options.exclude;
+        Self::find(
+            session,
+            &backup.target,
+            &backup.job_options.exclude,
+            database,
+        )
+        .await
+    }
+
+    pub(crate) async fn find(
+        session: &Session,
+        target: &Target,
+        exclude: &Exclusions,
+        database: &str,
+    ) -> Result<Self, Fault> {
         let patterns = exclude.read()?;
         let has_patterns = !patterns.schemas.is_empty() || !patterns.tables.is_empty();
         let mut omitted = Self {
@@ -112,7 +126,7 @@ impl OmittedObjects {
         if session.info().superuser && !has_patterns {
             return Ok(omitted);
         }
-        let target = with_partitions(session, &backup.target, database).await?;
+        let target = with_partitions(session, target, database).await?;
         let target = TargetIndex::of(&target);
         for candidate in candidates(session, database, &patterns, has_patterns).await? {
             let table = format!("{}.{}", candidate.schema, candidate.name);
@@ -137,7 +151,7 @@ impl OmittedObjects {
     pub(crate) async fn add(
         &mut self,
         session: &Session,
-        backup: &LoggedBackup,
+        target: &Target,
         database: &str,
         unread: Vec<UnreadRelation>,
     ) -> Result<(), Fault> {
@@ -155,7 +169,7 @@ impl OmittedObjects {
             self.findings.push(finding(database, &layout, fault));
             self.names.push((layout.schema, layout.name));
         }
-        let target = with_partitions(session, &backup.target, database).await?;
+        let target = with_partitions(session, target, database).await?;
         let target = TargetIndex::of(&target);
         self.add_descendants(session, &target, database).await?;
         self.complete(session).await
@@ -211,6 +225,18 @@ impl OmittedObjects {
 
     pub(crate) fn has(&self, relation: Oid) -> bool {
         self.relations.contains(&relation)
+    }
+
+    /// Whether a sequence is backed up: by its own name, or for one of the covered `tables`.
+    pub(super) fn covers_sequence(
+        &self,
+        target: &TargetIndex<'_>,
+        database: &str,
+        tables: &BTreeSet<String>,
+        sequence: &SequenceFacts,
+    ) -> bool {
+        covers(target, database, &sequence.display_name()) && !self.has(sequence.oid())
+            || sequence.serves(|table| tables.contains(table))
     }
 
     /// Returns the keys of the relations that match an exclusion.

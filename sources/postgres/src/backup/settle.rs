@@ -11,14 +11,13 @@ mod collected_log;
 mod final_snapshot;
 pub mod fixup;
 mod hidden_objects;
-mod late_ddl;
+
 mod objects;
 mod schema;
 mod small_tables;
 mod unreadable;
 mod whole_tables;
 mod window;
-mod yielding_dump;
 
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
 use holdfast_types::{ErrorCode, Fault, Relation, TargetIndex};
@@ -47,7 +46,7 @@ use attempt::settle_once;
 use changes::{ChangeCollector, WindowChanges};
 use collected_log::Reach;
 use final_snapshot::DatabaseSnapshot;
-pub(crate) use final_snapshot::clock;
+
 use small_tables::SmallRelation;
 use window::Window;
 
@@ -299,7 +298,7 @@ impl SettleContext<'_> {
 
     /// Determines the currently omitted objects.
     async fn find_omitted(&self) -> Result<OmittedObjects, Fault> {
-        OmittedObjects::find(&self.session, self.backup, &self.plan.name).await
+        OmittedObjects::of_backup(&self.session, self.backup, &self.plan.name).await
     }
 
     /// Reads most of the window before the final snapshot is taken, so that the snapshot is held

@@ -23,7 +23,7 @@ use crate::schema::expressions::{Expression, join_paths};
 use crate::schema::globals::DatabaseFacts;
 use crate::schema::{PG_CLASS, application_path};
 use crate::server::layout::{DefinitionReason, Handling, Layout, Oid, WalPosition};
-pub(crate) use json::{from_json, to_json};
+pub(crate) use json::{field, from_json, to_json};
 
 /// The newest version, in which relations may share objects.
 pub const VERSION: u32 = 2;
@@ -301,7 +301,7 @@ impl DatabaseCatalog {
     pub(crate) fn find(files: &[Bytes], database: Oid) -> Result<Option<Self>, Fault> {
         for bytes in files {
             check_version(bytes)?;
-            if json::field::<Oid>(bytes, "database")? == database {
+            if field::<Oid>(bytes, "database")? == database {
                 return from_json(bytes).map(Some);
             }
         }
@@ -503,7 +503,7 @@ pub fn end_after(position: Position) -> Result<WalPosition, Fault> {
 
 /// Checks that this build can read a catalog file.
 fn check_version(bytes: &[u8]) -> Result<(), Fault> {
-    let version: u32 = json::field(bytes, "version")?;
+    let version: u32 = field(bytes, "version")?;
     if version <= VERSION {
         return Ok(());
     }

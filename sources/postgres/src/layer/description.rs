@@ -75,6 +75,27 @@ pub(crate) struct Details {
     /// The tables that were dropped during the segment, if the follower has seen them change.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) dropped: BTreeMap<Oid, DroppedTable>,
+    #[serde(default, skip_serializing_if = "PartitionState::is_unwatched")]
+    pub(crate) partitions: PartitionState,
+}
+
+/// Whether any table gained or lost a partition since the previous round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum PartitionState {
+    /// The follower has just connected, or is of an earlier release.
+    #[default]
+    Unwatched,
+    /// None did.
+    Steady,
+    /// One may have.
+    Unsteady,
+}
+
+impl PartitionState {
+    fn is_unwatched(&self) -> bool {
+        *self == Self::Unwatched
+    }
 }
 
 /// A table as the previous description had it.

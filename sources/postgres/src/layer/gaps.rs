@@ -250,6 +250,7 @@ pub(crate) struct GapReport {
     /// The names of the objects, each with the reason.
     pub(crate) objects: Vec<(String, String)>,
     pub(crate) needs_layer: bool,
+    pub(crate) lacks_database: bool,
 }
 
 impl GapReport {
@@ -284,8 +285,11 @@ impl GapReport {
         let mut add = |is_lasting, name: &str, reason: &str| {
             all.push((is_lasting, name.to_owned(), reason.to_owned()));
         };
+        let mut lacks_database = false;
         if *target == Target::Source {
             for name in new_databases(catalog, &base.databases, &base.missing, now)? {
+                lacks_database = true;
+
                 add(false, &format!("database {name}"), NEW);
             }
             if base.globals != now.globals {
@@ -298,6 +302,7 @@ impl GapReport {
         all.sort_by_key(|(is_lasting, ..)| *is_lasting);
         Ok(Self {
             needs_layer: all.first().is_some_and(|(is_lasting, ..)| !is_lasting),
+            lacks_database,
             objects: (all.into_iter())
                 .map(|(_, name, reason)| (name, reason))
                 .collect(),

@@ -25,7 +25,7 @@ use crate::log::changes::wait_until_flushed;
 use crate::log::snapshot::log_end;
 use crate::server::identifier::Spelling;
 use crate::server::layout::{FileNode, Layout, WalPosition};
-use crate::server::search_path::{AS_PLANNED, HAS_EXPRESSIONS, widen_path};
+use crate::server::search_path::{AS_PLANNED, HAS_EXPRESSIONS, set_path, widen_path};
 use crate::server::session::{CopyOut, Session, name_holders};
 use crate::server::tuple::take;
 
@@ -49,7 +49,7 @@ impl PageRange {
         end: None,
     };
 
-    fn condition(self) -> String {
+    pub(crate) fn condition(self) -> String {
         let mut condition = format!("ctid >= '({},0)'::pg_catalog.tid", self.start);
         if let Some(end) = self.end {
             // Writing to a string cannot fail.
@@ -338,6 +338,61 @@ pub(crate) async fn holds_lock(session: &Session, layout: &Layout) -> Result<boo
         )
         .await?;
     Ok(row.get(0))
+}
+
+/// Checks that a relation that this transaction has read or locked is still the one in its
+/// snapshot. `TRUNCATE` and most forms of `ALTER TABLE` also remove rows from older snapshots, and
+/// the name may now refer to another relation. While the lock is held, the result is valid from the
+/// time it was granted to the end of the transaction.
+///
+/// # Errors
+/// [`ErrorCode::HistoryGone`] if the relation differs, or a server error.
+pub async fn check_file_node(session: &Session, layout: &Layout) -> Result<(), Fault> {
+    let query = format!(
+        "SELECT relfilenode = pg_catalog.pg_relation_filenode(oid) FROM pg_catalog.pg_class WHERE oid = {}",
+        layout.oid
+    );
+    let answer = session.query(&query, &[]).await?;
+    let is_same = answer.first().and_then(|row| row.get::<_, Option<bool>>(0));
+    if is_same == Some(true) && holds_lock(session, layout).await? {
+        return Ok(());
+    }
+    Err(moved(layout))
+}
+
+/// Locks a relation against operations that remove rows from a snapshot or rename columns, checks
+/// that none has occurred, and sets the search path for querying it.
+pub(crate) async fn lock_unchanged(session: &Session, layout: &Layout) -> Result<(), Fault> {
+    let name = session.spelling().qualified(&layout.schema, &layout.name);
+    let locked = session
+        .execute(&format!(
+            "LOCK TABLE ONLY {name} IN ACCESS SHARE MODE; {}",
+            session.wait_briefly()
+        ))
+        .await;
+    match locked {
+        Err(fault) if fault.code == ErrorCode::NotFound => Err(moved(layout)),
+        Err(fault) => Err(fault.context(layout.display_name())),
+        Ok(()) => {
+            check_file_node(session, layout).await?;
+            if !has_columns(session, layout).await? {
+                return Err(moved(layout));
+            }
+            set_path(session, layout.oid).await
+        }
+    }
+}
+
+/// Returns the error for a relation whose rows a snapshot no longer sees.
+pub(crate) fn moved(layout: &Layout) -> Fault {
+    Fault::new(
+        ErrorCode::HistoryGone,
+        format!(
+            "{} was truncated, altered or dropped after its snapshot was taken",
+            layout.display_name()
+        ),
+    )
+    .hint("it is read again under a newer snapshot")
 }
 
 /// Builds the statement that reads a range or the whole relation. It avoids a query where possible,

@@ -11,7 +11,7 @@
 
 use futures::try_join;
 use holdfast_env::Env;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Timestamp};
 use std::time::Duration;
 
 use crate::log::hold::{HoldWait, create_slot};
@@ -227,6 +227,24 @@ pub async fn log_end(session: &Session) -> Result<WalPosition, Fault> {
         )
         .await?;
     parse_lsn(row.get(0))
+}
+
+/// Returns the low 32 bits of the oldest transaction id that the snapshot may not show.
+pub(crate) async fn oldest_running(session: &Session) -> Result<u32, Fault> {
+    const OLDEST: &str = "SELECT pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.text::pg_catalog.int8 & 4294967295";
+    let row = session.query_one(OLDEST, &[]).await?;
+    Ok(u32::try_from(row.get::<_, i64>(0)).unwrap_or_default())
+}
+
+/// Reads the server's clock. An exact snapshot waits for all current writers, so one that is
+/// requested afterwards sees everything committed until this time.
+pub(crate) async fn clock(session: &Session) -> Result<Timestamp, Fault> {
+    const CLOCK: &str =
+        "SELECT (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000)::pg_catalog.int8";
+    let row = session.query_one(CLOCK, &[]).await?;
+    Ok(Timestamp::from_micros(
+        u64::try_from(row.get::<_, i64>(0)).unwrap_or_default(),
+    ))
 }
 
 /// Parses an LSN that the server returned.

@@ -14,7 +14,7 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, KeyRange, RowSum};
 use std::collections::BTreeSet;
 
-use self::comparison::compare;
+use self::comparison::{compare, compare_with_point};
 use self::related_objects::RelatedObjects;
 use super::load::absent_tables::{absent, is_of_extension, is_present};
 use super::load::postponed_rows;
@@ -305,13 +305,20 @@ impl Restorer {
             let sum: RowSum = from_json(note.as_bytes())?;
             sums.entry(oid).or_default().merge(&sum);
         }
+        let reporter = RestoreReporter::of(restore, &database.name);
         let mut total = RowSum::default();
         for relation in relations() {
             let loaded = sums.get(&relation.layout.oid).copied().unwrap_or_default();
             compare(database, relation, &loaded)?;
+            match compare_with_point(database, relation, &loaded) {
+                // Outside a test, one table does not stop the others.
+                Err(fault) if restore.job_options.scratch.is_none() => {
+                    reporter.problem(&fault.message, fault.hint.as_deref())?;
+                }
+                compared => compared?,
+            }
             total.merge(&loaded);
         }
-        let reporter = RestoreReporter::of(restore, &database.name);
         let differing = postponed_rows::report(database, destination, session, &reporter).await?;
         total.rows.0 = total.rows.0.saturating_sub(differing.missing_rows);
         if !is_compared && !restore.options.schema_only {

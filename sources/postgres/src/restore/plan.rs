@@ -121,6 +121,13 @@ impl Restorer {
             plan.globals = statements;
             plan.add(None, findings);
         }
+        for selected in &selection.databases {
+            plan.add(Some(&selected.name), selected.findings.clone());
+            plan.add(
+                None,
+                selected.new_databases.iter().map(|name| new_database(name)),
+            );
+        }
         if restore.job_options.globals == Scope::Only {
             return Ok(plan);
         }
@@ -230,6 +237,11 @@ impl Restorer {
 /// Returns a database's name as it appears in findings.
 fn object(selected: &SelectedDatabase) -> String {
     format!("database {}", selected.name.escape_debug())
+}
+
+fn new_database(name: &str) -> Finding {
+    let object = format!("database {}", name.escape_debug());
+    Finding::missing(object, "it was created after the last backup")
 }
 
 /// Returns a finding for each object whose new name collides with another in the same restore.
@@ -399,7 +411,10 @@ async fn globals(
         && restore.target == Target::Source
         && !restore.into_existing
         && restore.job_options.scratch.is_none();
-    let Some(database) = selection.databases.first().filter(|_| is_wanted) else {
+    // The databases may have different times, and the latest one needs the most roles.
+    let databases = selection.databases.iter().rev();
+    let latest = databases.max_by_key(|database| database.point().map(|point| point.time));
+    let Some(database) = latest.filter(|_| is_wanted) else {
         return Ok(None);
     };
     let newest = database.newest()?;

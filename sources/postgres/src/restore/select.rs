@@ -2,10 +2,13 @@
 //! for each relation, its base objects and the layers whose changes apply.
 
 mod choice;
+mod earlier_state;
 mod end_times;
 mod instant;
 mod log;
 mod log_gaps;
+mod logged_state;
+pub(crate) mod point;
 pub(crate) mod relation_changes;
 pub(crate) mod sequence_values;
 pub(crate) mod short_lived_partitions;
@@ -21,13 +24,15 @@ use tokio::sync::OnceCell;
 use self::choice::choose;
 use self::end_times::note_end_times;
 use self::instant::{InstantPosition, trim_to};
-use self::log::{LogRestore, LoggedState};
+use self::log::LogRestore;
+use self::logged_state::{LogEnd, LoggedState};
+use self::point::RestoredPoint;
 use self::skipped_objects::SkippedObjects;
 use self::unknown_objects::UnknownObjects;
 use crate::layer::catalog::RelationEntry;
 use crate::layer::lineage::{Lineage, read_all};
 use crate::layer::scratch_dirs::ScratchDirs;
-use crate::restore::{StagedTable, TableRestore};
+use crate::restore::{Finding, StagedTable, TableRestore};
 use crate::server::layout::{Layout, Oid, WalPosition};
 
 pub(crate) use crate::layer::lineage::{Base, BaseObject, LayerCatalog, broken};
@@ -50,6 +55,16 @@ pub(crate) enum TargetDatabase {
     Existing(Vec<StagedTable>),
 }
 
+impl TargetDatabase {
+    /// Returns the tables to restore, or `None` for the whole database.
+    fn tables(&self) -> Option<BTreeSet<Oid>> {
+        match self {
+            Self::New(tables) => tables.clone(),
+            Self::Existing(tables) => Some(tables.iter().map(|table| table.oid).collect()),
+        }
+    }
+}
+
 /// One selected database.
 #[derive(Debug)]
 pub(crate) struct SelectedDatabase {
@@ -61,6 +76,11 @@ pub(crate) struct SelectedDatabase {
     pub(crate) upto: Option<WalPosition>,
     /// The changes of the last layer, if that stands for the collected log.
     pub(crate) log: Option<LoggedState>,
+    /// What the user is told about the state that the collected log gives.
+    pub(crate) findings: Vec<Finding>,
+    /// The source's databases that existed at the restore point, and that no layer has. Only the
+    /// first database lists them.
+    pub(crate) new_databases: Vec<String>,
     /// The database's name on the target.
     pub(crate) name: String,
     pub(crate) into: TargetDatabase,
@@ -102,33 +122,43 @@ impl SelectedDatabase {
 
     /// Returns the tables to restore, or `None` for the whole database.
     pub(crate) fn chosen(&self) -> Option<BTreeSet<Oid>> {
-        match &self.into {
-            TargetDatabase::New(tables) => tables.clone(),
-            TargetDatabase::Existing(tables) => {
-                Some(tables.iter().map(|table| table.oid).collect())
-            }
+        self.into.tables()
+    }
+
+    /// Returns the complete point that is restored, if any.
+    pub(crate) fn point(&self) -> Option<&RestoredPoint> {
+        match &self.log.as_ref()?.end {
+            LogEnd::Point(point) => Some(point),
+            LogEnd::Segment(_) => None,
         }
+    }
+
+    /// Whether a relation has rows that only a complete point has. They are loaded like changes.
+    pub(crate) fn has_scanned_rows(&self, relation: &SelectedRelation) -> bool {
+        (self.point()).is_some_and(|point| point.has_scanned_rows(relation.layout.oid))
     }
 
     /// Whether any layer may have changes for this relation.
     pub(crate) fn has_changes(&self, relation: &SelectedRelation) -> bool {
-        relation.changes.iter().any(|place| {
-            let layer = self.layers.get(*place);
-            let Some((layer, entry)) = layer.and_then(|layer| {
-                let entry = layer.relation(relation.layout.oid)?;
-                Some((layer, entry))
-            }) else {
-                return false;
-            };
-            let has_objects = match self.history_of(*place) {
-                Some(_) => self.log.is_some() || !layer.catalog.versions.is_empty(),
-                None => !layer.catalog.rows.is_empty(),
-            };
-            // A row with versions in the window also has a final version, possibly a deletion,
-            // unless a truncation removed it.
-            let has_rows = entry.changes.is_none_or(|it| it.rows > 0) || entry.truncated.is_some();
-            has_objects && has_rows
-        })
+        self.has_scanned_rows(relation)
+            || relation.changes.iter().any(|place| {
+                let layer = self.layers.get(*place);
+                let Some((layer, entry)) = layer.and_then(|layer| {
+                    let entry = layer.relation(relation.layout.oid)?;
+                    Some((layer, entry))
+                }) else {
+                    return false;
+                };
+                let has_objects = match self.history_of(*place) {
+                    Some(_) => self.log.is_some() || !layer.catalog.versions.is_empty(),
+                    None => !layer.catalog.rows.is_empty(),
+                };
+                // A row with versions in the window also has a final version, possibly a deletion,
+                // unless a truncation removed it.
+                let has_rows =
+                    entry.changes.is_none_or(|it| it.rows > 0) || entry.truncated.is_some();
+                has_objects && has_rows
+            })
     }
 
     /// Returns the restore point if it lies inside the layer at `place`.
@@ -238,6 +268,8 @@ impl Selection {
                 layers,
                 upto: None,
                 log: None,
+                findings: Vec::new(),
+                new_databases: Vec::new(),
                 name,
                 into,
                 relations: Vec::new(),

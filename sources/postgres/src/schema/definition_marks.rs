@@ -75,10 +75,15 @@ pub struct DefinitionMark(
 );
 
 impl DefinitionMark {
+    /// Whether a relation or one of its indexes got a new file since `then`.
+    pub(crate) fn has_new_file(self, then: Self) -> bool {
+        self.2 != then.2
+    }
+
     /// Whether the definition was unchanged throughout. `TRUNCATE`, `REFRESH` and `REINDEX` also
     /// write `pg_class` rows, but change only the file.
     fn is_same(self, then: Self) -> bool {
-        self.0 == then.0 && (self.1 == then.1 || self.2 != then.2)
+        self.0 == then.0 && (self.1 == then.1 || self.has_new_file(then))
     }
 }
 
@@ -94,13 +99,6 @@ impl DefinitionState {
         };
         let keys = keys.filter(|key| self.backs_up(key) || then.backs_up(key));
         keys.filter(is_changed).cloned().collect()
-    }
-
-    /// Whether a relation or one of its indexes got a new file since `then`. That hides a change to
-    /// its row in `pg_class` that was undone.
-    pub(crate) fn has_new_file(&self, then: &Self, key: &ObjectKey) -> bool {
-        let marks = self.objects.get(key).zip(then.objects.get(key));
-        marks.is_some_and(|(now, then)| now.2 != then.2)
     }
 
     fn backs_up(&self, key: &ObjectKey) -> bool {

@@ -14,6 +14,9 @@ use std::fmt;
 /// The number of large object pages per server block.
 const PAGES_PER_BLOCK: u64 = 4;
 
+/// The number of large objects that one stored description lists.
+pub(crate) const LISTED_AT_ONCE: u32 = 10_000;
+
 /// The chunk size in bytes, if pages cannot be read directly.
 const CHUNK: i32 = 256 * 1024;
 
@@ -147,7 +150,7 @@ pub async fn read_pages(
 }
 
 /// Returns a page's byte offset in its large object, given the server's block size.
-fn offset(page: i32, block: u64) -> u64 {
+pub(crate) fn offset(page: i32, block: u64) -> u64 {
     u64::try_from(page).unwrap_or_default() * (block / PAGES_PER_BLOCK)
 }
 

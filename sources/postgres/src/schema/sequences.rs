@@ -5,7 +5,7 @@ use crate::server::identifier::{literal, qualified, quote};
 use crate::server::layout::Oid;
 use crate::server::session::Session;
 use crate::server::text_row::{query_rows, run};
-use holdfast_types::Fault;
+use holdfast_types::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
 
 /// The number of sequences read or set per statement.
@@ -153,7 +153,44 @@ pub async fn capture(
 ) -> Result<Vec<SequenceValue>, Fault> {
     let all = list(session).await?.into_iter();
     let chosen = all.filter(|facts| !facts.is_elsewhere && is_chosen(facts));
-    let (known, unknown): (Vec<_>, Vec<_>) = chosen.partition(|facts| facts.schema && facts.select);
+    read_values(session, chosen.collect()).await
+}
+
+/// Reads sequences just after the session's snapshot. `unlock` releases their locks.
+///
+/// # Errors
+/// `HistoryGone` if one was restarted since the snapshot, or any server error.
+pub(crate) async fn read_briefly(
+    session: &Session,
+    sequences: &[SequenceFacts],
+    unlock: &str,
+) -> Result<Vec<SequenceValue>, Fault> {
+    const RESTARTED: &str = "SELECT FROM pg_catalog.pg_class
+        WHERE oid = ANY ($1) AND relfilenode <> pg_catalog.pg_relation_filenode(oid)";
+    let mut values = Vec::new();
+    for batch in sequences.chunks(BATCH) {
+        values.extend(read_values(session, batch.to_vec()).await?);
+        let oids = Vec::from_iter(batch.iter().map(|facts| facts.oid().0));
+        if !session.query(RESTARTED, &[&oids]).await?.is_empty() {
+            return Err(changed_after_snapshot());
+        }
+        session.execute(unlock).await?;
+    }
+    Ok(values)
+}
+
+fn changed_after_snapshot() -> Fault {
+    let message = "a sequence was restarted or renamed after the snapshot was taken";
+    Fault::new(ErrorCode::HistoryGone, message)
+}
+
+async fn read_values(
+    session: &Session,
+    sequences: Vec<SequenceFacts>,
+) -> Result<Vec<SequenceValue>, Fault> {
+    let is_readable = |facts: &SequenceFacts| facts.schema && facts.select;
+    let (known, unknown): (Vec<_>, Vec<_>) = sequences.into_iter().partition(is_readable);
+
     let mut list: Vec<SequenceValue> = known.into_iter().map(|facts| facts.value).collect();
     for batch in list.chunks_mut(BATCH) {
         if session.attempt(read(session, batch)).await?.is_ok() {
@@ -182,13 +219,16 @@ async fn read(session: &Session, sequences: &mut [SequenceValue]) -> Result<(), 
         .enumerate()
         .map(|(number, sequence)| {
             format!(
-                "SELECT {number}, last_value, is_called FROM {}",
+                "SELECT {number}, last_value, is_called, tableoid FROM {}",
                 qualified(&sequence.schema, &sequence.name)
             )
         })
         .collect();
     for row in query_rows(session, "cannot read sequences", &sql.join(" UNION ALL ")).await? {
         if let Some(sequence) = sequences.get_mut(row.number::<usize>(0)?) {
+            if row.oid(3)? != sequence.oid {
+                return Err(changed_after_snapshot());
+            }
             sequence.last_value = row.number(1)?;
             sequence.is_called = row.flag(2);
         }

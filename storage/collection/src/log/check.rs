@@ -2,11 +2,11 @@
 
 use futures::TryStreamExt;
 use holdfast_format::{Chain, Manifest};
-use holdfast_types::{ByteCount, ErrorCode, Fault, ObjectRef, SegmentId};
+use holdfast_types::{ByteCount, ErrorCode, Fault, SegmentId};
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
-use super::{DatabaseLog, directory, is_log_object};
+use super::{DatabaseLog, directory, has_member_data};
 use crate::deadline::within;
 use crate::residency::{Amount, ResidencyReport};
 use crate::store::{CollectionStore, LIST_DEADLINE};
@@ -109,10 +109,9 @@ impl HourCheck {
         let Some(segment) = count(report, &at, read)? else {
             return Ok(());
         };
-        let named: Vec<ObjectRef> = [vec![segment.description], segment.parts].concat();
-        for object in named {
+        for object in segment.objects() {
             if self.checked.insert(object.name.clone()) {
-                let read = self.log.data(&object).await;
+                let read = self.log.data(object).await;
                 count(report, &self.log.data_key(&object.name), read)?;
                 report.bytes += object.length;
             }
@@ -186,7 +185,7 @@ impl CollectionStore {
                 within(LIST_DEADLINE, "listing", &root, listed.try_next()).await?
             {
                 let at = &meta.location;
-                if !is_log_object(at) {
+                if !has_member_data(at) {
                     continue;
                 }
                 let owner = member_at(&root, at).and_then(|index| homes.get(index));

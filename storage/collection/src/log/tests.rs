@@ -44,6 +44,8 @@ async fn put(log: &DatabaseLog, start: u64, end: u64, until: u64) -> Segment {
         description: description.expect("a description"),
         details: Bytes::new(),
         gaps: SegmentGaps::default(),
+        points: None,
+
         parts: Vec::new(),
         tail: Bytes::from_static(b"changes"),
     };

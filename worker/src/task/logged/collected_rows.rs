@@ -81,6 +81,7 @@ impl<'a> CollectedRows<'a> {
             layer: newest.manifest.path.clone(),
             member: plan.index,
             last: BTreeMap::from([(*database, *last)]),
+            points: BTreeMap::new(),
             gate: context.shared.gate.clone(),
             activity: context.activity.clone(),
         };

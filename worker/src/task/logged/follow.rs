@@ -5,8 +5,12 @@
 //! others. The loops share the task's reporter. The task watches the collection for new layers,
 //! which decide the databases to follow.
 
+mod data_writer;
 mod database;
 mod gap_times;
+mod point_budget;
+mod points;
+
 mod segment_writer;
 mod upload_queue;
 mod uploader;
@@ -18,8 +22,8 @@ use holdfast_collection::CollectionStore;
 use holdfast_proto::LeaseReportBody;
 use holdfast_source::{LoggedSource, Source};
 use holdfast_types::{
-    BackupSpec, DatabaseName, Fault, Hlc, HoldId, HoldUse, LayerPath, LogReport, MemberName,
-    Millis, Relation, RelationId, Timestamp,
+    BackupSpec, DEFAULT_POINT_BUDGET, DatabaseName, Fault, Hlc, HoldId, HoldUse, LayerPath,
+    LogReport, MemberName, Millis, Relation, RelationId, Timestamp,
 };
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +33,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
+use self::point_budget::PointBudget;
 use super::layer_reader::JobLayerReader;
 use crate::bounds::MANIFEST_DEADLINE;
 use crate::task::context::TaskContext;
@@ -40,6 +45,9 @@ use crate::task::stage::StageHandle;
 /// A longer recovery point is treated like this one. An incremental waits for the follower while
 /// it holds its snapshot, and the member expects a reply now and then.
 const LONGEST_PERIOD: Millis = Millis(60_000);
+
+/// The longest time between two looks for a request for a complete point.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The chain's newest layer, as far as it concerns one member.
 struct BaseLayer {
@@ -70,8 +78,13 @@ struct MemberFollower<'a> {
     hold: HoldId,
     source: FollowedSource,
     store: CollectionStore,
+    recovery_point: Millis,
     /// The recovery point, at most [`LONGEST_PERIOD`].
     period: Duration,
+    budget: Mutex<PointBudget>,
+    /// The number of the last request for a complete point.
+    requests: watch::Sender<u64>,
+
     /// A task has only one report in flight.
     reporter: tokio::sync::Mutex<StageHandle<Reporter>>,
     /// The number of the lease's next object.
@@ -94,6 +107,10 @@ pub(in crate::task) async fn run(
         return Err(Fault::internal(message).into());
     };
     let name = &context.member(member)?.name;
+    let percent = spec
+        .job_options
+        .point_budget
+        .unwrap_or(DEFAULT_POINT_BUDGET);
     let follower = MemberFollower {
         context,
         spec,
@@ -104,7 +121,11 @@ pub(in crate::task) async fn run(
             FollowedSource::Versions(context.source(spec.kind, member)?)
         },
         store: context.collection_for(member).await?,
+        recovery_point: period,
         period: period.min(LONGEST_PERIOD).into(),
+        budget: Mutex::new(PointBudget::new(percent)),
+        requests: watch::Sender::new(0),
+
         reporter: tokio::sync::Mutex::new(context.reporter()),
         sequence: Arc::default(),
         failing: Mutex::default(),
@@ -141,12 +162,12 @@ pub(in crate::task) async fn run(
 }
 
 impl MemberFollower<'_> {
-    /// Passes each new layer of the chain to the loops. Returns only when the task must end.
+    /// Passes each new layer and request for a point to the loops. Returns only when the task must end.
     async fn watch_layers(&self, name: &MemberName, sender: watch::Sender<Arc<BaseLayer>>) -> Halt {
         loop {
             let known = sender.borrow().end;
             let looking = async {
-                self.pause(self.period / 2).await?;
+                self.watch_requests(self.period / 2).await?;
                 self.layer_after(name, Some(known)).await
             };
             match looking.await {
@@ -159,6 +180,27 @@ impl MemberFollower<'_> {
                 Err(halt) => return halt,
             }
         }
+    }
+
+    /// Pauses, and looks for requests meanwhile if any database makes points.
+    async fn watch_requests(&self, mut left: Duration) -> Result<(), Halt> {
+        while !self.requests.is_closed() && !left.is_zero() {
+            let pause = left.min(REQUEST_INTERVAL);
+            self.pause(pause).await?;
+            self.look_for_request().await?;
+            left -= pause;
+        }
+        self.pause(left).await
+    }
+
+    async fn look_for_request(&self) -> Result<(), Halt> {
+        let listing = self.store.last_point_request(&self.spec.path.full);
+        let last = (self
+            .context
+            .read("following the log", MANIFEST_DEADLINE, listing))
+        .await?;
+        (self.requests).send_if_modified(|known| std::mem::replace(known, last) != last);
+        Ok(())
     }
 
     /// Returns the chain's newest layer, if it ends after `known`.

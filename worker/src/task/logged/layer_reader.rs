@@ -7,11 +7,12 @@ use futures::{StreamExt, TryStreamExt};
 use holdfast_collection::CollectionStore;
 use holdfast_format::{GroupValues, TupleRows};
 use holdfast_source::{
-    LayerReader, LogReader, LoggedBackup, LoggedRestore, Notes, Row, RowBatch, TupleBlock,
+    LayerReader, LogReader, LoggedBackup, LoggedRestore, Notes, POINT_LAYER, Row, RowBatch,
+    TupleBlock,
 };
 use holdfast_types::{
     BackupSpec, ByteCount, DatabaseName, Fault, HoldUse, JobId, JobOptions, KeyRange, LayerPath,
-    MemberName, ObjectRef, Position, RelationId, RestoreSpec, Timestamp,
+    MemberName, ObjectRef, Position, RelationId, RestoreSpec, SegmentId, Timestamp,
 };
 use std::sync::Arc;
 
@@ -58,19 +59,28 @@ impl JobLayerReader {
     }
 
     /// Returns a reader for the member's collected log.
-    fn member_log(&self) -> Option<Arc<dyn LogReader>> {
+    fn member_log(&self) -> Option<MemberLog> {
         let newest = self.layers.layers.len().checked_sub(1)?;
         let member = self.layers.layer_member(newest, &self.member).ok()?.member;
-        let segments = (self.layers.log_point.iter()).flat_map(|point| &point.segments);
-        let own = segments.filter(|(name, ..)| *name == self.member);
-        Some(Arc::new(MemberLog {
+        let own = |segments: Option<&Vec<(MemberName, RelationId, SegmentId)>>| {
+            let segments = segments.into_iter().flatten();
+            let own = segments.filter(|(name, ..)| *name == self.member);
+            own.map(|(_, database, id)| (*database, *id)).collect()
+        };
+        Some(MemberLog {
             store: self.layers.store.clone(),
             layer: self.path(newest),
             member,
-            last: own.map(|(_, database, id)| (*database, *id)).collect(),
+            last: own(self.layers.log_point.as_ref().map(|point| &point.segments)),
+            points: own(self
+                .layers
+                .fallback
+                .as_ref()
+                .map(|fallback| &fallback.points)),
+
             gate: self.gate.clone(),
             activity: self.activity.clone(),
-        }))
+        })
     }
 
     fn path(&self, layer: usize) -> LayerPath {
@@ -173,11 +183,14 @@ impl LayerReader for JobLayerReader {
 
     fn log(&self) -> Option<Arc<dyn LogReader>> {
         self.layers.log_point.as_ref()?;
-        self.member_log()
+        Some(Arc::new(self.member_log()?))
     }
 
     async fn blob(&self, layer: usize, name: &str) -> Result<Bytes, Fault> {
         self.gate.check()?;
+        if let Some(log) = (layer == POINT_LAYER).then(|| self.member_log()).flatten() {
+            return log.point_object(name).await;
+        }
         let (store, path, object) = self.locate(layer, name).await?;
         store.read_catalog(&path, &object).await
     }
@@ -269,6 +282,7 @@ pub(super) async fn backup_of(
             let parent = context.read(doing, MANIFEST_DEADLINE, reading).await?;
             let log = layer_reader.member_log();
             let log = log.filter(|_| spec.job_options.uses_log);
+            let log = log.map(|log| Arc::new(log) as Arc<dyn LogReader>);
             let parent_layer: Arc<dyn LayerReader> = Arc::new(layer_reader);
             (parent, Some(parent_layer), log)
         }

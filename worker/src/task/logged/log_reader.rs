@@ -6,10 +6,11 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_collection::{CollectionStore, DatabaseLog};
 use holdfast_source::LogReader;
-use holdfast_types::{Fault, LayerPath, RelationId, SegmentId};
+use holdfast_types::{CompletePoint, Fault, LayerPath, RelationId, SegmentId};
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::point_objects::decode_name;
 use crate::agent::Gate;
 use crate::task::activity::Activity;
 
@@ -25,6 +26,8 @@ pub(super) struct MemberLog {
     pub(super) member: u16,
     /// In a restore, the segment of each database that contains the restore point.
     pub(super) last: BTreeMap<RelationId, SegmentId>,
+    /// In a restore, the segment of each database that names the complete point it may use.
+    pub(super) points: BTreeMap<RelationId, SegmentId>,
     pub(super) gate: Gate,
     pub(super) activity: Activity,
 }
@@ -41,6 +44,13 @@ impl MemberLog {
     async fn open(&self, database: RelationId) -> Result<DatabaseLog, Fault> {
         self.gate.check()?;
         self.store.log(&self.layer, self.member, database).await
+    }
+
+    pub(super) async fn point_object(&self, name: &str) -> Result<Bytes, Fault> {
+        let (database, object) = decode_name(name)?;
+        let bytes = self.open(database).await?.data(&object).await?;
+        self.activity.read(bytes.len() as u64);
+        Ok(bytes)
     }
 
     /// Reads a segment, and returns the stream of its changes.
@@ -69,15 +79,39 @@ impl LogReader for MemberLog {
         timeline: u32,
         start: u64,
     ) -> Result<Vec<SegmentId>, Fault> {
-        let last = self.last_segment(database);
-        let log = self.open(database).await?.on_timeline(timeline);
-        let mut run = log.run_from(start, last.map(|last| last.until)).await?;
-        if let Some(last) = last {
-            // Quiet segments share their end.
-            let is_earlier = |id: &SegmentId| (id.end, id.until) < (last.end, last.until);
-            run.truncate(run.partition_point(is_earlier) + 1);
+        if let Some(last) = self.last_segment(database) {
+            let last = SegmentId { timeline, ..last };
+            return self.segments_to(database, start, last).await;
         }
+        let log = self.open(database).await?.on_timeline(timeline);
+        log.run_from(start, None).await
+    }
+
+    async fn segments_to(
+        &self,
+        database: RelationId,
+        start: u64,
+        last: SegmentId,
+    ) -> Result<Vec<SegmentId>, Fault> {
+        let log = self.open(database).await?.on_timeline(last.timeline);
+        let mut run = log.run_from(start, Some(last.until)).await?;
+        // Quiet segments share their end.
+        let is_earlier = |id: &SegmentId| (id.end, id.until) < (last.end, last.until);
+        run.truncate(run.partition_point(is_earlier) + 1);
         Ok(run)
+    }
+
+    fn point_segment(&self, database: RelationId) -> Option<SegmentId> {
+        self.points.get(&database).copied()
+    }
+
+    async fn point(
+        &self,
+        database: RelationId,
+        segment: SegmentId,
+    ) -> Result<Option<CompletePoint>, Fault> {
+        let segment = self.open(database).await?.segment(&segment).await?;
+        Ok(segment.points.and_then(|points| points.newest))
     }
 
     async fn segments_after(

@@ -3,8 +3,8 @@
 use super::{ParseResult, Parser};
 use crate::error::SqlError;
 use crate::syntax::ast::{
-    AlterBackup, Backup, BackupDetail, Compact, Expire, IntoClause, Restore, ShowBackup,
-    ShowBackups, Statement, TablePattern, Targets, Verify,
+    AlterBackup, Backup, BackupDetail, Compact, CreatePoint, Expire, IntoClause, Restore,
+    ShowBackup, ShowBackups, Statement, TablePattern, Targets, Verify,
 };
 use crate::syntax::expression::Str;
 use crate::syntax::options;
@@ -225,6 +225,23 @@ impl Parser<'_> {
             subdir,
             collection,
             layer,
+            options,
+        }))
+    }
+
+    pub(super) fn create_point(&mut self) -> ParseResult<Statement> {
+        let name = self.text("the name of a point")?;
+        let source = self.of_source()?;
+        let collection = if source.is_none() && self.word("IN") {
+            self.uris()?
+        } else {
+            Vec::new()
+        };
+        let options = self.with_options(&options::CREATE_POINT)?;
+        Ok(Statement::CreatePoint(CreatePoint {
+            name,
+            source,
+            collection,
             options,
         }))
     }

@@ -19,6 +19,7 @@ impl Parser<'_> {
         match () {
             () if self.word("BACKUPS") => self.show_backups(),
             () if self.word("BACKUP") => self.show_backup(),
+            () if self.phrase("POINTS", "IN")? => self.uris().map(Statement::ShowPoints),
             () if self.word("AUTOMATIC") => {
                 self.expect("JOBS")?;
                 Ok(show_jobs(ShowJobs {

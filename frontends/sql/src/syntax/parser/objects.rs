@@ -25,6 +25,7 @@ impl Parser<'_> {
             }
             () if self.word("SOURCE") => self.create_source(),
             () if self.word("TOKEN") => self.create_token(),
+            () if self.word("POINT") => self.create_point(),
             () if self.phrase("NOTIFICATION", "CHANNEL")? => self.create_channel(false),
             () if self.phrase("OR", "REPLACE NOTIFICATION CHANNEL")? => self.create_channel(true),
             () if self.word("USER") || self.word("ROLE") => {

@@ -262,6 +262,7 @@ fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
         statement,
         Statement::ShowBackups(_)
             | Statement::ShowBackup(_)
+            | Statement::ShowPoints(_)
             | Statement::ShowJobs(_)
             | Statement::ShowSchedules(_)
             | Statement::ShowRestoreTests(_)

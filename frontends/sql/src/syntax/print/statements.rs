@@ -97,6 +97,19 @@ impl Printer<'_, '_> {
                 }
                 self.options(&verify.options)
             }
+            Statement::CreatePoint(create) => {
+                self.with_text("CREATE POINT", &create.name)?;
+                self.source("OF SOURCE", create.source.as_ref())?;
+                if !create.collection.is_empty() {
+                    self.put(" IN ")?;
+                    self.uris(&create.collection)?;
+                }
+                self.options(&create.options)
+            }
+            Statement::ShowPoints(collection) => {
+                self.put("SHOW POINTS IN ")?;
+                self.uris(collection)
+            }
             Statement::Compact(compact) => {
                 self.with_text("COMPACT BACKUP FROM", &compact.subdir)?;
                 self.put(" IN ")?;

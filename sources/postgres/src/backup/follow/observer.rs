@@ -6,10 +6,12 @@ use holdfast_types::{Fault, Globals as Scope, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ReadEnd;
+use super::partition_watch::PartitionWatch;
 use crate::backup::stamps;
 use crate::layer::catalog::{DatabaseCatalog, to_json};
 use crate::layer::description::{
-    Description, Details, DroppedTable, RelationState, SchemaState, SequenceState, VERSION,
+    Description, Details, DroppedTable, PartitionState, RelationState, SchemaState, SequenceState,
+    VERSION,
 };
 use crate::log::hold::HoldNames;
 use crate::schema::MaterializedView;
@@ -75,6 +77,7 @@ pub(super) struct Observer {
     is_new: bool,
     /// The tables that have left the description in this round, as it had them.
     lost: BTreeMap<Oid, (DefinitionMark, RelationState)>,
+    partitions: PartitionWatch,
 }
 
 impl Observer {
@@ -97,6 +100,7 @@ impl Observer {
             restarted: BTreeSet::new(),
             is_new: true,
             lost: BTreeMap::new(),
+            partitions: PartitionWatch::default(),
         }
     }
 
@@ -170,13 +174,21 @@ impl Observer {
             .filter(|oid| known.get(*oid) != values.get(*oid))
             .map(|oid| (*oid, values.get(oid).copied()));
         let sequences: BTreeMap<_, _> = moved.collect();
-        let is_unchanged = !is_new && !has_restart && sequences == self.details.sequences;
+        let partitions = self
+            .partitions
+            .check(session, &self.description.schema)
+            .await?;
+        let is_unchanged = !is_new
+            && !has_restart
+            && sequences == self.details.sequences
+            && partitions != PartitionState::Unsteady;
         self.details = Details {
             snapshot: std::mem::take(&mut self.details.snapshot),
             visible_before: end.visible_before,
             is_behind: end.is_behind,
             sequences,
             dropped: dropped.collect(),
+            partitions,
         };
         Ok(Observation {
             description: self.encoded.clone(),

@@ -10,6 +10,9 @@ use crate::server::session::Session;
 /// about a minute per few GiB.
 const LARGE_BYTES: u64 = 1 << 30;
 
+/// The size of a heap whose scan takes about the default budget of complete points, in bytes.
+const SCANNED_BYTES: u64 = 128 << 20;
+
 pub(super) fn check_relation(session: &Session, facts: RelationFacts) -> RelationReport {
     let mut findings = Vec::new();
     let role = &session.info().user;
@@ -141,54 +144,63 @@ fn columns(facts: &RelationFacts, findings: &mut Vec<Finding>) {
 }
 
 fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
-    let layout = &facts.layout;
-    let table = qualified(&layout.schema, &layout.name);
     let price = match facts.total_bytes {
         LARGE_BYTES.. => Severity::Warning,
         _ => Severity::Note,
     };
-    let finding = |message: &str| {
-        Finding::new(
-            price,
-            layout.display_name(),
-            format!(
-                "{message}: every backup copies it whole ({} MiB), and history does not include its changes",
-                facts.total_bytes >> 20
-            ),
-        )
+    let (why, remedy) = explain_whole(facts, reason, role);
+    let rarer = match facts.heap_bytes {
+        SCANNED_BYTES.. => "; checking it makes complete points rarer",
+        _ => "",
     };
-    match reason {
-        WholeReason::NoKey => finding("it has no primary key")
-            .with_remedy(format!("ALTER TABLE {table} ADD PRIMARY KEY (…);")),
-        WholeReason::DeferrableKey => {
-            finding("its primary key is deferrable, so keys can be duplicated temporarily")
-                .with_remedy(format!(
-                    "ALTER TABLE {table} DROP CONSTRAINT …, ADD PRIMARY KEY (…) NOT DEFERRABLE;"
-                ))
-        }
-        WholeReason::IdentityFull => finding("its replica identity is FULL")
-            .with_remedy(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;")),
-        WholeReason::IdentityIndex => {
-            finding("its replica identity is an index other than the primary key")
-                .with_remedy(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;"))
-        }
-        WholeReason::IdentityNothing => finding("its replica identity is NOTHING")
-            .with_remedy(format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;")),
-        WholeReason::Unlogged => {
-            finding("it is unlogged").with_remedy(format!("ALTER TABLE {table} SET LOGGED;"))
-        }
-        WholeReason::ExtensionConfiguration => finding("it is an extension's configuration table"),
-        WholeReason::ColumnForm => finding(&format!(
-            "logical decoding and COPY use different formats for some columns ({})",
-            if facts.copy_only.is_empty() {
+    let message = format!(
+        "{why}: every backup copies it whole ({} MiB), and history does not include its changes{rarer}",
+        facts.total_bytes >> 20
+    );
+    Finding {
+        remedy,
+        ..Finding::new(price, facts.layout.display_name(), message)
+    }
+}
+
+/// Returns why the change log does not cover a table, and the statement that would cure that.
+pub(crate) fn explain_whole(
+    facts: &RelationFacts,
+    reason: WholeReason,
+    role: &str,
+) -> (String, Option<String>) {
+    let table = qualified(&facts.layout.schema, &facts.layout.name);
+    let alter = |action: &str| Some(format!("ALTER TABLE {table} {action};"));
+    let identity = alter("REPLICA IDENTITY DEFAULT");
+    let (why, remedy) = match reason {
+        WholeReason::NoKey => ("it has no primary key", alter("ADD PRIMARY KEY (…)")),
+        WholeReason::DeferrableKey => (
+            "its primary key is deferrable, so keys can be duplicated temporarily",
+            alter("DROP CONSTRAINT …, ADD PRIMARY KEY (…) NOT DEFERRABLE"),
+        ),
+        WholeReason::IdentityFull => ("its replica identity is FULL", identity),
+        WholeReason::IdentityIndex => (
+            "its replica identity is an index other than the primary key",
+            identity,
+        ),
+        WholeReason::IdentityNothing => ("its replica identity is NOTHING", identity),
+        WholeReason::Unlogged => ("it is unlogged", alter("SET LOGGED")),
+        WholeReason::ExtensionConfiguration => ("it is an extension's configuration table", None),
+        WholeReason::ColumnForm => {
+            let columns = if facts.copy_only.is_empty() {
                 "in its key".to_owned()
             } else {
                 facts.copy_only.join(", ")
-            }
-        )),
-        WholeReason::NotOwner => finding("the role does not own it and cannot publish it")
-            .with_remedy(format!("GRANT {} TO {};", quote(&facts.owner), quote(role))),
-        WholeReason::AccessMethod => finding("it is not stored in PostgreSQL's heap"),
-        WholeReason::SnapshotMode => finding("snapshot mode"),
-    }
+            };
+            let why = "logical decoding and COPY use different formats for some columns";
+            return (format!("{why} ({columns})"), None);
+        }
+        WholeReason::NotOwner => (
+            "the role does not own it and cannot publish it",
+            Some(format!("GRANT {} TO {};", quote(&facts.owner), quote(role))),
+        ),
+        WholeReason::AccessMethod => ("it is not stored in PostgreSQL's heap", None),
+        WholeReason::SnapshotMode => ("snapshot mode", None),
+    };
+    (why.to_owned(), remedy)
 }

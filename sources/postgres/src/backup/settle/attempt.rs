@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use super::changes::{self, ChangeCollector, WindowChanges};
 use super::collected_log::Reach;
-use super::final_snapshot::{DatabaseSnapshot, clock};
+use super::final_snapshot::DatabaseSnapshot;
 use super::schema::SnapshotSchema;
 use super::small_tables::SmallCopies;
-use super::{SettleContext, late_ddl, objects, whole_tables};
-use crate::backup::notes;
+use super::{SettleContext, objects, whole_tables};
 use crate::backup::omissions::{OmittedObjects, report_unknown_sequences};
+use crate::backup::{late_ddl, notes};
 use crate::layer::catalog::DatabaseCatalog;
 use crate::log::changes::wait_until_flushed;
 use crate::log::hold::{HoldWait, WaitReporter};
-use crate::log::snapshot::HeldSnapshot;
+use crate::log::snapshot::{HeldSnapshot, clock};
 
 /// Settles a database. An error may ask for another attempt, under a newer snapshot.
 pub(super) async fn settle_once(

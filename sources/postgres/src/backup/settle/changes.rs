@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
-use super::late_ddl::ColumnTypes;
+use crate::backup::late_ddl::ColumnTypes;
 use crate::backup::plan::LogPlan;
 use crate::backup::settle::fixup::{SnapshotRelation, fix_up, replaced};
 use crate::layer::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog};

@@ -2,18 +2,18 @@
 
 use bytes::Bytes;
 use futures::try_join;
-use holdfast_types::{ErrorCode, Fault, Globals as Scope, TableName, TargetIndex, Timestamp};
+use holdfast_types::{ErrorCode, Fault, Globals as Scope, TargetIndex, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::SettleContext;
 use super::schema::SnapshotSchema;
-use super::yielding_dump::dump_yielding;
 use crate::backup::notes;
 use crate::backup::omissions::OmittedObjects;
 use crate::backup::stamps;
 use crate::backup::stamps::DatabaseStamps;
-use crate::log::snapshot::{HeldSnapshot, import, moved_since};
+use crate::backup::yielding_dump::dump_yielding;
+use crate::log::snapshot::{HeldSnapshot, import, moved_since, oldest_running};
 use crate::schema::DumpOptions;
 use crate::schema::MaterializedView;
 use crate::schema::definition_marks;
@@ -27,7 +27,7 @@ use crate::schema::sequences::{SequenceFacts, SequenceValue};
 use crate::schema::system_catalog;
 use crate::server::identifier::quote;
 use crate::server::layout::{Layout, Oid};
-use crate::server::session::{LOCK_TIMEOUT, Purpose, Session};
+use crate::server::session::{LockBackoff, Purpose, Session};
 
 /// A database as the final snapshot shows it.
 pub(super) struct DatabaseSnapshot {
@@ -99,13 +99,9 @@ impl DatabaseSnapshot {
             .collect();
         let target = TargetIndex::of(&settling.backup.target);
         let has_sequence = |facts: &SequenceFacts| {
-            let own = TableName {
-                database: settling.plan.name.clone(),
-                table: facts.display_name(),
-            };
-            let is_covered = target.covers(&own) && !omitted.has(facts.oid());
-            is_covered || facts.serves(|table| tables.contains(table))
+            omitted.covers_sequence(&target, &settling.plan.name, &tables, facts)
         };
+
         let definitions = match &settling.plan.log {
             Some(_) => Some(DefinitionState {
                 taken_at: Timestamp::default(),
@@ -158,13 +154,6 @@ pub(super) async fn read_stamps(
     Ok(stamps)
 }
 
-/// Returns the low 32 bits of the oldest transaction id that the snapshot may not show.
-pub(super) async fn oldest_running(session: &Session) -> Result<u32, Fault> {
-    const OLDEST: &str = "SELECT pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.text::pg_catalog.int8 & 4294967295";
-    let row = session.query_one(OLDEST, &[]).await?;
-    Ok(u32::try_from(row.get::<_, i64>(0)).unwrap_or_default())
-}
-
 impl DatabaseSnapshot {
     /// Updates the sizes of relations.
     pub(super) async fn measure(
@@ -185,17 +174,6 @@ impl DatabaseSnapshot {
     }
 }
 
-/// Reads the server's clock. Call this before requesting the final snapshot, which waits for all
-/// current writers. Everything committed until the returned time is then visible in it.
-pub(crate) async fn clock(session: &Session) -> Result<Timestamp, Fault> {
-    const CLOCK: &str =
-        "SELECT (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000)::pg_catalog.int8";
-    let row = session.query_one(CLOCK, &[]).await?;
-    Ok(Timestamp::from_micros(
-        u64::try_from(row.get::<_, i64>(0)).unwrap_or_default(),
-    ))
-}
-
 /// Dumps the schema under the final snapshot with pg_dump.
 pub(super) async fn schema(
     settling: &SettleContext<'_>,
@@ -205,20 +183,22 @@ pub(super) async fn schema(
 ) -> Result<Bytes, Fault> {
     let without = omitted.dump_exclusions();
     let tool = settling.member.dump_tool_for(major, &without).await?;
-    let options = DumpOptions {
-        snapshot: Some(held.id()?.to_owned()),
-        schemas: Vec::new(),
-        as_bytes: settling.session.info().server_encoding == "SQL_ASCII",
-        without,
-        lock_timeout: Some(u32::try_from(LOCK_TIMEOUT.as_millis()).unwrap_or(u32::MAX)),
-    };
+    let options = DumpOptions::of_database(settling.session.info(), held.id()?, without);
+
     let mut is_last = false;
     loop {
         let dsn = settling
             .dsn
             .with_fresh_password(&settling.member.env)
             .await?;
-        let fault = match Box::pin(dump_yielding(&tool, &dsn, &options, held.session()?)).await {
+        let dumping = dump_yielding(
+            &tool,
+            &dsn,
+            &options,
+            held.session()?,
+            LockBackoff::default(),
+        );
+        let fault = match Box::pin(dumping).await {
             Ok(archive) => {
                 note_unreadable_money(settling, &archive).await?;
                 return Ok(archive.into());

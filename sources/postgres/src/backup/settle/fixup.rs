@@ -14,10 +14,10 @@ use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{Entry, FoldedRows, LastTruncation, NetChanges, Op, Sorter, Version};
 use crate::log::key::Key;
-use crate::log::pages::{has_columns, holds_lock};
+use crate::log::pages::lock_unchanged;
 use crate::server::identifier::Spelling;
 use crate::server::layout::{Layout, Oid, WalPosition};
-use crate::server::search_path::set_path;
+
 use crate::server::session::{STATEMENT_DEADLINE, Session, fault, is_permanent_read_error};
 use crate::server::tuple::{Field, Tuple};
 
@@ -144,7 +144,7 @@ pub async fn fix_up(
         let known = prepared.take();
         let again = async {
             if is_new {
-                lock(session, layout).await?;
+                lock_unchanged(session, layout).await?;
             }
             let statement = match known {
                 Some(ready) if ready.is_for(relation, keys.len()) => ready,
@@ -172,60 +172,6 @@ pub async fn fix_up(
 
 fn lost() -> Fault {
     Fault::internal("a sorter is unusable after an error")
-}
-
-/// Checks that a relation that this transaction has read or locked is still the one in its
-/// snapshot. `TRUNCATE` and most forms of `ALTER TABLE` also remove rows from older snapshots, and
-/// the name may now refer to another relation. While the lock is held, the result is valid from the
-/// time it was granted to the end of the transaction.
-///
-/// # Errors
-/// [`ErrorCode::HistoryGone`] if the relation differs, or a server error.
-pub async fn check_file_node(session: &Session, layout: &Layout) -> Result<(), Fault> {
-    let query = format!(
-        "SELECT relfilenode = pg_catalog.pg_relation_filenode(oid) FROM pg_catalog.pg_class WHERE oid = {}",
-        layout.oid
-    );
-    let answer = session.query(&query, &[]).await?;
-    let is_same = answer.first().and_then(|row| row.get::<_, Option<bool>>(0));
-    if is_same == Some(true) && holds_lock(session, layout).await? {
-        return Ok(());
-    }
-    Err(moved(layout))
-}
-
-/// Locks a relation against operations that remove rows from a snapshot or rename columns, checks
-/// that none has occurred, and sets the search path for querying it.
-async fn lock(session: &Session, layout: &Layout) -> Result<(), Fault> {
-    let name = session.spelling().qualified(&layout.schema, &layout.name);
-    let locked = session
-        .execute(&format!(
-            "LOCK TABLE ONLY {name} IN ACCESS SHARE MODE; {}",
-            session.wait_briefly()
-        ))
-        .await;
-    match locked {
-        Err(fault) if fault.code == ErrorCode::NotFound => Err(moved(layout)),
-        Err(fault) => Err(fault.context(layout.display_name())),
-        Ok(()) => {
-            check_file_node(session, layout).await?;
-            if !has_columns(session, layout).await? {
-                return Err(moved(layout));
-            }
-            set_path(session, layout.oid).await
-        }
-    }
-}
-
-fn moved(layout: &Layout) -> Fault {
-    Fault::new(
-        ErrorCode::HistoryGone,
-        format!(
-            "{} was truncated, altered or dropped after its snapshot was taken",
-            layout.display_name()
-        ),
-    )
-    .hint("the final step is retried with a newer snapshot")
 }
 
 /// Returns the next batch of rows to reread, all from one relation.

@@ -17,9 +17,6 @@ use crate::schema::large_objects::{LargeObject, LargeObjectChunk};
 use crate::server::layout::Oid;
 use crate::server::session::{Purpose, Session};
 
-/// The number of large objects that one description object lists.
-const PAGE: u32 = 10_000;
-
 /// The size of one block of chunks, in bytes.
 const BLOCK: usize = 256 << 10;
 
@@ -53,7 +50,7 @@ pub(super) async fn large_objects(
     let mut after = Oid(0);
     let mut bytes = 0;
     loop {
-        let mut page = large_objects::list(&session, after, PAGE).await?;
+        let mut page = large_objects::list(&session, after, large_objects::LISTED_AT_ONCE).await?;
         let (Some(first), Some(last)) = (page.first(), page.last()) else {
             return Ok(bytes);
         };

@@ -9,12 +9,14 @@ use parking_lot::MutexGuard;
 use std::collections::BTreeMap;
 
 use super::checks::system_id;
-use super::{SettleContext, final_snapshot, late_ddl};
+use super::{SettleContext, final_snapshot};
 use crate::backup::PostgresMember;
+use crate::backup::late_ddl;
 use crate::backup::omissions::OmittedObjects;
 use crate::backup::plan::DatabasePlan;
 use crate::backup::unreadable_objects::{UnreadRelation, of_relation, server_session};
 use crate::layer::catalog::{DatabaseCatalog, last_before, no_catalog, relation_id};
+use crate::log::snapshot::clock;
 use crate::log::snapshot::{HeldSnapshot, log_end};
 use crate::schema::system_catalog::databases;
 use crate::schema::try_connection;
@@ -83,7 +85,7 @@ pub(super) async fn record(
         Err(fault) if !fault.is_retryable() && plan.log.is_none() => WalPosition::ZERO,
         other => other?,
     });
-    let at = Hlc::at(final_snapshot::clock(session).await?);
+    let at = Hlc::at(clock(session).await?);
     layer_writer.catalog(no_catalog()).await?;
     layer_writer.advance(None, ByteCount(0)).await?;
     Ok(SettledDatabase {
@@ -136,7 +138,9 @@ impl SettleContext<'_> {
         }
         let unread = unread.into_values().collect();
         let (session, name) = (&self.session, &self.plan.name);
-        omitted.add(session, self.backup, name, unread).await?;
+        omitted
+            .add(session, &self.backup.target, name, unread)
+            .await?;
         omitted.report(&self.backup.notes, name)?;
         // Dump the schema again, without the tables that have no data.
         let major = session.info().major();

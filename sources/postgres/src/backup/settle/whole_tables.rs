@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
-use super::late_ddl::{ColumnTypes, check_names};
+use crate::backup::late_ddl::{ColumnTypes, check_names};
 use crate::backup::read::RowWriter;
 use crate::layer::catalog::{Content, DatabaseCatalog};
 use crate::layer::fingerprint::RowForms;

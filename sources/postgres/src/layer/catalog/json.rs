@@ -20,7 +20,7 @@ pub(crate) fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
 }
 
 /// Decodes one field of a JSON object, without reading what follows it.
-pub(super) fn field<T: DeserializeOwned>(bytes: &[u8], name: &'static str) -> Result<T, Fault> {
+pub(crate) fn field<T: DeserializeOwned>(bytes: &[u8], name: &'static str) -> Result<T, Fault> {
     let mut search = FieldSearch { name, found: None };
     // The parser fails if it is left inside an object, so the value is not passed through it.
     let parsed = serde_json::Deserializer::from_slice(bytes).deserialize_map(&mut search);

@@ -11,6 +11,7 @@ use super::stored_messages::CollectedMessages;
 use super::{Event, TimeCut, Translator, UnplannedRelation};
 use crate::log::hold;
 use crate::log::snapshot::parse_lsn;
+use crate::log::visibility::Visibility;
 use crate::server::copy::CopyRows;
 use crate::server::identifier::{identifier_list, literal};
 use crate::server::layout::{Layout, WalPosition};
@@ -250,6 +251,20 @@ impl ChangeStream {
         let messages = CollectedMessages::new(changes, window.clone(), until);
         Self {
             source: MessageSource::Collection(messages),
+            translator: Translator::new(window, layouts),
+        }
+    }
+
+    /// Like [`Self::of_segments`], for the transactions that a snapshot sees.
+    pub(crate) fn of_snapshot(
+        changes: BoxStream<'static, Result<Bytes, Fault>>,
+        window: Range<WalPosition>,
+        snapshot: Visibility,
+        layouts: impl IntoIterator<Item = Arc<Layout>>,
+    ) -> Self {
+        let messages = CollectedMessages::new(changes, window.clone(), Timestamp::MAX);
+        Self {
+            source: MessageSource::Collection(messages.seen_by(snapshot)),
             translator: Translator::new(window, layouts),
         }
     }

@@ -15,6 +15,7 @@ use std::ops::Range;
 use super::event::Transaction;
 use super::time_cut::TimeCut;
 use super::translator::transaction;
+use crate::log::visibility::Visibility;
 use crate::server::layout::WalPosition;
 use crate::server::pgoutput::{Message, decode};
 
@@ -60,6 +61,8 @@ pub fn erase_time(stored: &mut [u8]) {
 pub struct MessageFilter {
     /// Transactions that committed before this position are skipped.
     next: WalPosition,
+    /// If it is given, the transactions that it does not see are skipped too.
+    snapshot: Option<Visibility>,
     is_wanted: bool,
     /// Each relation's description, and whether it was passed on.
     relations: BTreeMap<u32, (Bytes, bool)>,
@@ -71,6 +74,7 @@ impl MessageFilter {
     pub fn new(start: WalPosition) -> Self {
         Self {
             next: start,
+            snapshot: None,
             is_wanted: false,
             relations: BTreeMap::new(),
         }
@@ -90,7 +94,8 @@ impl MessageFilter {
     /// `Corrupted` if the message is malformed.
     pub fn pass(&mut self, message: Bytes) -> Result<[Option<Bytes>; 2], Fault> {
         if let Some(begun) = begun_by(&message)? {
-            self.is_wanted = begun.commit >= self.next;
+            let is_seen = self.snapshot.as_ref().is_none_or(|it| it.sees(begun.xid));
+            self.is_wanted = is_seen && begun.commit >= self.next;
             self.next = self.next.max(begun.commit.plus(1));
         }
         let relation = || {
@@ -153,6 +158,12 @@ impl CollectedMessages {
             cut: TimeCut::new(until),
             is_over: false,
         }
+    }
+
+    /// Keeps only the transactions that a snapshot sees.
+    pub(super) fn seen_by(mut self, snapshot: Visibility) -> Self {
+        self.filter.snapshot = Some(snapshot);
+        self
     }
 
     /// Returns the next message, or `None` at the end of the window. Cancel-safe.

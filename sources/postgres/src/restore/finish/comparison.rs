@@ -223,3 +223,26 @@ pub(crate) fn compare(
     ))
     .hint("cancel this restore, verify the backup, and restore an earlier layer if it is damaged"))
 }
+
+/// Compares the loaded rows with the sum that a complete point has of the server's own rows.
+pub(crate) fn compare_with_point(
+    database: &SelectedDatabase,
+    relation: &SelectedRelation,
+    loaded: &RowSum,
+) -> Result<(), Fault> {
+    let Some(point) = database.point() else {
+        return Ok(());
+    };
+    let sum = point.sums.get(&relation.layout.oid);
+    let Some(sum) = sum.filter(|sum| *sum != loaded) else {
+        return Ok(());
+    };
+    Err(Fault::corrupted(format!(
+        "table {}: {} rows were loaded, but they differ from the {} rows that the server had at {}",
+        relation.layout.display_name().escape_debug(),
+        loaded.rows.0,
+        sum.rows.0,
+        point.time
+    ))
+    .hint("take a full backup, and report this"))
+}

@@ -9,18 +9,24 @@ use std::collections::BTreeSet;
 
 use super::large_object_writer::load_large_objects;
 use crate::layer::catalog::from_json;
+use crate::layer::point::PG_LARGEOBJECT;
+use crate::log::fold::{FoldedRows, KeepVersions, Op};
 use crate::restore::Marks;
 use crate::restore::Restorer;
 use crate::restore::select::SelectedDatabase;
-use crate::restore::select::relation_changes::parse;
+use crate::restore::select::point::{RestoredPoint, RowOrder};
+use crate::restore::select::relation_changes::{new_fold, parse};
 use crate::schema::globals::of_roles;
-use crate::schema::large_objects::{LargeObject, LargeObjectChunk};
+use crate::schema::large_objects::{LargeObject, LargeObjectChunk, offset};
 use crate::server::layout::Oid;
 use crate::server::session::Session;
 use crate::server::tuple::{Field, Tuple, take};
 
 /// The number of columns in a chunk: OID, offset and bytes.
 const COLUMNS: usize = 3;
+
+/// The number of pages that are read from disk at once.
+const PAGES_AT_ONCE: usize = 512;
 
 type Chunks<'a> = BoxStream<'a, Result<LargeObjectChunk, Fault>>;
 
@@ -55,22 +61,11 @@ impl Restorer {
         let newest = database.newest()?;
         let parts = &newest.catalog.large_objects;
         let layer = newest.layer;
-        let chunks = stream::iter(&parts.chunks)
-            .map(move |name| layer_reader.tuples(layer, name))
-            .flatten()
-            .map_ok(|block| {
-                let rows: Vec<_> = block
-                    .rows
-                    .iter()
-                    .map(|range| chunk(&parse(&block.bytes, range, COLUMNS)?))
-                    .collect();
-                stream::iter(rows)
-            })
-            .try_flatten();
-        let mut ahead = PeekedChunks {
-            chunks: chunks.boxed(),
-            next: None,
+        let chunks = match database.point().filter(|_| parts.count > 0) {
+            Some(point) => self.read_scanned_chunks(point, layer_reader).await?,
+            None => read_stored_chunks(layer, &parts.chunks, layer_reader),
         };
+        let mut ahead = PeekedChunks { chunks, next: None };
         for (number, name) in parts.descriptions.iter().enumerate() {
             let mut objects: Vec<LargeObject> = from_json(&layer_reader.blob(layer, name).await?)?;
             let Some(last) = objects.last().map(|object| object.oid) else {
@@ -95,6 +90,66 @@ impl Restorer {
         }
         Ok(())
     }
+
+    /// Sorts the pages that a complete point has of `pg_largeobject`.
+    async fn read_scanned_chunks(
+        &self,
+        point: &RestoredPoint,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Chunks<'static>, Fault> {
+        let (env, scratch) = (self.env().clone(), self.scratch_dirs.take().await?);
+        let own = scratch.clone();
+        let fold = env
+            .blocking(move || new_fold(&own, KeepVersions::Last, "pages"))
+            .await?;
+        let table = (PG_LARGEOBJECT, COLUMNS, RowOrder::Columns(&[0, 1]));
+        let fold = point.fold_rows(&env, table, fold, layer_reader).await?;
+        let sorted = env.blocking(move || fold.finish()).await?;
+        let (page_bytes, rows) = (point.contents.page_bytes, sorted.rows());
+        // The files must outlive their reader.
+        let batches = stream::try_unfold((rows, (sorted, scratch)), move |(mut rows, files)| {
+            let env = env.clone();
+            async move {
+                let work = move || read_pages(&mut rows, page_bytes).map(|pages| (pages, rows));
+                let (pages, rows) = env.blocking(work).await?;
+                let has_pages = !pages.is_empty();
+                let pages = stream::iter(pages).map(Ok);
+                Ok::<_, Fault>(has_pages.then_some((pages, (rows, files))))
+            }
+        });
+        Ok(batches.try_flatten().boxed())
+    }
+}
+
+fn read_stored_chunks<'a>(
+    layer: usize,
+    names: &'a [String],
+    layer_reader: &'a dyn LayerReader,
+) -> Chunks<'a> {
+    let blocks = stream::iter(names).flat_map(move |name| layer_reader.tuples(layer, name));
+    let chunks = blocks.map_ok(|block| {
+        let read_offset = |mut bytes: &[u8]| take::<8>(&mut bytes).map(u64::from_be_bytes);
+        let rows = block.rows.iter();
+        let rows = rows.map(|range| chunk(&parse(&block.bytes, range, COLUMNS)?, read_offset));
+        stream::iter(Vec::from_iter(rows))
+    });
+    chunks.try_flatten().boxed()
+}
+
+/// Reads the next rows of `pg_largeobject`. Blocking.
+fn read_pages(rows: &mut FoldedRows, page_bytes: u64) -> Result<Vec<LargeObjectChunk>, Fault> {
+    let read_offset = |mut bytes: &[u8]| {
+        take::<4>(&mut bytes).map(|page| offset(i32::from_be_bytes(page), page_bytes))
+    };
+    let mut pages = Vec::new();
+    while pages.len() < PAGES_AT_ONCE
+        && let Some(entry) = rows.next_entry()?
+    {
+        if let Op::Put { row, .. } = entry.op {
+            pages.push(chunk(&row, read_offset)?);
+        }
+    }
+    Ok(pages)
 }
 
 /// Returns the owners of a database's large objects, which the schema does not list.
@@ -139,19 +194,22 @@ fn for_roles(
     }
 }
 
-fn chunk(row: &Tuple) -> Result<LargeObjectChunk, Fault> {
+fn chunk(
+    row: &Tuple,
+    read_offset: impl Fn(&[u8]) -> Option<u64>,
+) -> Result<LargeObjectChunk, Fault> {
     let malformed = || Fault::corrupted("a chunk of a large object is malformed");
     let mut fields = row.fields();
-    let (Some(Field::Value(mut oid)), Some(Field::Value(mut offset)), Some(Field::Value(bytes))) =
+    let (Some(Field::Value(mut oid)), Some(Field::Value(offset)), Some(Field::Value(bytes))) =
         (fields.next(), fields.next(), fields.next())
     else {
         return Err(malformed());
     };
     let oid = take::<4>(&mut oid).ok_or_else(malformed)?;
-    let offset = take::<8>(&mut offset).ok_or_else(malformed)?;
+
     Ok(LargeObjectChunk {
         oid: Oid(u32::from_be_bytes(oid)),
-        offset: u64::from_be_bytes(offset),
+        offset: read_offset(offset).ok_or_else(malformed)?,
         bytes: bytes::Bytes::copy_from_slice(bytes),
     })
 }

@@ -108,7 +108,7 @@ impl SelectedDatabase {
             layout.handling,
             Handling::Whole(WholeReason::Unlogged | WholeReason::ExtensionConfiguration)
         );
-        if takes_more || is_apart {
+        if takes_more || is_apart || self.has_scanned_rows(relation) {
             return None;
         }
         let entry = |place: usize| self.layers.get(place)?.relation(layout.oid);

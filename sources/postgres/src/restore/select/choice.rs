@@ -6,7 +6,7 @@ use holdfast_types::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{LayerCatalog, TargetDatabase};
+use super::{LayerCatalog, SelectedDatabase, TargetDatabase};
 use crate::layer::catalog::{Partitions, RelationEntry};
 use crate::restore::StagedTable;
 use crate::server::identifier::cut;
@@ -52,16 +52,64 @@ pub(crate) fn choose(
         }
         let old = DatabaseName::from(layer.catalog.facts.name.clone());
         let name = restore.databases.get(&old).unwrap_or(&old);
-        let into = if restore.into_existing {
-            let tables = layer.catalog.relations.iter();
-            let tables = tables.filter(|entry| is_table(entry));
-            TargetDatabase::Existing(tables.map(|entry| staged(&entry.layout, None)).collect())
-        } else {
-            TargetDatabase::New(None)
-        };
-        chosen.push((oid, name.as_str().to_owned(), into));
+        chosen.push((oid, name.as_str().to_owned(), choose_all(restore, layer)));
     }
     Ok(chosen)
+}
+
+fn choose_all(restore: &LoggedRestore, layer: &LayerCatalog) -> TargetDatabase {
+    if !restore.into_existing {
+        return TargetDatabase::New(None);
+    }
+    let tables = layer.catalog.relations.iter();
+    let tables = tables.filter(|entry| is_table(entry));
+    TargetDatabase::Existing(tables.map(|entry| staged(&entry.layout, None)).collect())
+}
+
+/// Selects the same names in a later state of a database. They may be those of other tables by then.
+///
+/// # Errors
+/// `NotFound` if it lacks one of them. `NotCovered` if a pattern of the request matches more there.
+pub(super) fn choose_again(
+    restore: &LoggedRestore,
+    selected: &SelectedDatabase,
+    later: &LayerCatalog,
+) -> Result<TargetDatabase, Fault> {
+    let Target::Tables(names) = &restore.target else {
+        return Ok(choose_all(restore, later));
+    };
+    let database = &later.catalog.facts.name;
+    let own = names.iter().filter(|name| name.database == *database);
+    let own: Vec<TableName> = own.cloned().collect();
+    let choices = choose_tables(restore, &own, |_| Ok((later.catalog.database, later)))?;
+
+    let exclude = restore.job_options.exclude.read()?;
+    let point = restore.job_options.log_point.iter();
+    let patterns: Vec<&TableName> = point.flat_map(|point| &point.patterns).collect();
+    let chosen: BTreeSet<Oid> = (choices.iter())
+        .flat_map(|(.., into)| into.tables().unwrap_or_default())
+        .collect();
+    let is_new_match = |entry: &RelationEntry| {
+        let Layout {
+            schema, name, oid, ..
+        } = &entry.layout;
+        is_table(entry)
+            && !chosen.contains(oid)
+            && !exclude.has_table(database, schema, name)
+            && patterns
+                .iter()
+                .any(|pattern| pattern.covers(&name_of(database, entry)))
+    };
+    if later.catalog.relations.iter().any(is_new_match) {
+        return Err(Fault::new(
+            ErrorCode::NotCovered,
+            "a pattern matches a new table",
+        ));
+    }
+    let mut choices = choices.into_iter();
+    let own = choices.find(|(_, name, _)| *name == selected.name);
+    own.map(|(.., into)| into)
+        .ok_or_else(|| Fault::not_found("no table is left to restore"))
 }
 
 /// An index of a database's relations by name, and its partitions.

@@ -1,51 +1,36 @@
 //! Restores a point that lies after a database's newest layer, from the collected log.
 //!
 //! The log becomes one more layer with history, which continues every relation and shares the
-//! newest layer's schema. That is exact for the objects without a gap, and the others are refused.
+//! newest layer's schema. That is exact for the objects without a gap. With a gap, the database
+//! gets an [earlier state](super::earlier_state), or is refused.
 
 use holdfast_source::{LayerReader, LogReader, LoggedRestore};
-use holdfast_types::{AsOf, Fault, HeldRows, Hlc, Position, SegmentId, Timestamp};
+use holdfast_types::{Fault, Hlc, Position, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::log_gaps::{GapFinder, SegmentState};
+use super::logged_state::{LogEnd, LoggedState, LoggedVersions};
+use super::point::UsablePoint;
 use super::short_lived_partitions;
 use super::unknown_objects::UnknownObjects;
 use super::{LayerCatalog, SelectedDatabase};
 use crate::layer::catalog::{Content, DatabaseCatalog, end_after};
 use crate::layer::gaps::ALTERED;
-use crate::layer::scratch_dirs::{ScratchDir, ScratchDirs};
+use crate::layer::scratch_dirs::ScratchDirs;
 use crate::log::changes::{ChangeStream, TimeCut};
-use crate::log::fold::{DEFAULT_MEMORY, Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
-use crate::schema::sequences::SequenceValue;
 use crate::server::layout::{Layout, Oid, WalPosition};
 
-/// The state at the restore point, as changes to the newest layer. Dropping it removes its files.
-#[derive(Debug)]
-pub(crate) struct LoggedState {
-    rows: NetChanges,
-    ranges: BTreeMap<Oid, RelationRange>,
-    state: SegmentState,
-    /// Dropped after the files.
-    _scratch: ScratchDir,
-}
-
-impl LoggedState {
-    /// Returns a reader that starts at a relation's changed rows, and their number.
-    pub(crate) fn rows_of(&self, relation: Oid) -> (FoldedRows, u64) {
-        let range = self.ranges.get(&relation).copied().unwrap_or_default();
-        (self.rows.rows_from(range), range.rows)
-    }
-
-    /// Replaces a layer's values of sequences with those that were read after the restore point.
-    pub(crate) fn update(&self, values: &mut [SequenceValue]) {
-        self.state.update(values);
-    }
+/// What a restore adds to a database's layers.
+pub(super) enum Extension {
+    None,
+    Log(Box<LogSelection>),
+    Point(Box<UsablePoint>),
 }
 
 /// The part of a database's log that a restore applies.
-struct LogSelection {
-    as_of: Position,
+pub(super) struct LogSelection {
+    pub(super) as_of: Position,
     /// The last one contains the restore point.
     segments: Vec<SegmentId>,
     state: SegmentState,
@@ -66,8 +51,13 @@ impl LogRestore<'_> {
         point.is_some_and(|point| point.is_upper_bound)
     }
 
+    /// Returns the time that the user asked for, if any.
+    pub(super) fn requested_time(&self) -> Option<Timestamp> {
+        self.as_of.time().filter(|_| !self.is_upper_bound())
+    }
+
     /// Whether a layer certainly has no commit after the restore point.
-    fn precedes(&self, layer: &DatabaseCatalog) -> bool {
+    pub(super) fn precedes(&self, layer: &DatabaseCatalog) -> bool {
         let last = self.log.last_segment(layer.relation_id(Oid(0)));
         let is_early = match self.as_of {
             Position::Hlc(at) => {
@@ -98,30 +88,85 @@ impl LogRestore<'_> {
     /// `NotCovered`, naming all objects whose state at the restore point is unknown.
     pub(crate) async fn extend(&self, databases: &mut [SelectedDatabase]) -> Result<(), Fault> {
         let mut unknown = UnknownObjects::default();
-        let mut plans = Vec::new();
+        let mut extensions = Vec::new();
         // Check everything first, because reading the log can take long.
-        for selected in databases.iter() {
-            plans.push(if self.is_upper_bound() {
-                Box::pin(self.choose_point(selected)).await?
-            } else {
-                Box::pin(self.check(selected, &mut unknown)).await?
-            });
+        for selected in databases.iter_mut() {
+            extensions.push(Box::pin(self.choose(selected, &mut unknown)).await?);
         }
         unknown.refuse_from_log(self.as_of)?;
-        for (selected, plan) in databases.iter_mut().zip(plans) {
-            if let Some(plan) = plan {
-                Box::pin(self.apply(selected, plan, &mut unknown)).await?;
+        for (selected, extension) in databases.iter_mut().zip(extensions) {
+            let is_log = matches!(extension, Extension::Log(_));
+            let mut gaps = Box::pin(self.apply(selected, extension)).await?;
+            if is_log && !gaps.is_empty() {
+                let earlier = Box::pin(self.replace_log(selected, &mut gaps)).await?;
+                if let Some(earlier) = earlier {
+                    gaps = Box::pin(self.apply(selected, earlier)).await?;
+                }
             }
+            unknown.append(gaps);
         }
         unknown.refuse_from_log(self.as_of)
     }
 
-    /// Checks that the log covers everything that is restored from a database. Returns `None` if
-    /// there is nothing to apply.
+    /// Chooses what to add to a database's layers, or adds its gaps to `unknown`.
+    async fn choose(
+        &self,
+        selected: &mut SelectedDatabase,
+        unknown: &mut UnknownObjects,
+    ) -> Result<Extension, Fault> {
+        if self.is_upper_bound() {
+            let covered = self.find_covered(selected).await?;
+            return self.choose_last(selected, covered).await;
+        }
+        let (mut gaps, mut new_databases) = (UnknownObjects::default(), Vec::new());
+        let covered = Box::pin(self.check(selected, &mut gaps, &mut new_databases)).await?;
+        selected.new_databases = new_databases;
+        if gaps.is_empty() {
+            return Ok(covered.map_or(Extension::None, |it| Extension::Log(Box::new(it))));
+        }
+        let earlier = self.choose_earlier(selected, covered, &mut gaps).await?;
+        if earlier.is_none() {
+            unknown.append(gaps);
+        }
+        Ok(earlier.unwrap_or(Extension::None))
+    }
+
+    /// Chooses a state that does not depend on a log whose changes have revealed `gaps`.
+    async fn replace_log(
+        &self,
+        selected: &mut SelectedDatabase,
+        gaps: &mut UnknownObjects,
+    ) -> Result<Option<Extension>, Fault> {
+        if self.is_upper_bound() {
+            return self.choose_last(selected, None).await.map(Some);
+        }
+        self.choose_earlier(selected, None, gaps).await
+    }
+
+    /// Adds a layer to the database. Returns the gaps that only the changes reveal.
+    async fn apply(
+        &self,
+        selected: &mut SelectedDatabase,
+        extension: Extension,
+    ) -> Result<UnknownObjects, Fault> {
+        let mut gaps = UnknownObjects::default();
+        match extension {
+            Extension::None => {}
+            Extension::Log(log) => Box::pin(self.apply_log(selected, *log, &mut gaps)).await?,
+            Extension::Point(point) => {
+                Box::pin(self.apply_point(selected, *point, &mut gaps)).await?;
+            }
+        }
+        Ok(gaps)
+    }
+
+    /// Returns the log up to the restore point, or `None` if there is nothing to apply. If it finds
+    /// gaps, it returns the log up to the last time without any.
     async fn check(
         &self,
         selected: &SelectedDatabase,
         unknown: &mut UnknownObjects,
+        new_databases: &mut Vec<String>,
     ) -> Result<Option<LogSelection>, Fault> {
         let base = &selected.newest()?.catalog;
         let (name, database) = (base.facts.name.as_str(), base.relation_id(Oid(0)));
@@ -160,15 +205,12 @@ impl LogRestore<'_> {
         if finder.is_unchanged(&state) {
             return Ok(None);
         }
-        let gaps = finder.find(&state)?;
-        if !gaps.is_empty() {
-            let covered = self.last_covered(&finder, base, segments.clone()).await?;
-            let until = covered.and_then(|it| it.as_of.time());
-            let end = self.layer_reader.named_end(selected.newest()?.layer);
-            unknown.note_covered(until.or(end).unwrap_or(base.ended_at));
-        }
-        for (object, why) in gaps {
+        *new_databases = finder.find_spared_databases(&state)?;
+        for (object, why) in finder.find(&state)? {
             unknown.add(name, &object, &why);
+        }
+        if !unknown.is_empty() {
+            return self.last_covered(&finder, base, segments).await;
         }
         Ok(Some(LogSelection {
             as_of: self.as_of,
@@ -177,33 +219,21 @@ impl LogRestore<'_> {
         }))
     }
 
-    /// Chooses the last point up to the job's segment that covers everything to restore from a
-    /// database, and notes which it is. Returns `None` for the end of the newest layer.
-    async fn choose_point(
+    /// Returns the log up to the last time that covers everything to restore from a database, as
+    /// far as the job's segment.
+    async fn find_covered(
         &self,
         selected: &SelectedDatabase,
     ) -> Result<Option<LogSelection>, Fault> {
         let base = &selected.newest()?.catalog;
         let database = base.relation_id(Oid(0));
         let last = self.log.last_segment(database);
-        let mut found = None;
-        if last.is_some_and(|last| last.timeline == base.timeline && base.end.0 <= last.end) {
-            let segments = (self.log.segments(database, base.timeline, base.end.0)).await?;
-            let finder = GapFinder::new(self.restore, selected, self.layer_reader).await?;
-            found = self.last_covered(&finder, base, segments).await?;
+        if !last.is_some_and(|last| last.timeline == base.timeline && base.end.0 <= last.end) {
+            return Ok(None);
         }
-        let name = base.facts.name.escape_debug().to_string();
-        self.restore.notes.add(match &found {
-            Some(found) => format!(
-                "database {name}: restoring as of {}, the last time that the collected log covers",
-                AsOf::from(found.as_of)
-            ),
-            None => format!(
-                "database {name}: restoring the end of the backup, as of {}, because the collected log covers no later time",
-                base.ended_at
-            ),
-        });
-        Ok(found)
+        let segments = (self.log.segments(database, base.timeline, base.end.0)).await?;
+        let finder = GapFinder::new(self.restore, selected, self.layer_reader).await?;
+        self.last_covered(&finder, base, segments).await
     }
 
     /// Finds the last time after a layer at which its segments cover everything to restore.
@@ -233,7 +263,10 @@ impl LogRestore<'_> {
             let state = SegmentState::read(self.log, database, last).await?;
             let drops = state.details.dropped.values().map(|table| table.until);
             let mut times: BTreeSet<Timestamp> = drops.chain([last.until]).collect();
-            times.retain(|time| (earliest..=last.until).contains(time));
+            let latest = self
+                .requested_time()
+                .map_or(last.until, |it| it.min(last.until));
+            times.retain(|time| (earliest..=latest).contains(time));
             for time in times.into_iter().rev() {
                 let state = state.clone().at(time);
                 if finder.find(&state)?.is_empty() {
@@ -302,14 +335,15 @@ impl LogRestore<'_> {
         Ok(Some(end))
     }
 
-    /// Folds the log up to the restore point, and adds it to the database as a layer.
-    async fn apply(
+    /// Folds the log up to the restore point, and adds it to the database as a layer unless it
+    /// reveals `unknown` objects.
+    async fn apply_log(
         &self,
         selected: &mut SelectedDatabase,
         plan: LogSelection,
         unknown: &mut UnknownObjects,
     ) -> Result<(), Fault> {
-        let (mut segments, state) = (plan.segments, plan.state);
+        let (segments, state) = (plan.segments, plan.state);
         let newest = selected.newest()?;
         let (base, database) = (&newest.catalog, newest.catalog.relation_id(Oid(0)));
         let (upto, until) = match plan.as_of {
@@ -320,17 +354,18 @@ impl LogRestore<'_> {
             let message = "the restore point lies after the segment that was chosen for it";
             return Err(Fault::internal(message));
         }
-        if !self.restore.options.reads_rows() {
-            segments.clear();
-        }
+        let changed_in = if self.restore.options.reads_rows() {
+            segments.clone()
+        } else {
+            Vec::new()
+        };
         let layouts: Vec<Arc<Layout>> = (selected.restored_entries()?.into_iter())
             .map(|entry| Arc::new(entry.layout.clone()))
             .collect();
-        let changes = self.log.changes(database, segments.clone());
-        let mut stream = ChangeStream::of_segments(changes, base.end..upto, until, layouts);
+        let stored = self.log.changes(database, changed_in);
+        let mut stream = ChangeStream::of_segments(stored, base.end..upto, until, layouts);
         self.restore.steps.begin("reading the collected log", 0, 0);
-        let scratch = self.scratch_dirs.take().await?;
-        let history = fold(&scratch, &mut stream).await?;
+        let versions = LoggedVersions::read(self.scratch_dirs.take().await?, &mut stream).await?;
         let upto = match stream.time_cut() {
             Some(cut) => self
                 .find_dated_end(base, &segments, cut, until)
@@ -338,10 +373,10 @@ impl LogRestore<'_> {
                 .unwrap_or(upto),
             None => upto,
         };
-        let (rows, ranges) = state_at(&scratch, history, upto).await?;
+        let changes = versions.fold_until(upto).await?;
         self.restore.steps.clear();
         let changed = stream.unplanned().cloned().collect();
-        short_lived_partitions::check_log(
+        let findings = short_lived_partitions::check_log(
             selected,
             self.log,
             segments.as_slice(),
@@ -350,79 +385,37 @@ impl LogRestore<'_> {
             unknown,
         )
         .await?;
-        for entry in rows
-            .reshaped()
-            .keys()
-            .filter_map(|oid| newest.relation(*oid))
-        {
+        for entry in changes.reshaped().filter_map(|oid| newest.relation(oid)) {
             unknown.add(&base.facts.name, &entry.layout.display_name(), ALTERED);
+        }
+        if !unknown.is_empty() {
+            return Ok(());
         }
 
         let mut catalog = DatabaseCatalog {
             start: base.end,
             end: upto,
             continues: true,
-            history: true,
             rows: Vec::new(),
             shared: Vec::new(),
             versions: Vec::new(),
             commit_times: Vec::new(),
             unplanned: Vec::new(),
-            truncations: (rows.truncated().iter())
-                .map(|(oid, last)| (*oid, last.position))
-                .collect(),
             matviews: state.description.schema.matviews.clone(),
             ..base.clone()
         };
-        for entry in &mut catalog.relations {
-            let oid = entry.layout.oid;
-            let range = ranges.get(&oid).copied().unwrap_or_default();
-            if entry.content != Content::Definition {
-                entry.content = Content::Continued;
-            }
-            entry.truncated = rows.truncated().get(&oid).map(|last| last.position);
-            (entry.rows, entry.sum) = (None, None);
-            entry.changes = Some(HeldRows {
-                rows: range.rows,
-                bytes: range.bytes,
-            });
+        let relations = catalog.relations.iter_mut();
+        for entry in relations.filter(|entry| entry.content != Content::Definition) {
+            entry.content = Content::Continued;
         }
+        changes.record_in(&mut catalog);
         // The catalog still names the objects of the newest layer, so it keeps that layer's index.
         let layer = LayerCatalog::new(newest.layer, catalog);
         selected.layers.push(layer);
+        selected.findings.extend(findings);
         selected.upto = Some(upto);
-        selected.log = Some(LoggedState {
-            rows,
-            ranges,
-            state,
-            _scratch: scratch,
-        });
+        let end = LogEnd::Segment(Box::new(state));
+        selected.log = Some(LoggedState { changes, end });
         Ok(())
     }
-}
-
-/// Collects every version of the rows that a stream changes. A later version may lack an unchanged
-/// TOAST value.
-async fn fold(scratch: &ScratchDir, stream: &mut ChangeStream) -> Result<Fold, Fault> {
-    let (env, own) = (scratch.env(), scratch.clone());
-    let versions = env.blocking(move || own.part("log")).await?;
-    let disk = Arc::clone(&env.disk);
-    let fold = Fold::new(KeepVersions::All, disk, &versions, DEFAULT_MEMORY);
-    fold.take(env, stream).await
-}
-
-/// Computes the state after the changes that committed before `upto`.
-async fn state_at(
-    scratch: &ScratchDir,
-    versions: Fold,
-    upto: WalPosition,
-) -> Result<(NetChanges, BTreeMap<Oid, RelationRange>), Fault> {
-    let own = scratch.clone();
-    let computing = move || {
-        let history = versions.finish_history()?;
-        let rows = history.as_of(upto, &own.part("state")?, DEFAULT_MEMORY)?;
-        let ranges = rows.relations()?;
-        Ok((rows, ranges))
-    };
-    scratch.env().blocking(computing).await
 }

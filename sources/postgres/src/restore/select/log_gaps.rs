@@ -218,16 +218,46 @@ impl<'a> GapFinder<'a> {
             }
         }
         if let Some(source) = &self.source {
-            let new = new_databases(base, &source.databases, &source.missing, now)?;
-            let exclude = &self.selected.without.patterns;
-            for name in new.into_iter().filter(|name| !exclude.has_database(name)) {
-                found.insert(format!("database {name}"), NEW.to_owned());
+            if !self.spares_new_databases() {
+                for name in self.find_new_databases(now)? {
+                    found.insert(format!("database {name}"), NEW.to_owned());
+                }
             }
             if (source.globals.as_ref()).is_some_and(|then| *then != now.globals) {
                 found.insert("roles or tablespaces".to_owned(), ALTERED.to_owned());
             }
         }
         Ok(found.into_iter().collect())
+    }
+
+    /// Whether a database that no layer has is a problem of the job, instead of a gap.
+    fn spares_new_databases(&self) -> bool {
+        let options = &self.restore.job_options;
+        options.fallback.is_some() && !options.strict && options.scratch.is_none()
+    }
+
+    /// Returns the new databases that a restore of the whole source goes on without.
+    pub(super) fn find_spared_databases(&self, state: &SegmentState) -> Result<Vec<String>, Fault> {
+        let mut new = self.find_new_databases(&state.description)?;
+        new.retain(|_| {
+            self.spares_new_databases() && self.restore.job_options.globals != Scope::Only
+        });
+        Ok(new)
+    }
+
+    fn find_new_databases(&self, now: &Description) -> Result<Vec<String>, Fault> {
+        let Some(source) = &self.source else {
+            return Ok(Vec::new());
+        };
+        let new = new_databases(
+            &self.newest.catalog,
+            &source.databases,
+            &source.missing,
+            now,
+        )?;
+        let exclude = &self.selected.without.patterns;
+        let wanted = new.into_iter().filter(|name| !exclude.has_database(name));
+        Ok(wanted.cloned().collect())
     }
 
     /// Returns whether the server has committed nothing since the layer, and no sequence has moved.

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::point::RowOrder;
 use super::{Base, SelectedDatabase, SelectedRelation};
 use crate::layer::fingerprint::RowForms;
 use crate::layer::rows::{read_final_row, read_version_row, relation_range};
@@ -36,7 +37,11 @@ const SORT_MEMORY: usize = 16 << 20;
 /// The size of one batch of changed rows read from disk, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
-fn new_fold(scratch: &ScratchDir, keep: KeepVersions, part: &str) -> Result<Fold, Fault> {
+pub(crate) fn new_fold(
+    scratch: &ScratchDir,
+    keep: KeepVersions,
+    part: &str,
+) -> Result<Fold, Fault> {
     let disk = Arc::clone(&scratch.env().disk);
     Ok(Fold::new(keep, disk, &scratch.part(part)?, SORT_MEMORY))
 }
@@ -71,6 +76,12 @@ impl RelationChanges {
             new_fold(&scratch, KeepVersions::Last, "older")
         })
         .await?;
+        if let Some(point) = selected.point() {
+            let table = (oid, relation.layout.columns.len(), RowOrder::Address);
+            older = point
+                .fold_rows(scratch.env(), table, older, layer_reader)
+                .await?;
+        }
         let mut history = None;
         let mut logged = None;
         for place in &relation.changes {

@@ -1,5 +1,6 @@
 //! Finds the values of a database's sequences at a restore point.
 
+use super::logged_state::LogEnd;
 use holdfast_source::LayerReader;
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,10 @@ pub(crate) async fn sequence_values(
     layer_reader: &dyn LayerReader,
 ) -> Result<Vec<SequenceValue>, Fault> {
     let newest = database.newest()?;
-    let mut values = read_values(newest, layer_reader).await?;
+    let mut values = match database.point() {
+        Some(point) => point.contents.sequences.clone(),
+        None => read_values(newest, layer_reader).await?,
+    };
     let Some(upto) = database.upto else {
         return Ok(values);
     };
@@ -24,7 +28,9 @@ pub(crate) async fn sequence_values(
     }
     if let Some(log) = &database.log {
         // A follower leaves out the sequences that were set back.
-        log.update(&mut values);
+        if let LogEnd::Segment(state) = &log.end {
+            state.update(&mut values);
+        }
         return Ok(values);
     }
     // The values are from the layer's end. A later truncation may have restarted them.

@@ -13,11 +13,12 @@ use super::instant::before;
 use super::log_gaps::SegmentState;
 use super::unknown_objects::UnknownObjects;
 use crate::layer::catalog::DatabaseCatalog;
+use crate::layer::description::PartitionState;
 use crate::layer::name_list::list;
 use crate::log::changes::UnplannedRelation;
 use crate::restore::Finding;
 use crate::schema::PG_CLASS;
-use crate::schema::definition_marks::ObjectKey;
+use crate::schema::definition_marks::{DefinitionMark, ObjectKey};
 use crate::server::layout::{DefinitionReason, Handling, Layout, Oid};
 
 /// The number of segments before a restore point's whose partitions may still have existed at that
@@ -47,7 +48,8 @@ pub(super) fn check_layer(
 }
 
 /// Adds the partitions that may have existed at a restore point in the last of `segments`. `state`
-/// describes that segment, and `changed` comes from the log up to the point.
+/// describes that segment, and `changed` comes from the log up to the point. Returns the findings
+/// for what the follower could not see.
 pub(super) async fn check_log(
     selected: &SelectedDatabase,
     log: &dyn LogReader,
@@ -55,33 +57,57 @@ pub(super) async fn check_log(
     state: &SegmentState,
     changed: Vec<UnplannedRelation>,
     unknown: &mut UnknownObjects,
-) -> Result<(), Fault> {
-    if partitioned_tables(selected)?.is_empty() {
-        return Ok(());
-    }
+) -> Result<Vec<Finding>, Fault> {
     let base = &selected.newest()?.catalog;
     let newest_first = || segments.iter().rev();
     // The oldest description that is read below has the partitions that were changed before.
     let since = newest_first().nth(RECENT_SEGMENTS).map_or(0, |it| it.end);
     let recent = changed.iter().filter(|it| it.last.0 >= since);
     // A later backup publishes new tables, so a change does not make one a partition.
-    let existing = &state.description.schema.relations;
-    let mut seen = named(recent.filter(|it| !existing.contains_key(&it.oid)));
+    let now = &state.description.schema;
+    let mut seen = named(recent.filter(|it| !now.relations.contains_key(&it.oid)));
+    let (mut watched, mut marks) = (vec![state.details.partitions], None);
     for segment in newest_first().skip(1).take(RECENT_SEGMENTS) {
         let earlier = SegmentState::read(log, base.relation_id(Oid(0)), *segment).await?;
+        watched.push(earlier.details.partitions);
         let mut schema = earlier.description.schema;
         for (oid, _) in schema.partitions {
             let table = schema.relations.remove(&oid);
             seen.extend(table.map(|table| (oid, (table.schema, table.name))));
         }
+        marks = Some(schema.marks);
     }
-    add_unrecorded(
-        selected,
-        seen,
-        base,
-        state.description.schema.partitions.as_slice(),
-        unknown,
-    )
+    add_unrecorded(selected, seen, base, now.partitions.as_slice(), unknown)?;
+    if unknown.is_empty() && watched.contains(&PartitionState::Unsteady) {
+        for table in partitioned_tables(selected)? {
+            unknown.add(
+                &base.facts.name,
+                &table,
+                "it may have had another partition at that time",
+            );
+        }
+    }
+
+    let mut findings = Vec::new();
+    if watched.contains(&PartitionState::Unwatched) {
+        findings.extend(find_unseen_partitions(
+            selected,
+            "while the follower was disconnected",
+        )?);
+    }
+    let of_layer = base
+        .definitions
+        .as_ref()
+        .filter(|_| segments.len() <= RECENT_SEGMENTS);
+    if let Some(then) = of_layer.map(|it| &it.objects).or(marks.as_ref()) {
+        findings.extend(find_hidden_changes(
+            selected,
+            then,
+            &now.marks,
+            "within one segment",
+        )?);
+    }
+    Ok(findings)
 }
 
 fn named<'a>(changed: impl Iterator<Item = &'a UnplannedRelation>) -> SeenPartitions {
@@ -126,7 +152,7 @@ fn add_unrecorded(
 /// run shows the one for the database, because such objects do not make others wrong.
 pub(crate) fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Fault> {
     let mut findings = Vec::new();
-    if selected.upto.is_none() {
+    if selected.upto.is_none() || selected.point().is_some() {
         return Ok(findings);
     }
     if selected.chosen().is_none() {
@@ -135,32 +161,54 @@ pub(crate) fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Faul
             "no backup contains them",
         ));
     }
-    // The collected log describes the database every few seconds.
+    // The collected log has findings of its own.
     if selected.log.is_some() {
         return Ok(findings);
     }
-    let tables = partitioned_tables(selected)?;
-    if !tables.is_empty() {
-        findings.push(Finding::changed(
-            format!("partitions of {}", list(&tables)),
-            "a table that was a partition only within the last layer can go unnoticed, and its \
-             rows are then missing",
-        ));
-    }
+    findings.extend(find_unseen_partitions(selected, "within the last layer")?);
     let then = before(&selected.layers)?.catalog.definitions.as_ref();
-    let states = then.zip(selected.newest()?.catalog.definitions.as_ref());
-    let tables = restored_tables(selected, |layout| {
-        let key = ObjectKey::new(PG_CLASS, layout.oid);
-        states.is_some_and(|(then, now)| now.has_new_file(then, &key))
-    })?;
-    if !tables.is_empty() {
-        findings.push(Finding::changed(
-            format!("properties of {}", list(&tables)),
-            "a name, owner, privilege or setting that was changed and changed back within the \
-             last layer goes unnoticed after TRUNCATE, REINDEX or REFRESH",
-        ));
+    if let Some((then, now)) = then.zip(selected.newest()?.catalog.definitions.as_ref()) {
+        let when = "within the last layer";
+        findings.extend(find_hidden_changes(
+            selected,
+            &then.objects,
+            &now.objects,
+            when,
+        )?);
     }
     Ok(findings)
+}
+
+fn find_unseen_partitions(
+    selected: &SelectedDatabase,
+    when: &str,
+) -> Result<Option<Finding>, Fault> {
+    let tables = partitioned_tables(selected)?;
+    let how = format!(
+        "a table that was a partition only {when} can go unnoticed, and its rows are then missing"
+    );
+    Ok((!tables.is_empty())
+        .then(|| Finding::changed(format!("partitions of {}", list(&tables)), how)))
+}
+
+/// A new file of a table or of an index hides a change to its row in `pg_class` that was undone.
+fn find_hidden_changes(
+    selected: &SelectedDatabase,
+    then: &BTreeMap<ObjectKey, DefinitionMark>,
+    now: &BTreeMap<ObjectKey, DefinitionMark>,
+    when: &str,
+) -> Result<Option<Finding>, Fault> {
+    let tables = restored_tables(selected, |layout| {
+        let key = ObjectKey::new(PG_CLASS, layout.oid);
+        now.get(&key)
+            .zip(then.get(&key))
+            .is_some_and(|(now, then)| now.has_new_file(*then))
+    })?;
+    let how = format!(
+        "a privilege or setting that was changed and changed back {when} goes unnoticed after TRUNCATE, REINDEX or REFRESH"
+    );
+    Ok((!tables.is_empty())
+        .then(|| Finding::changed(format!("properties of {}", list(&tables)), how)))
 }
 
 fn partitioned_tables(selected: &SelectedDatabase) -> Result<Vec<String>, Fault> {

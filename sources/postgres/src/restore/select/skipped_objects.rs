@@ -70,12 +70,7 @@ impl SkippedObjects {
         let dependents: BTreeSet<(Oid, Oid)> = left_out.dependents.iter().copied().collect();
         let broken = archive.entries.iter();
         let broken = broken.filter(|entry| dependents.contains(&(entry.catalog, entry.oid)));
-        let chosen: Option<BTreeSet<Oid>> = match into {
-            TargetDatabase::New(tables) => tables.clone(),
-            TargetDatabase::Existing(tables) => {
-                Some(tables.iter().map(|table| table.oid).collect())
-            }
-        };
+        let chosen = into.tables();
         let first = broken.map(|entry| entry.id).chain(excluded.iter().copied());
         without.entries = archive.with_dependents(first.collect());
         let by_id = archive.by_id();

@@ -57,6 +57,27 @@ impl UnknownObjects {
         self.objects.push(format!("database {name} ({why})"));
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.objects.is_empty()
+    }
+
+    /// Adds those of another database.
+    pub(super) fn append(&mut self, other: Self) {
+        self.objects.extend(other.objects);
+        if let Some(until) = other.covered_until {
+            self.note_covered(until);
+        }
+    }
+
+    /// Names the first object, and counts the others.
+    pub(super) fn summarize(&self) -> String {
+        match self.objects.as_slice() {
+            [] => String::new(),
+            [only] => only.clone(),
+            [first, others @ ..] => format!("{first} and {} more", others.len()),
+        }
+    }
+
     /// Fails with one error that lists all unknown objects.
     ///
     /// # Errors

@@ -6,6 +6,7 @@ use super::process::Program;
 use super::tools::DumpTool;
 use crate::schema::HIDDEN;
 use crate::server::dsn::{Binding, Dsn, Host, TlsMode};
+use crate::server::session::{LOCK_TIMEOUT, ServerInfo};
 use holdfast_types::Fault;
 
 /// The maximum archive size in bytes. A schema of a million objects fits.
@@ -26,6 +27,23 @@ pub struct DumpOptions {
     pub without: DumpExclusions,
     /// The maximum wait for a table lock, in milliseconds.
     pub lock_timeout: Option<u32>,
+}
+
+impl DumpOptions {
+    /// Selects a database's whole schema under an exported snapshot, except `without`.
+    pub(crate) fn of_database(
+        server: &ServerInfo,
+        snapshot: &str,
+        without: DumpExclusions,
+    ) -> Self {
+        Self {
+            snapshot: Some(snapshot.to_owned()),
+            schemas: Vec::new(),
+            as_bytes: server.server_encoding == "SQL_ASCII",
+            without,
+            lock_timeout: Some(u32::try_from(LOCK_TIMEOUT.as_millis()).unwrap_or(u32::MAX)),
+        }
+    }
 }
 
 /// Dumps the schema in pg_dump's custom format. Every table is locked against definition changes

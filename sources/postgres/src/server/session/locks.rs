@@ -44,6 +44,13 @@ pub(crate) struct LockBackoff {
 }
 
 impl LockBackoff {
+    /// Allows no further attempt.
+    pub(crate) fn none() -> Self {
+        Self {
+            paused: LOCK_TIMEOUT,
+        }
+    }
+
     /// Pauses before the next attempt. Returns `false` instead after [`LOCK_TIMEOUT`].
     pub(crate) async fn pause(&mut self) -> bool {
         let pause = (self.paused + FIRST_PAUSE).min(LOCK_TIMEOUT.saturating_sub(self.paused));

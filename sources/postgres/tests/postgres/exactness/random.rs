@@ -231,9 +231,7 @@ async fn finish(
 /// Returns whether no relation was truncated since the session's snapshot.
 async fn is_whole(chain: &Chain, session: &Session) -> bool {
     for layout in chain.planned.values() {
-        if let Err(fault) =
-            holdfast_postgres::backup::settle::fixup::check_file_node(session, layout).await
-        {
+        if let Err(fault) = holdfast_postgres::log::pages::check_file_node(session, layout).await {
             assert!(needs_new_snapshot(&fault), "{fault}");
             return false;
         }

@@ -1,9 +1,10 @@
 //! One deterministic test for each correctness rule. Each shows the damage without the rule, and
 //! that the rule prevents it.
 
-use holdfast_postgres::backup::settle::fixup::{check_file_node, fix_up, must_be_read_whole};
+use holdfast_postgres::backup::settle::fixup::{fix_up, must_be_read_whole};
 use holdfast_postgres::log::changes::ChangePosition;
 use holdfast_postgres::log::fold::{KeepVersions, LastTruncation, NetChanges, Op, Sorter};
+use holdfast_postgres::log::pages::check_file_node;
 use holdfast_postgres::log::pages::{LayoutChange, OpenOutcome, PageRange, open_range, open_whole};
 use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_testing::{Options, Server, connect};

@@ -6,23 +6,28 @@
 //!
 //! # Concurrency
 //! The reader in this file queues the segments, and an uploader stores and reports them. The reader
-//! waits for each one, unless the store is unreachable. It then goes on into the spool.
+//! waits for each one, unless the store is unreachable. It then goes on into the spool. Complete
+//! points are made beside it, and end with its connection.
+
 //!
 //! # Crash consistency
 //! A follower starts where the collection's segments end. A segment that a stale worker wrote, or
 //! that no coordinator heard of, is as true as any other, and the next report covers it.
 
-use holdfast_format::SegmentGaps;
+use holdfast_collection::DatabaseLog;
+use holdfast_format::{SegmentGaps, SegmentPoints};
 use holdfast_source::{LogFollower, LogRound, LoggedFollow};
 use holdfast_types::{
-    ByteCount, DatabaseName, ErrorCode, LogReport, Party, RelationId, fail_point,
+    ByteCount, DatabaseName, ErrorCode, Fault, LogReport, Party, RelationId, SegmentId, fail_point,
 };
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 
+use super::data_writer::DataWriter;
 use super::gap_times::GapTimes;
+use super::points::{PointWriter, Points};
 use super::segment_writer::SegmentWriter;
 use super::upload_queue::UploadQueue;
 use super::versions::VersionFollower;
@@ -64,6 +69,15 @@ struct DatabaseFollower<'a> {
     backoff: Duration,
 }
 
+/// A reader of the log, from where the collection's segments end.
+struct Connection<'a> {
+    follower: Box<dyn LogFollower>,
+    writer: SegmentWriter<'a>,
+    data: DataWriter<'a>,
+    /// What the last segment records about complete points.
+    points: Option<SegmentPoints>,
+}
+
 /// Follows a database until the chain's newest layer lacks it, and returns its id.
 pub(super) async fn follow<'a>(
     member: &'a MemberFollower<'a>,
@@ -83,6 +97,8 @@ pub(super) async fn follow<'a>(
         gaps_total: 0,
         needs_layer: false,
         error: None,
+        complete_until: None,
+        hindrance: None,
     };
     let queue = UploadQueue::new(member.context, report.clone());
     let mut own = DatabaseFollower {
@@ -176,10 +192,35 @@ impl<'a> DatabaseFollower<'a> {
         if !self.is_in_base() {
             return Ok(());
         }
-        let (member, context) = (self.member, self.member.context);
         // An earlier attempt's position may be of another timeline.
         self.queue.take_releasable();
-        let (mut writer, mut follower) = self.connect().await?;
+        let Connection {
+            follower,
+            writer,
+            data,
+            points,
+        } = self.connect().await?;
+        let points = Points::new(self.member.recovery_point, points);
+        let Some(maker) = follower.point_maker(points.newest()) else {
+            return self.run_rounds(follower, writer, None).await;
+        };
+        let sink = PointWriter::new(&points, data, self.id);
+        let making = Box::pin(points.run(self.member, self.layers.clone(), maker, sink));
+        tokio::select! {
+            biased;
+            ended = self.run_rounds(follower, writer, Some(&points)) => ended,
+            never = making => match never {},
+        }
+    }
+
+    async fn run_rounds(
+        &mut self,
+        mut follower: Box<dyn LogFollower>,
+        mut writer: SegmentWriter<'_>,
+        points: Option<&Points>,
+    ) -> Result<(), Halt> {
+        let (member, context) = (self.member, self.member.context);
+
         let clock = &context.shared.env.clock;
         let mut written_at: Option<Duration> = None;
         loop {
@@ -194,12 +235,13 @@ impl<'a> DatabaseFollower<'a> {
             let collecting = follower.collect(&mut writer);
             let round = (context.read(&self.doing, LOGGED_DEADLINE, collecting)).await?;
             let is_recent = |at| began.saturating_sub(at) < member.period / QUIET_SEGMENTS;
-            let may_wait = round.is_quiet && !round.is_behind && self.has_compared;
+            let has_point = points.is_some_and(|points| points.adopt(&round));
+            let may_wait = round.is_quiet && !round.is_behind && !has_point && self.has_compared;
             if !(may_wait && written_at.is_some_and(is_recent)) {
                 if fail_point::is_active("releases-log-early") {
                     follower.confirm(round.end).await?;
                 }
-                self.queue_segment(&round, &mut writer).await?;
+                self.queue_segment(&round, &mut writer, points).await?;
                 written_at = Some(began);
             }
             let is_stalled = self.queue.wait_for_store().await?;
@@ -221,7 +263,7 @@ impl<'a> DatabaseFollower<'a> {
     }
 
     /// Finds the end of the collected log, and starts reading there.
-    async fn connect(&self) -> Result<(SegmentWriter<'a>, Box<dyn LogFollower>), Halt> {
+    async fn connect(&self) -> Result<Connection<'a>, Halt> {
         let (member, context, base) = (self.member, self.member.context, &self.base);
         let listing = async {
             let timeline = match &member.source {
@@ -231,9 +273,14 @@ impl<'a> DatabaseFollower<'a> {
             let log = member.store.log(&base.path, base.member, self.id).await?;
             let log = log.on_timeline(timeline);
             let last = log.run_from(base.start, None).await?.pop();
-            Ok((log, timeline, last))
+            let points = match last.filter(|_| member.spec.kind.is_logged()) {
+                Some(last) => read_points(&log, last).await?,
+                None => None,
+            };
+            Ok((log, timeline, last, points))
         };
-        let (log, timeline, last) = (context.read(&self.doing, MANIFEST_DEADLINE, listing)).await?;
+        let (log, timeline, last, points) =
+            (context.read(&self.doing, MANIFEST_DEADLINE, listing)).await?;
         let start = last.map_or(base.start, |last| last.end);
         let until = last.map_or(base.until, |last| last.until.max(base.until));
         let target = member.spec.target.clone();
@@ -260,10 +307,20 @@ impl<'a> DatabaseFollower<'a> {
                 ))
             }
         };
-        let sequence = Arc::clone(&member.sequence);
+        let data = DataWriter {
+            context,
+            queue: self.queue,
+            log,
+            sequence: Arc::clone(&member.sequence),
+        };
+
         let owner = (base.member, self.id, timeline);
-        let writer = SegmentWriter::new(context, self.queue, log, owner, sequence, (start, until));
-        Ok((writer, follower))
+        Ok(Connection {
+            follower,
+            writer: SegmentWriter::new(data.clone(), owner, (start, until)),
+            data,
+            points,
+        })
     }
 
     /// Queues the segment that ends with a round.
@@ -271,6 +328,7 @@ impl<'a> DatabaseFollower<'a> {
         &mut self,
         round: &LogRound,
         writer: &mut SegmentWriter<'_>,
+        points: Option<&Points>,
     ) -> Result<(), Halt> {
         self.member.note_attempt(self.id, false, &self.base);
         let gaps = self.gap_times.gaps(round);
@@ -279,11 +337,17 @@ impl<'a> DatabaseFollower<'a> {
             first: gaps.iter().take(STORED_GAPS).cloned().collect(),
             total: gaps.len() as u64,
         };
-        let (segment, packed) = writer.finish(round, stored).await?;
+        let of_points = points.map(Points::take_for_segment);
+        let (segment, packed) = writer.finish(round, stored, of_points).await?;
+        let points = points.filter(|_| !round.lacks_database);
+        let hindrance = points.and_then(|points| points.hindrance(self.base.until, segment.until));
+
         self.gap_times.record(round, &gaps, segment.until);
         self.report = LogReport {
             end: segment.end,
             until: segment.until,
+            complete_until: points.and_then(Points::newest).map(|point| point.time),
+            hindrance: hindrance.filter(|_| !gaps.is_empty()),
             gaps_total: gaps.len() as u64,
             gaps,
             needs_layer: round.needs_layer,
@@ -291,5 +355,14 @@ impl<'a> DatabaseFollower<'a> {
         };
         self.has_compared = true;
         self.queue.push(packed, Some(self.report.clone())).await
+    }
+}
+
+/// Returns what a segment records about complete points. Without it, points only start afresh.
+async fn read_points(log: &DatabaseLog, id: SegmentId) -> Result<Option<SegmentPoints>, Fault> {
+    match log.segment(&id).await {
+        Ok(segment) => Ok(segment.points),
+        Err(fault) if fault.is_retryable() => Err(fault),
+        Err(_) => Ok(None),
     }
 }

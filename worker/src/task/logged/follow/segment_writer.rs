@@ -6,16 +6,13 @@
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
-use holdfast_collection::{DataName, DatabaseLog, PackedObject};
-use holdfast_format::{Segment, SegmentGaps};
+use holdfast_collection::PackedObject;
+use holdfast_format::{Segment, SegmentGaps, SegmentPoints};
 use holdfast_source::{LogRound, LogSink};
-use holdfast_types::{ByteCount, ErrorCode, Fault, ObjectRef, RelationId, SegmentId, Timestamp};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use holdfast_types::{ByteCount, Fault, ObjectRef, RelationId, SegmentId, Timestamp};
 
-use super::upload_queue::UploadQueue;
+use super::data_writer::DataWriter;
 use crate::task::backup_span::note;
-use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 use crate::task::logged::misused;
 
@@ -24,12 +21,9 @@ const PART_BYTES: usize = 8 << 20;
 
 /// Collects the changes of the next segment, and builds it.
 pub(super) struct SegmentWriter<'a> {
-    context: &'a TaskContext,
-    queue: &'a UploadQueue<'a>,
-    log: DatabaseLog,
+    data: DataWriter<'a>,
     /// The member's index, the database and the timeline.
     owner: (u16, RelationId, u32),
-    sequence: Arc<AtomicU32>,
     /// The end and the time of the previous segment.
     previous: (u64, Timestamp),
     /// The newest queued description, and its object.
@@ -40,39 +34,18 @@ pub(super) struct SegmentWriter<'a> {
 
 impl<'a> SegmentWriter<'a> {
     pub(super) fn new(
-        context: &'a TaskContext,
-        queue: &'a UploadQueue<'a>,
-        log: DatabaseLog,
+        data: DataWriter<'a>,
         owner: (u16, RelationId, u32),
-        sequence: Arc<AtomicU32>,
         previous: (u64, Timestamp),
     ) -> Self {
         Self {
-            context,
-            queue,
-            log,
+            data,
             owner,
-            sequence,
             previous,
             description: None,
             parts: Vec::new(),
             pending: BytesMut::new(),
         }
-    }
-
-    /// Numbers the lease's next object. When the numbers run out, a new lease starts them again.
-    fn next_sequence(&self) -> Result<u32, Halt> {
-        let (order, next) = (Ordering::Relaxed, |number: u32| number.checked_add(1));
-        let number = self.sequence.fetch_update(order, order, next);
-        number.map_err(|_| Halt::Stopped)
-    }
-
-    async fn queue_data(&self, content: Bytes) -> Result<ObjectRef, Halt> {
-        let lease = self.context.lease();
-        let name = DataName::catalog(lease.task, lease.epoch, self.next_sequence()?);
-        let (object, packed) = self.log.pack_data(name, content).await?;
-        self.queue.push(packed, None).await?;
-        Ok(object)
     }
 
     /// Builds the segment that ends with a round, and queues the objects that it names. The caller
@@ -81,6 +54,7 @@ impl<'a> SegmentWriter<'a> {
         &mut self,
         round: &LogRound,
         gaps: SegmentGaps,
+        points: Option<SegmentPoints>,
     ) -> Result<(SegmentId, PackedObject), Halt> {
         let (start, until) = self.previous;
         if round.end < start {
@@ -89,10 +63,10 @@ impl<'a> SegmentWriter<'a> {
         let known = self.description.take();
         let description = match known.filter(|(bytes, _)| *bytes == round.description) {
             Some((_, object)) => object,
-            None => self.queue_data(round.description.clone()).await?,
+            None => self.data.put(round.description.clone()).await?,
         };
         self.description = Some((round.description.clone(), description.clone()));
-        let lease = self.context.lease();
+        let lease = self.data.context.lease();
         let segment = Segment {
             member: self.owner.0,
             database: self.owner.1,
@@ -104,15 +78,16 @@ impl<'a> SegmentWriter<'a> {
                 until: until.max(round.until),
                 job: lease.task.job,
                 epoch: lease.epoch,
-                sequence: self.next_sequence()?,
+                sequence: self.data.next_sequence()?,
             },
             description,
             details: round.details.clone(),
             gaps,
             parts: std::mem::take(&mut self.parts),
             tail: std::mem::take(&mut self.pending).freeze(),
+            points,
         };
-        let packed = self.log.pack_segment(&segment).await?;
+        let packed = self.data.log.pack_segment(&segment).await?;
         self.previous = (segment.id.end, segment.id.until);
         Ok((segment.id, packed))
     }
@@ -121,19 +96,13 @@ impl<'a> SegmentWriter<'a> {
 #[async_trait]
 impl LogSink for SegmentWriter<'_> {
     async fn write(&mut self, mut bytes: Bytes) -> Result<(), Fault> {
-        self.context.activity.read(bytes.len() as u64);
-        note(self.context, bytes.len() as u64, ByteCount(0));
+        self.data.context.activity.read(bytes.len() as u64);
+        note(self.data.context, bytes.len() as u64, ByteCount(0));
         while self.pending.len() + bytes.len() >= PART_BYTES {
             let fitting = bytes.split_to(PART_BYTES - self.pending.len());
             self.pending.extend_from_slice(&fitting);
             let content = std::mem::take(&mut self.pending).freeze();
-            let part = self.queue_data(content).await.map_err(|halt| match halt {
-                Halt::Failed(fault) => fault,
-                // This code turns back into a stop.
-                Halt::Stopped | Halt::Dropped => {
-                    Fault::new(ErrorCode::StaleEpoch, "the task was told to stop")
-                }
-            })?;
+            let part = self.data.put_for_source(content).await?;
             self.parts.push(part);
         }
         self.pending.extend_from_slice(&bytes);

@@ -26,12 +26,40 @@ pub(super) enum ObjectBytes {
     Spool(SpoolEntry),
 }
 
+/// How far a segment protects its database.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SegmentReach {
+    end: u64,
+    until: Timestamp,
+    complete_until: Option<Timestamp>,
+}
+
+impl SegmentReach {
+    fn of(report: &LogReport) -> Self {
+        Self {
+            end: report.end,
+            until: report.until,
+            complete_until: report.complete_until,
+        }
+    }
+
+    /// Makes a report claim no more than this.
+    fn limit(self, report: LogReport) -> LogReport {
+        LogReport {
+            end: self.end,
+            until: self.until,
+            complete_until: self.complete_until,
+            ..report
+        }
+    }
+}
+
 /// An object that is not yet in the store.
 pub(super) struct QueuedObject {
     pub(super) upload: LogUpload,
     pub(super) bytes: ObjectBytes,
-    /// The end and the time of a segment. `None` for an object that a later segment names.
-    pub(super) segment_end: Option<(u64, Timestamp)>,
+    /// `None` for an object that a later segment names.
+    pub(super) reach: Option<SegmentReach>,
 }
 
 struct QueueState {
@@ -44,13 +72,13 @@ struct QueueState {
     blocked_by: Option<String>,
     /// The report of the newest segment, which may not be durable yet.
     newest: LogReport,
-    /// The end and the time of the last committed segment.
-    committed: (u64, Timestamp),
+    /// That of the last committed segment.
+    committed: SegmentReach,
     /// A committed end that the member has not been told.
     releasable: Option<u64>,
 }
 
-/// The upload queue of one database. It has one reader and one uploader.
+/// The upload queue of one database. Its reader and its point maker add objects, and one uploader takes them.
 pub(super) struct UploadQueue<'a> {
     context: &'a TaskContext,
     state: watch::Sender<QueueState>,
@@ -64,7 +92,7 @@ impl<'a> UploadQueue<'a> {
             spool_file: Weak::new(),
             is_stalled: false,
             blocked_by: None,
-            committed: (first.end, first.until),
+            committed: SegmentReach::of(&first),
             newest: first,
             releasable: None,
         });
@@ -86,6 +114,10 @@ impl<'a> UploadQueue<'a> {
 
     pub(super) fn is_empty(&self) -> bool {
         self.state.borrow().objects.is_empty()
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.state.borrow().is_stalled
     }
 
     /// Waits until all objects are stored and committed.
@@ -115,7 +147,7 @@ impl<'a> UploadQueue<'a> {
             state.objects.push_back(Arc::new(QueuedObject {
                 upload,
                 bytes,
-                segment_end: report.as_ref().map(|report| (report.end, report.until)),
+                reach: report.as_ref().map(SegmentReach::of),
             }));
             state.blocked_by = None;
             if let Some(report) = report {
@@ -169,7 +201,7 @@ impl<'a> UploadQueue<'a> {
 
     /// Records whether the store is stalled. Returns whether it was.
     pub(super) fn set_stalled(&self, is_stalled: bool) -> bool {
-        let was_stalled = self.state.borrow().is_stalled;
+        let was_stalled = self.is_stalled();
         (self.state).send_modify(|state| state.is_stalled = is_stalled);
         was_stalled
     }
@@ -177,33 +209,28 @@ impl<'a> UploadQueue<'a> {
     /// Removes the oldest object. It must be durable, and a segment must be committed.
     pub(super) fn pop(&self) {
         self.state.send_modify(|state| {
-            if let Some(end) = state.objects.pop_front().and_then(|it| it.segment_end) {
-                state.committed = end;
-                state.releasable = Some(end.0);
+            if let Some(reach) = state.objects.pop_front().and_then(|object| object.reach) {
+                state.committed = reach;
+                state.releasable = Some(reach.end);
             }
         });
     }
 
     /// Returns the report of a durable segment. It has the newest gaps.
-    pub(super) fn progress(&self, (end, until): (u64, Timestamp), written: ByteCount) -> LogReport {
+    pub(super) fn progress(&self, reach: SegmentReach, written: ByteCount) -> LogReport {
         LogReport {
-            end,
-            until,
             written,
-            ..self.state.borrow().newest.clone()
+            ..reach.limit(self.state.borrow().newest.clone())
         }
     }
 
     /// Turns a report into that of an error. It claims only what is committed.
     pub(super) fn failure(&self, report: LogReport, error: String) -> LogReport {
-        let (end, until) = self.state.borrow().committed;
         LogReport {
-            end,
-            until,
             written: ByteCount(0),
             needs_layer: false,
             error: Some(error),
-            ..report
+            ..self.state.borrow().committed.limit(report)
         }
     }
 

@@ -53,8 +53,8 @@ pub(super) async fn run<'a>(
         queue.set_stalled(false);
         note(context, 0, object.upload.length());
         written += object.upload.length();
-        if let Some(end) = object.segment_end {
-            let report = queue.progress(end, std::mem::take(&mut written));
+        if let Some(reach) = object.reach {
+            let report = queue.progress(reach, std::mem::take(&mut written));
             member.report(report).await?;
             context.activity.committed(0);
         }

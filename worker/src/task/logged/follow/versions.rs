@@ -165,6 +165,7 @@ impl LogFollower for VersionFollower {
             needs_layer: !gaps.is_empty() || self.collected > CACHED_VERSION_BYTES,
             gaps,
             dropped: Vec::new(),
+            lacks_database: false,
         })
     }
 

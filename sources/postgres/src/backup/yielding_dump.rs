@@ -17,7 +17,7 @@ const NAME_CHARS: usize = 30;
 const WAITING: &str = "SELECT a.pid FROM pg_catalog.pg_stat_get_activity(NULL) a
     WHERE a.application_name = $1 AND a.wait_event_type = 'Lock'";
 
-/// Dumps a schema, and starts again whenever pg_dump had to yield. `watcher` must be idle.
+/// Dumps a schema, and starts again after `backoff` if pg_dump had to yield. `watcher` must be idle.
 ///
 /// # Errors
 /// As [`dump`]. If it keeps yielding, the error says that it was cancelled.
@@ -26,6 +26,7 @@ pub(super) async fn dump_yielding(
     dsn: &Dsn,
     options: &DumpOptions,
     watcher: &Session,
+    mut backoff: LockBackoff,
 ) -> Result<Vec<u8>, Fault> {
     let own = dsn.application_name.chars().filter(char::is_ascii_graphic);
     let own: String = own.take(NAME_CHARS).collect();
@@ -34,7 +35,7 @@ pub(super) async fn dump_yielding(
         application_name: format!("{own} dump {snapshot}"),
         ..dsn.clone()
     };
-    let mut backoff = LockBackoff::default();
+
     loop {
         let mut dumping = pin!(dump(tool, &dsn, options));
         let mut has_yielded = false;

@@ -1,15 +1,15 @@
-//! Detects DDL that commits after the final snapshot and still shows in what is read under it.
+//! Detects DDL that commits after a snapshot and still shows in what is read under it.
 //!
 //! The server prints definitions, enum labels, composite values and `reg…` values from its current
 //! catalogs, whatever the snapshot. Table locks do not prevent such DDL. So each check compares the
 //! catalogs in the snapshot with the current ones, after the read that it protects. A difference is
-//! `HistoryGone`, and settling is repeated under a newer snapshot.
+//! `HistoryGone`, and the work is repeated under a newer snapshot.
 
 use futures::try_join;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::final_snapshot::oldest_running;
+use crate::log::snapshot::oldest_running;
 use crate::server::layout::{FIRST_USER_OID, Layout};
 use crate::server::session::Session;
 

@@ -1,0 +1,244 @@
+//! Creates and lists named points.
+//!
+//! The request for a point and its answer both go through the collection, so the follower may be
+//! another process without a cluster.
+
+use futures::future::try_join_all;
+use holdfast_collection::{CollectionStore, DatabaseLog};
+use holdfast_format::{Manifest, Segment};
+use holdfast_ledger::Job;
+use holdfast_proto::v1;
+use holdfast_types::{BackupSpec, ErrorCode, Fault, JobSpec, PointName, SourceName, Timestamp};
+use std::time::Duration;
+
+use crate::core::Core;
+use crate::encryption::envelope;
+use crate::location::Collection;
+use crate::read_keys::ReadKeys;
+use crate::submit::catch_up;
+
+/// The longest wait for a point. It ends before the call's own time limit.
+const POINT_TIMEOUT: Duration = Duration::from_secs(50);
+/// The interval between two looks at a database's log.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A chain that is followed, opened with its key.
+struct FollowedChain {
+    store: CollectionStore,
+    collection: String,
+    full: String,
+}
+
+pub(super) async fn create(
+    core: &Core,
+    request: v1::CreatePointRequest,
+) -> Result<v1::NamedPoints, Fault> {
+    let name: PointName = request.name.parse()?;
+    catch_up(core).await?;
+    let chains = match (request.source.as_str(), request.collection.as_str()) {
+        (source, "") if !source.is_empty() => open_source(core, &source.parse()?).await?,
+        ("", collection) if !collection.is_empty() => vec![open_collection(core, request).await?],
+        _ => return Err(Fault::invalid("name either a source or a collection")),
+    };
+    let points = try_join_all(chains.iter().map(|chain| chain.create_point(core, &name)));
+    Ok(v1::NamedPoints {
+        points: points.await?,
+    })
+}
+
+pub(super) async fn list(
+    core: &Core,
+    request: v1::ListPointsRequest,
+) -> Result<v1::NamedPoints, Fault> {
+    let collection = Collection::to_restore(core, &request.collection, &[])?;
+    let store = core.open_existing(&collection).await?;
+    let listing = async {
+        let mut points = Vec::new();
+        for chain in store.summaries().await? {
+            let named = store.named_points(&chain.full).await?.into_iter();
+            let collection = collection.to_string();
+            points.extend(named.map(|(name, time)| view(&name, time, &collection, &chain.full)));
+        }
+        Ok(v1::NamedPoints { points })
+    };
+    core.bounded(format!("listing {collection}"), listing).await
+}
+
+fn view(name: &PointName, time: Timestamp, collection: &str, full: &str) -> v1::NamedPoint {
+    v1::NamedPoint {
+        name: name.to_string(),
+        time: time.to_string(),
+        collection: collection.to_owned(),
+        subdir: full.to_owned(),
+    }
+}
+
+fn not_followed(what: &str) -> Fault {
+    Fault::precondition(format!("nothing follows the log of {what}"))
+        .hint("only a follower makes points: back up with a recovery point first")
+}
+
+/// Opens the chains that a source's follow jobs write to.
+async fn open_source(core: &Core, source: &SourceName) -> Result<Vec<FollowedChain>, Fault> {
+    let specs: Vec<BackupSpec> = core.replica.read(|ledger| {
+        let live = ledger.open_jobs().filter(|job| !job.state().is_terminal());
+        let own = live.filter_map(|job| match job.spec().as_ref() {
+            JobSpec::Follow(spec) if spec.source == *source => Some(spec.clone()),
+            _ => None,
+        });
+        own.collect()
+    });
+    if specs.is_empty() {
+        return Err(not_followed(&format!("source {source}")));
+    }
+    let mut chains = Vec::new();
+    for spec in specs {
+        let store = core.open_collection(&spec.collection, &spec.access).await?;
+        let key = spec.encryption.as_ref();
+        chains.push(FollowedChain {
+            store: store.with_envelope(envelope(&core.config.cluster_key, key)?),
+            collection: spec.collection,
+            full: spec.path.full,
+        });
+    }
+    Ok(chains)
+}
+
+/// Opens the newest chain of a collection that has a log.
+async fn open_collection(
+    core: &Core,
+    request: v1::CreatePointRequest,
+) -> Result<FollowedChain, Fault> {
+    let collection = Collection::to_restore(core, &request.collection, &request.more_collections)?;
+    let keys = ReadKeys::parse(request.encryption)?;
+    let store = core.open_existing(&collection).await?;
+    let finding = async {
+        for chain in store.summaries().await?.into_iter().rev() {
+            if store.log_until(&chain.full).await?.is_some() {
+                return Ok(chain.full);
+            }
+        }
+        Err(not_followed(&collection.to_string()))
+    };
+    let full = core
+        .bounded(format!("listing {collection}"), finding)
+        .await?;
+    Ok(FollowedChain {
+        store: keys.open(core, &collection, &store, &full).await?.store,
+        collection: collection.to_string(),
+        full,
+    })
+}
+
+impl FollowedChain {
+    /// Waits until every database has a new point, and every log has reached the last of them.
+    async fn create_point(&self, core: &Core, name: &PointName) -> Result<v1::NamedPoint, Fault> {
+        let (store, what) = (
+            &self.store,
+            format!("creating a point in {}", self.collection),
+        );
+        let chain = core.bounded(&what, store.load_chain(&self.full)).await?;
+        let layer = chain.last().ok_or_else(|| not_followed(&self.collection))?;
+        let mut logs = core.bounded(&what, self.open_logs(&layer.manifest)).await?;
+        let request = core.bounded(&what, store.request_point(&self.full)).await?;
+        let waiting = async {
+            let times = logs.iter_mut().map(|log| log.wait_for_point(request));
+            let time = try_join_all(times).await?.into_iter().max();
+            let time = time.ok_or_else(|| not_followed(&self.collection))?;
+            try_join_all(logs.iter_mut().map(|log| log.wait_for_time(time))).await?;
+            Ok::<_, Fault>(time)
+        };
+        let Ok(time) = tokio::time::timeout(POINT_TIMEOUT, waiting).await else {
+            return Err(self.explain_timeout(core, &logs));
+        };
+        let time = time?;
+        core.bounded(&what, store.name_point(&self.full, name, time))
+            .await?;
+        Ok(view(name, time, &self.collection, &self.full))
+    }
+
+    async fn open_logs<'a>(&self, layer: &'a Manifest) -> Result<Vec<WatchedLog<'a>>, Fault> {
+        if !layer.kind.is_logged() {
+            let message = format!("a source of kind {} has no complete points", layer.kind);
+            return Err(
+                Fault::unsupported(message).hint("its log restores every time: note the time")
+            );
+        }
+        let mut logs = Vec::new();
+        for (index, member) in (0u16..).zip(&layer.members) {
+            let (position, databases) = layer.logs_of(member).unwrap_or_default();
+            for (database, name) in databases {
+                logs.push(WatchedLog {
+                    log: self.store.log(&layer.path, index, database).await?,
+                    database: name,
+                    position,
+                    last: None,
+                    is_awaited: false,
+                });
+            }
+        }
+        Ok(logs)
+    }
+
+    fn explain_timeout(&self, core: &Core, logs: &[WatchedLog<'_>]) -> Fault {
+        let late = logs.iter().find(|log| log.is_awaited);
+        let database = late.map_or("", |log| log.database);
+        let is_own = |job: &&Job| matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.path.full == self.full && spec.collection == self.collection);
+        let reported = core.replica.read(|ledger| {
+            let mut followed = ledger.open_jobs().filter(is_own).flat_map(Job::followed);
+            let (.., own) = followed.find(|(_, name, _)| *name == database)?;
+            own.error.clone().or_else(|| own.hindrance.clone())
+        });
+        let message = format!(
+            "database {} got no complete point in {} within {} s{}",
+            database.escape_debug(),
+            self.collection,
+            POINT_TIMEOUT.as_secs(),
+            reported.map(|why| format!(": {why}")).unwrap_or_default()
+        );
+        Fault::new(ErrorCode::FailedPrecondition, message)
+            .hint("check that its follower is running, and what it reports")
+    }
+}
+
+/// The end of one database's log.
+struct WatchedLog<'a> {
+    log: DatabaseLog,
+    database: &'a str,
+    position: u64,
+    last: Option<Segment>,
+    is_awaited: bool,
+}
+
+impl WatchedLog<'_> {
+    /// Returns the time of a point that was made after the request with this number.
+    async fn wait_for_point(&mut self, request: u64) -> Result<Timestamp, Fault> {
+        self.wait_for(|segment| {
+            let points = segment.points.as_ref().filter(|it| it.request >= request)?;
+            Some(points.newest.as_ref()?.time)
+        })
+        .await
+    }
+
+    async fn wait_for_time(&mut self, time: Timestamp) -> Result<(), Fault> {
+        self.wait_for(|segment| (segment.id.until >= time).then_some(()))
+            .await
+    }
+
+    async fn wait_for<T>(&mut self, find: impl Fn(&Segment) -> Option<T>) -> Result<T, Fault> {
+        self.is_awaited = true;
+        loop {
+            if let Some(found) = self.last.as_ref().and_then(&find) {
+                self.is_awaited = false;
+                return Ok(found);
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            let newest = self.log.run_from(self.position, None).await?.pop();
+            let known = self.last.as_ref().map(|segment| segment.id);
+            if let Some(id) = newest.filter(|id| Some(*id) != known) {
+                self.position = id.end;
+                self.last = Some(self.log.segment(&id).await?);
+            }
+        }
+    }
+}

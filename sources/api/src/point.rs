@@ -1,0 +1,46 @@
+//! The contract for making complete points beside a follower.
+//!
+//! The source stores all that the log lacks under a snapshot. The worker decides when, and names
+//! the point in the first segment that has all of its log.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use holdfast_types::{CompletePoint, Fault};
+use std::time::Duration;
+
+use crate::logged::LayerReader;
+
+/// The layer under which [`LayerReader::blob`] finds the objects of complete points.
+pub const POINT_LAYER: usize = usize::MAX;
+
+/// Stores the objects of complete points.
+#[async_trait]
+pub trait PointSink: Send {
+    /// Stores an object, and returns its name. It is durable before any point that is made later.
+    /// Cancel-safe.
+    async fn put(&mut self, bytes: Bytes) -> Result<String, Fault>;
+}
+
+/// The result of trying to make a complete point.
+#[derive(Debug)]
+pub struct PointAttempt {
+    /// The point, or what prevented it.
+    pub point: Result<CompletePoint, Fault>,
+    /// The time for which the member worked on it.
+    pub cost: Duration,
+    /// The object that cost the most, and how to make it cheaper.
+    pub advice: Option<String>,
+}
+
+/// Makes the complete points of one database.
+#[async_trait]
+pub trait PointMaker: Send {
+    /// Makes a point that continues the newest layer of `layer_reader`. The maker stays usable
+    /// after a failure.
+    async fn make(
+        &mut self,
+        layer_reader: &dyn LayerReader,
+
+        sink: &mut dyn PointSink,
+    ) -> PointAttempt;
+}

@@ -1,0 +1,221 @@
+//! Complete points restore what the log lacks, say how old they are, and yield to the application.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_postgres_testing::{Options, Server, connect};
+use holdfast_tests::{eventually, run};
+use holdfast_types::{Millis, Timestamp};
+
+use crate::exactness::cluster::SOURCE;
+use crate::exactness::follow::clock;
+use crate::exactness::follow_scene::Scene;
+use crate::exactness::truth::Truth;
+
+const NOTES: &str = "CREATE TABLE notes (line text); INSERT INTO notes VALUES ('a'), ('a'), ('b')";
+const LINES: &str = "SELECT string_agg(line, '' ORDER BY line) FROM notes";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_point_has_what_the_log_lacks_and_is_never_later_than_asked() {
+    let more = format!(
+        "{NOTES}; CREATE UNLOGGED TABLE cache (id int PRIMARY KEY); CREATE TABLE nothing ();
+         SELECT lo_from_bytea(70000, 'old'), lo_from_bytea(70001, 'gone')"
+    );
+    let mut scene = Scene::new(&more).await;
+    let sql = "UPDATE notes SET line = 'c' WHERE line = 'b'; INSERT INTO cache VALUES (1);
+               INSERT INTO nothing DEFAULT VALUES; INSERT INTO orders (state) VALUES ('late');
+               SELECT lo_put(70000, 5000, 'new'), lo_unlink(70001), lo_create(70002)";
+    let point = scene.run_to_point(sql).await;
+    let (server, want) = (scene.server, Truth::read(scene.server, &scene.database));
+    scene
+        .run_to_point("DELETE FROM notes; DELETE FROM orders")
+        .await;
+
+    // The time of a point is exact, and any other time is not.
+    let copy = scene.restore(point, &[]).await.expect("a restore");
+    want.assert_is(&Truth::read(server, &copy), "the point");
+    assert_eq!(server.psql(&copy, "SELECT nextval('orders_id_seq')"), "5");
+    let later = point.plus(Millis(1));
+    let refusal = scene.refusal(later, &[], "public.notes").await;
+    assert!(
+        refusal.hint.contains(&format!("AS OF {point},")),
+        "{refusal:?}"
+    );
+
+    let (copy, job) = scene.run_restore(later, &["notes"], false).await;
+    assert_eq!(server.psql(&copy, LINES), "aac");
+    let note = format!("the complete point of {point}, which is 0.001 s earlier");
+    assert!(job.notes.iter().any(|it| it.contains(&note)), "{job:?}");
+    assert_eq!(job.problems, Vec::<String>::new());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer() {
+    let mut scene = Scene::new(NOTES).await;
+    scene.run_to_point("INSERT INTO notes VALUES ('c')").await;
+    let locker = connect(scene.server, &scene.database).await;
+    locker
+        .batch_execute("BEGIN; LOCK notes")
+        .await
+        .expect("a lock");
+    scene.run("INSERT INTO victims VALUES (1)").await;
+    let is_named = |it: &v1::FollowedDatabase| it.hindrance.contains("notes");
+    let database = scene.followed.until("a hindrance", is_named).await;
+    let point: Timestamp = database.complete_until.parse().expect("a time");
+    let time = point.plus(Millis(1500));
+    scene.followed.reach(time).await;
+
+    let (_, job) = scene.run_restore(time, &[], false).await;
+    let hint = job.error.expect("it is too old").hint;
+    assert!(hint.contains(&format!("AS OF {point},")), "{hint}");
+    let (copy, job) = scene.run_restore("latest", &[], false).await;
+    assert_eq!(scene.server.psql(&copy, LINES), "aabc");
+    assert!(
+        job.problems.concat().contains(&point.to_string()),
+        "{job:?}"
+    );
+
+    locker.batch_execute("COMMIT").await.expect("a commit");
+    scene
+        .followed
+        .until("no hindrance", |it| it.hindrance.is_empty())
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partition_that_leaves_no_trace_is_never_silently_missing() {
+    let mut scene = Scene::new("").await;
+    scene.run_to_point("INSERT INTO events VALUES (1)").await;
+    let writer = connect(scene.server, &scene.database).await;
+    // The log has none of its rows, and hardly any description has the table.
+    let sql = "CREATE TABLE events_1 (id int PRIMARY KEY); INSERT INTO events_1 VALUES (15);
+               ALTER TABLE events ATTACH PARTITION events_1 FOR VALUES FROM (10) TO (20)";
+    writer.batch_execute(sql).await.expect("a commit");
+    let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";
+    let micros: i64 = writer.query_one(sql, &[]).await.expect("a time").get(0);
+    writer
+        .batch_execute("DROP TABLE events_1")
+        .await
+        .expect("a commit");
+    let time = Timestamp::from_micros(micros.unsigned_abs());
+    scene.followed.reach(time).await;
+    let refusal = scene.restore(time, &["events"]).await.expect_err("unknown");
+    assert!(refusal.message.contains("public.events"), "{refusal:?}");
+    scene
+        .restore(time, &["orders"])
+        .await
+        .expect("it has no partitions");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_crash_of_the_server_empties_unlogged_tables_in_later_points() {
+    let more = "CREATE UNLOGGED TABLE cache AS SELECT md5(i::text) FROM generate_series(1, 900) i";
+    let mut scene = Scene::new(more).await;
+    let before = scene.run_to_point("INSERT INTO cache VALUES ('x')").await;
+    scene.server.kill();
+    scene.server.launch();
+    let after = scene.run_to_point("INSERT INTO cache VALUES ('y')").await;
+    for (time, count) in [(before, "901"), (after, "1")] {
+        let copy = scene.restore(time, &[]).await.expect("a restore");
+        assert_eq!(
+            scene.server.psql(&copy, "SELECT count(*) FROM cache"),
+            count
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_of_a_point_keep_their_encoding() {
+    let server = Server::start(Options::default()).keep_for_test();
+    server.psql(
+        "postgres",
+        "CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0",
+    );
+    let more = "CREATE TABLE U&\"\\00e9t\\00e9\" (line text)";
+    let mut scene = Scene::on(server, "latin".to_owned(), more, &[]).await;
+    let point = scene
+        .run_to_point("INSERT INTO U&\"\\00e9t\\00e9\" VALUES (chr(252))")
+        .await;
+    let copy = scene.restore(point, &[]).await.expect("a restore");
+    let sql = "SELECT line::bytea FROM U&\"\\00e9t\\00e9\"";
+    assert_eq!(server.psql(&copy, sql), "\\xfc");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dropped_table_without_a_key_comes_back_from_its_last_point() {
+    let mut scene = Scene::new(NOTES).await;
+    scene.run_to_point("INSERT INTO notes VALUES ('c')").await;
+    scene.run("DROP TABLE notes").await;
+    scene.automatic_layer().await;
+    let copy = scene.restore("", &["notes"]).await.expect("a restore");
+    assert_eq!(scene.server.psql(&copy, LINES), "aabc");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_named_point_has_what_preceded_its_request() {
+    let mut scene = Scene::new(NOTES).await;
+    let (server, collection) = (scene.server, scene.followed.world.cluster.collection());
+    server.psql(&scene.database, "INSERT INTO notes VALUES ('c')");
+    let request = v1::CreatePointRequest {
+        name: "Before-Deploy".to_owned(),
+        source: SOURCE.to_owned(),
+        ..v1::CreatePointRequest::default()
+    };
+    let client = scene.followed.world.cluster.client();
+    let named = client.create_point(request).await.expect("a point");
+    assert_eq!(named.points[0].name, "before-deploy");
+
+    // Another process needs only the collection.
+    server.psql(
+        &scene.database,
+        "ALTER TABLE notes ADD n int; INSERT INTO notes VALUES ('d')",
+    );
+    let output = run(&["point", "create", "after", &collection, "--local"]);
+    assert_eq!(output.code, 0, "{}", output.stderr);
+    server.psql(&scene.database, "DROP TABLE notes");
+    let listed = run(&["point", "list", &collection, "--local"]).stdout;
+    let names = listed.lines().filter_map(|line| line.split(' ').next());
+    assert_eq!(Vec::from_iter(names), ["POINT", "before-deploy", "after"]);
+
+    let copy = scene
+        .restore("before-deploy", &[])
+        .await
+        .expect("a restore");
+    assert_eq!(server.psql(&copy, LINES), "aabc");
+    let restore = |name| {
+        run(&[
+            "restore",
+            &collection,
+            "--as-of",
+            name,
+            "--to",
+            &server.dsn("later"),
+        ])
+    };
+    let output = restore("afte");
+    assert!(
+        output
+            .stderr
+            .contains("\"afte\" is neither a time, nor a point"),
+        "{}",
+        output.stderr
+    );
+    let output = restore("after");
+    assert_eq!(output.code, 0, "{}", output.stderr);
+    assert_eq!(server.psql("later", LINES), "aabcd");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_of_two_tables_is_never_the_victim_of_a_point() {
+    let more = "CREATE TABLE a AS SELECT generate_series(1, 20000) n; CREATE TABLE b AS TABLE a";
+    let scene = Scene::with(more, &[("point_budget", "100%")]).await;
+    let client = connect(scene.server, &scene.database).await;
+    let until = clock(scene.server).plus(Millis(4000));
+    eventually("the deploy ends", || async {
+        let sql =
+            "BEGIN; ALTER TABLE b ADD c int; SELECT pg_sleep(0.1); ALTER TABLE a ADD c int; COMMIT;
+                   BEGIN; ALTER TABLE a DROP c; SELECT pg_sleep(0.1); ALTER TABLE b DROP c; COMMIT";
+        client.batch_execute(sql).await.expect("no deadlock");
+        (clock(scene.server) > until).then_some(())
+    })
+    .await;
+    scene.followed.reach_point(clock(scene.server)).await;
+}

@@ -1,0 +1,84 @@
+//! A whole database restores to a state that it really had, under random DDL on tables of every
+//! kind, whatever is killed.
+
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_types::{Millis, Timestamp};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+use crate::exactness::follow::clock;
+use crate::exactness::follow_scene::{SCHEMA, Scene};
+use crate::exactness::scripts::{self, Writers};
+use crate::exactness::seeds;
+use crate::exactness::truth::Truth;
+
+/// The number of instants that are restored for each seed.
+const INSTANTS: usize = 4;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn complete_points_are_exact_whatever_is_killed() {
+    for seed in seeds() {
+        compare_with_steps(seed).await;
+    }
+}
+
+async fn compare_with_steps(seed: u64) {
+    let mut random = StdRng::seed_from_u64(seed);
+    let server = Server::start_alike(Options::default()).keep_for_test();
+    let database = server.create_database("shop");
+    scripts::create(server, &database);
+    let mut scene = Scene::on(server, database, "", &[("point_budget", "100%")]).await;
+    let writers = Writers::start(server, &scene.database, seed);
+    let mut instants = Vec::new();
+    for number in 0..INSTANTS {
+        let point = scene
+            .followed
+            .reach_point(clock(server).plus(Millis(1000)))
+            .await;
+        instants.push(if number % 2 == 0 {
+            point
+        } else {
+            clock(server)
+        });
+        if number % 2 == 1 {
+            scene.followed.kill_something(&mut random).await;
+        }
+    }
+    let scripts = writers.stop().await;
+    scene.followed.reach_point(clock(server)).await;
+
+    let mut points = 0;
+    for instant in instants {
+        let (mut copy, mut job) = scene.run_restore(instant, &[], false).await;
+        if let Some(refusal) = &job.error {
+            // No state lies within the recovery point. The one that the hint names must be restorable.
+            let hint = refusal.hint.split_once("restore AS OF ");
+            let time = hint.and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
+            let time: Timestamp = time.unwrap_or_else(|| panic!("seed {seed}: {refusal:?}"));
+            (copy, job) = scene.run_restore(time, &[], false).await;
+        }
+        assert_eq!(
+            (&job.error, &job.problems),
+            (&None, &Vec::new()),
+            "seed {seed}"
+        );
+        points += job
+            .notes
+            .iter()
+            .filter(|note| note.contains("the complete point of"))
+            .count();
+        let (repeated, last_step) = scripts.repeat_as_in(server, &copy).await;
+        server.psql(&repeated, SCHEMA);
+        let what = format!("seed {seed}: as of {instant}: {:?}", job.notes);
+        assert!(last_step <= instant, "{what}: it has a step of {last_step}");
+        Truth::read(server, &repeated).assert_is(&Truth::read(server, &copy), &what);
+    }
+    assert!(points > 0, "seed {seed}: no complete point was restored");
+    let (copy, job) = scene.run_restore("latest", &[], false).await;
+    assert_eq!(job.error, None, "seed {seed}");
+    let want = Truth::read(server, &scene.database);
+    want.assert_is(
+        &Truth::read(server, &copy),
+        &format!("seed {seed}: the latest state"),
+    );
+}

@@ -1,0 +1,75 @@
+//! Limits the time that a member spends on the complete points of all its databases.
+
+use std::time::Duration;
+
+/// The time that may be saved up. It pays for first copies, and for the schema during a deploy.
+const MAX_CREDIT: Duration = Duration::from_secs(30);
+
+/// A share of one of the member's cores.
+#[derive(Debug)]
+pub(super) struct PointBudget {
+    percent: u32,
+    /// The time at which all that was spent is earned again.
+    full_at: Duration,
+}
+
+impl PointBudget {
+    pub(super) fn new(percent: u8) -> Self {
+        Self {
+            percent: u32::from(percent.max(1)),
+            full_at: Duration::ZERO,
+        }
+    }
+
+    fn time_to_earn(&self, cost: Duration) -> Duration {
+        cost.saturating_mul(100) / self.percent
+    }
+
+    /// Records the cost of a point, and returns how long its database must wait for the next one.
+    /// It need not wait if its own share pays for the point within `interval`.
+    pub(super) fn spend(
+        &mut self,
+        now: Duration,
+        cost: Duration,
+        interval: Duration,
+        databases: usize,
+    ) -> Duration {
+        let earning = self.time_to_earn(cost);
+        self.full_at = self.full_at.max(now).saturating_add(earning);
+        if earning.saturating_mul(u32::try_from(databases).unwrap_or(u32::MAX)) <= interval {
+            return Duration::ZERO;
+        }
+        (self.full_at).saturating_sub(now + self.time_to_earn(MAX_CREDIT))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const INTERVAL: Duration = Duration::from_secs(5);
+
+    #[test]
+    fn costly_points_use_up_the_credit_and_then_keep_to_the_share() {
+        let (mut budget, mut now) = (PointBudget::new(5), Duration::ZERO);
+        let mut waits = Vec::new();
+        for _ in 0..100 {
+            now += 3 * SECOND;
+            let wait = budget.spend(now, 3 * SECOND, INTERVAL, 1);
+            waits.push(wait.as_secs());
+            now += wait;
+        }
+        assert_eq!(waits[..10], [0; 10]);
+        assert_eq!(waits[11..], [57; 89]);
+    }
+
+    #[test]
+    fn a_cheap_database_does_not_wait_for_a_costly_one() {
+        let mut budget = PointBudget::new(5);
+        let wait = budget.spend(SECOND, 40 * SECOND, INTERVAL, 2);
+        assert_eq!(wait, 200 * SECOND);
+        let wait = budget.spend(SECOND, SECOND / 10, INTERVAL, 2);
+        assert_eq!(wait, Duration::ZERO);
+    }
+}

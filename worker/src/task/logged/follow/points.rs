@@ -1,0 +1,213 @@
+//! Has the source make complete points, beside the reader of a database's log.
+//!
+//! # Invariants
+//! A segment names a point only if it reaches the point's position and time. The point's objects
+//! are queued before that segment, so they are durable first.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use holdfast_format::SegmentPoints;
+use holdfast_source::{LogRound, PointMaker, PointSink};
+use holdfast_types::{CompletePoint, Fault, Millis, RelationId, Timestamp};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+use super::data_writer::DataWriter;
+use super::{BaseLayer, MemberFollower};
+use crate::task::logged::point_objects::encode_name;
+
+/// The number of points per recovery point.
+const POINTS: u32 = 2;
+
+/// The number of attempts per recovery point after one has failed.
+const RETRIES: u32 = 5;
+
+/// The bytes that points may add to the spool in one outage. The rest of it is for the log.
+const SPOOLED_BYTES: u64 = 256 << 20;
+
+struct PointState {
+    /// What the next segment records.
+    stored: SegmentPoints,
+    /// A point that waits for its log, and the request that it fulfils.
+    waiting: Option<(CompletePoint, u64)>,
+    /// Why the last attempt failed, or the next one has to wait.
+    hindrance: Option<String>,
+}
+
+/// The complete points of one database, on their way from their maker into segments.
+pub(super) struct Points {
+    state: watch::Sender<PointState>,
+}
+
+impl Points {
+    /// Continues from what the last segment of the collected log records.
+    pub(super) fn new(recovery_point: Millis, previous: Option<SegmentPoints>) -> Self {
+        let stored = SegmentPoints {
+            recovery_point,
+            request: previous.as_ref().map_or(0, |points| points.request),
+            newest: previous.and_then(|points| points.newest),
+            objects: Vec::new(),
+        };
+        let state = watch::Sender::new(PointState {
+            stored,
+            waiting: None,
+            hindrance: None,
+        });
+        Self { state }
+    }
+
+    pub(super) fn newest(&self) -> Option<CompletePoint> {
+        self.state.borrow().stored.newest.clone()
+    }
+
+    /// Makes the waiting point the newest one, if a round has reached it. Returns whether it has.
+    pub(super) fn adopt(&self, round: &LogRound) -> bool {
+        self.state.send_if_modified(|state| {
+            let is_reached = |(point, _): &mut (CompletePoint, u64)| {
+                point.end <= round.end && point.time <= round.until
+            };
+            let Some((point, request)) = state.waiting.take_if(is_reached) else {
+                return false;
+            };
+            state.stored.newest = Some(point);
+            state.stored.request = state.stored.request.max(request);
+            true
+        })
+    }
+
+    /// Returns what the next segment records.
+    pub(super) fn take_for_segment(&self) -> SegmentPoints {
+        let points = self.state.borrow().stored.clone();
+        self.state.send_modify(|state| state.stored.objects.clear());
+        points
+    }
+
+    /// Returns why no point has followed the newest one, or a layer's time, within the recovery
+    /// point before `now`.
+    pub(super) fn hindrance(&self, layer: Timestamp, now: Timestamp) -> Option<String> {
+        let state = self.state.borrow();
+        let newest = state.stored.newest.as_ref();
+        let last = newest.map_or(layer, |point| point.time.max(layer));
+        let is_overdue = now.since(last) > state.stored.recovery_point;
+        state.hindrance.clone().filter(|_| is_overdue)
+    }
+
+    /// Makes points for ever. A failure only delays the next one.
+    pub(super) async fn run(
+        &self,
+        member: &MemberFollower<'_>,
+        layers: watch::Receiver<Arc<BaseLayer>>,
+        mut maker: Box<dyn PointMaker>,
+        mut sink: PointWriter<'_>,
+    ) -> Infallible {
+        let clock = &member.context.shared.env.clock;
+        let (mut requests, mut state) = (member.requests.subscribe(), self.state.subscribe());
+        loop {
+            let began = clock.monotonic();
+            let (request, base) = (*requests.borrow_and_update(), Arc::clone(&layers.borrow()));
+            let attempt = maker.make(&base.reader, &mut sink).await;
+            let interval = member.period / attempt.point.as_ref().map_or(RETRIES, |_| POINTS);
+            let (now, databases) = (clock.monotonic(), base.databases.len());
+            let debt = (member.budget.lock()).spend(now, attempt.cost, interval, databases);
+            let hindrance = match &attempt.point {
+                Ok(_) => attempt.advice,
+                Err(fault) => Some(describe(fault)),
+            };
+            tracing::debug!(cost = ?attempt.cost, ?debt, hindrance, "tried a complete point");
+            self.state.send_modify(|state| {
+                state.waiting = attempt.point.ok().map(|point| (point, request));
+                state.hindrance = hindrance;
+            });
+            let next = (began + interval).max(now + debt);
+            // The sender lives as long as this loop.
+            let _ = state.wait_for(|state| state.waiting.is_none()).await;
+            let left: Duration = next.saturating_sub(clock.monotonic());
+            let _ = tokio::time::timeout(left, requests.changed()).await;
+        }
+    }
+}
+
+fn describe(fault: &Fault) -> String {
+    match &fault.hint {
+        Some(hint) => format!("{}; {hint}", fault.message),
+        None => fault.message.clone(),
+    }
+}
+
+/// Queues the objects of one database's points.
+pub(super) struct PointWriter<'a> {
+    points: &'a Points,
+    data: DataWriter<'a>,
+    database: RelationId,
+    /// The bytes that were queued since the store became unreachable.
+    spooled: u64,
+}
+
+impl<'a> PointWriter<'a> {
+    pub(super) fn new(points: &'a Points, data: DataWriter<'a>, database: RelationId) -> Self {
+        Self {
+            points,
+            data,
+            database,
+            spooled: 0,
+        }
+    }
+}
+
+#[async_trait]
+impl PointSink for PointWriter<'_> {
+    async fn put(&mut self, bytes: Bytes) -> Result<String, Fault> {
+        if !self.data.queue.is_stalled() {
+            self.spooled = 0;
+        } else if self.spooled > SPOOLED_BYTES {
+            return Err(Fault::unavailable("the store is unreachable"));
+        }
+        let object = self.data.put_for_source(bytes).await?;
+        self.spooled += object.length.0;
+        let name = encode_name(self.database, &object);
+        (self.points.state).send_modify(|state| state.stored.objects.push(object));
+        Ok(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: u64) -> Timestamp {
+        Timestamp::from_millis(second * 1000)
+    }
+
+    #[test]
+    fn a_point_waits_for_a_round_that_reaches_its_position_and_its_time() {
+        let points = Points::new(Millis(10_000), None);
+        let point = CompletePoint {
+            time: at(5),
+            end: 50,
+            details: Bytes::new(),
+        };
+        (points.state).send_modify(|state| state.waiting = Some((point.clone(), 3)));
+        let adopt = |end, second| {
+            points.adopt(&LogRound {
+                end,
+                until: at(second),
+                ..LogRound::default()
+            })
+        };
+        assert!(!adopt(49, 6) && !adopt(51, 4));
+        assert_eq!(points.take_for_segment().newest, None);
+        assert!(adopt(50, 5) && !adopt(60, 6));
+        let stored = points.take_for_segment();
+        assert_eq!((stored.newest, stored.request), (Some(point), 3));
+    }
+
+    #[test]
+    fn a_hindrance_counts_once_a_point_is_overdue() {
+        let points = Points::new(Millis(10_000), None);
+        (points.state).send_modify(|state| state.hindrance = Some("locked".to_owned()));
+        assert_eq!(points.hindrance(at(20), at(30)), None);
+        assert_eq!(points.hindrance(at(20), at(31)).as_deref(), Some("locked"));
+    }
+}
