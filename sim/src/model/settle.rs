@@ -361,7 +361,7 @@ fn fix_up(
     let disk = Arc::clone(&client.env.disk);
     let mut fixes = Sorter::new(KeepVersions::Last, disk, &directory, MEMORY);
     let mut unresolved = folded.rows();
-    while let Some(entry) = unresolved.next_unresolved(whole, None)? {
+    while let Some(entry) = unresolved.next_unresolved(whole, &BTreeSet::new(), None)? {
         let relation = entry.version.relation;
         if let Some(seen) = snapshot_relations.get(&relation)
             && client.server.is_emptied_since(relation, f)

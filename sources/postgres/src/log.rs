@@ -1,6 +1,7 @@
 //! The change log: the hold that retains it, its changes and their fold, and the snapshots and page
 //! ranges that it makes exact.
 
+pub mod carry;
 pub mod changes;
 pub mod fold;
 pub mod hold;

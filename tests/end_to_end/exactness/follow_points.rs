@@ -6,7 +6,7 @@ use holdfast_tests::{eventually, run};
 use holdfast_types::{Millis, Timestamp};
 
 use crate::exactness::cluster::SOURCE;
-use crate::exactness::follow::clock;
+use crate::exactness::follow::{clock, segments_in};
 use crate::exactness::follow_scene::Scene;
 use crate::exactness::truth::Truth;
 
@@ -103,6 +103,47 @@ async fn a_partition_that_leaves_no_trace_is_never_silently_missing() {
         .restore(time, &["orders"])
         .await
         .expect("it has no partitions");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_point_carries_an_altered_table_without_reading_it() {
+    let more = "CREATE TABLE large (junk int, id int PRIMARY KEY, v text);
+                INSERT INTO large SELECT 0, i, md5(i::text) FROM generate_series(1, 20000) i";
+    let mut scene = Scene::new(more).await;
+    // An open writer keeps the automatic incremental from ending.
+    let writer = connect(scene.server, "postgres").await;
+    let begin = "BEGIN; SELECT pg_current_xact_id()";
+    writer.batch_execute(begin).await.expect("a transaction");
+    for ddl in ["ADD n int DEFAULT 7", "RENAME n TO m", "DROP junk"] {
+        let sql = format!(
+            "UPDATE large SET v = v || '.' WHERE id % 999 = 0; ALTER TABLE large {ddl};
+             UPDATE large SET id = -id WHERE id % 2999 = 0; DELETE FROM large WHERE id = (SELECT max(id) FROM large)"
+        );
+        let point = scene.run_to_point(&sql).await;
+        let want = Truth::read(scene.server, &scene.database);
+        let copy = scene.restore(point, &[]).await.expect("a restore");
+        want.assert_is(&Truth::read(scene.server, &copy), ddl);
+    }
+    let collection = scene.followed.world.cluster.collection();
+    let (_, segment) = segments_in(&collection).pop().expect("a segment");
+    let data = segment.ancestors().nth(2).expect("its log").join("data");
+    let files = data.read_dir().expect("objects").flatten();
+    let largest = files
+        .filter_map(|file| Some(file.metadata().ok()?.len()))
+        .max();
+    assert!(largest < Some(50_000), "the table was copied: {largest:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_that_loses_its_key_leaves_the_publication_and_is_scanned() {
+    let mut scene = Scene::new("").await;
+    scene
+        .run_to_point("ALTER TABLE orders DROP CONSTRAINT orders_pkey")
+        .await;
+    let point = scene.run_to_point("UPDATE orders SET state = 'paid'").await;
+    let want = Truth::read(scene.server, &scene.database);
+    let copy = scene.restore(point, &[]).await.expect("a restore");
+    want.assert_is(&Truth::read(scene.server, &copy), "the point");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -19,7 +19,8 @@ const TABLES: [&str; 8] = [
     "keyed", "named", "loose", "wide", "whole", "indexed", "cache", "parts",
 ];
 
-/// Returns the statements that create a writer's objects. `wide` has several ranges of pages.
+/// Returns the statements that create a writer's objects. `wide` has several ranges of pages, and
+/// `keyed` is too large for an incremental to copy it without need.
 fn schema(writer: u32) -> String {
     let rows = TABLES.map(|table| {
         let count = if table == "wide" { 900 } else { 200 };
@@ -29,7 +30,8 @@ fn schema(writer: u32) -> String {
         "CREATE SCHEMA w{writer}; SET search_path = w{writer};
          CREATE TABLE steps (id int PRIMARY KEY, done int); INSERT INTO steps VALUES (1, 0);
          CREATE TYPE mood AS ENUM ('low', 'high');
-         CREATE TABLE keyed (id int PRIMARY KEY, n int, v text, m mood DEFAULT 'low');
+         CREATE TABLE keyed (id int PRIMARY KEY, n int, v text, m mood DEFAULT 'low', pad char(900) DEFAULT '')
+             WITH (fillfactor = 10);
          CREATE TABLE named (id numeric, n int, v text, PRIMARY KEY (v, id));
          CREATE TABLE loose (id int, n int, v text, m mood[] DEFAULT '{{low}}');
          CREATE TABLE wide (id int, n int, v text, pad char(900) DEFAULT '') WITH (fillfactor = 10);

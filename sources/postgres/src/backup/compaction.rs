@@ -20,8 +20,10 @@ use crate::layer::catalog::{
     Content, DatabaseCatalog, LargeObjectParts, no_catalog, split_relation_id,
 };
 use crate::layer::entry_writer::{EntryForm, EntryWriter};
-use crate::layer::lineage::{Base, LayerCatalog, Lineage, broken, read_part};
-use crate::layer::rows::{read_final_row, relation_of};
+use crate::layer::lineage::{
+    Base, LayerCatalog, Lineage, StoredLayout, added_values, broken, read_part,
+};
+use crate::layer::rows::relation_of;
 use crate::layer::scratch_dirs::ScratchDir;
 use crate::layer::shared_rows::{SharedWriter, block_of};
 use crate::log::fold::{ChangedKeys, Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op};
@@ -89,7 +91,7 @@ pub(super) async fn compact(
     layer_writer.advance(None, ByteCount(read)).await?;
     Ok(
         catalog.settled_as(database.name.database.as_str(), |entry| {
-            entry.content == Content::Continued
+            entry.content.continues()
         }),
     )
 }
@@ -108,7 +110,7 @@ fn lineages(layers: &[LayerCatalog]) -> Result<BTreeMap<Oid, MergedRelation>, Fa
     let newest = newest(layers)?;
     let mut made = BTreeMap::new();
     for entry in &newest.catalog.relations {
-        if !matches!(entry.content, Content::Base | Content::Continued) {
+        if entry.content != Content::Base && !entry.content.continues() {
             continue;
         }
         let lineage = Lineage::of(layers, &entry.layout, |_, entry| entry.truncated)?;
@@ -163,8 +165,8 @@ impl LayerMerge<'_> {
         for (place, layer) in self.layers.iter().enumerate() {
             let layouts = self.lineages.iter();
             let layouts = layouts.filter(|(_, made)| made.lineage.changes.contains(&place));
-            let layouts: BTreeMap<Oid, Arc<Layout>> = layouts
-                .map(|(oid, made)| (*oid, Arc::clone(&made.layout)))
+            let layouts: BTreeMap<Oid, StoredLayout> = layouts
+                .map(|(oid, made)| (*oid, StoredLayout::at(self.layers, place, &made.layout)))
                 .collect();
             let layouts = Arc::new(layouts);
             if layouts.is_empty() || layer.catalog.rows.is_empty() {
@@ -177,7 +179,7 @@ impl LayerMerge<'_> {
                 let work = move || {
                     for row in &batch {
                         if let Some(layout) = layouts.get(&relation_of(row)?) {
-                            fold.put(read_final_row(row, layout)?)?;
+                            fold.put(layout.read_change(row)?)?;
                         }
                     }
                     Ok::<_, Fault>(fold)
@@ -197,12 +199,12 @@ impl LayerMerge<'_> {
         for entry in &mut relations {
             if let Some(made) = self.lineages.get(&entry.layout.oid) {
                 entry.truncated = made.lineage.truncated.filter(|_| !made.is_rebuilt);
-                entry.content = if made.is_rebuilt {
-                    Content::Whole {
+                entry.content = match added_values(self.layers, entry.layout.oid) {
+                    _ if made.is_rebuilt => Content::Whole {
                         objects: Vec::new(),
-                    }
-                } else {
-                    Content::Continued
+                    },
+                    Some(added) if entry.truncated.is_none() => Content::Carried { added },
+                    _ => Content::Continued,
                 };
             }
         }
@@ -299,10 +301,13 @@ impl LayerMerge<'_> {
             .into_iter()
             .map(move |object| object.blocks(self.layer_reader, layer, oid));
         let (layout, touched) = (Arc::clone(&made.layout), Arc::clone(touched));
+        let stored = Arc::new(StoredLayout::of_base(self.layers, base, &layout));
         let base = stream::iter(blocks).flatten().and_then(move |block| {
             let (layout, touched) = (Arc::clone(&layout), Arc::clone(&touched));
-            self.env
-                .blocking(move || untouched(&block, &layout, &mut lock(&touched)))
+            let stored = Arc::clone(&stored);
+            self.env.blocking(move || {
+                untouched(&stored.read_block(block)?, &layout, &mut lock(&touched))
+            })
         });
         let changed = stream::try_unfold(Arc::clone(changed), move |changed| async move {
             let own = Arc::clone(&changed);

@@ -21,7 +21,7 @@ use std::time::Duration;
 use self::rest::rest;
 use super::PostgresMember;
 use super::point::{DatabasePoints, FollowedServer, read_start_time};
-use crate::layer::catalog::split_relation_id;
+use crate::layer::catalog::{DatabaseCatalog, split_relation_id};
 use crate::layer::gaps::{BaseState, GapReport};
 use crate::log::changes::wait_until_flushed;
 use crate::log::hold;
@@ -53,6 +53,8 @@ struct Follower {
     position: WalPosition,
     /// The gaps, until the description or the base changes.
     gaps: Option<GapReport>,
+    /// Whether a table may have lost its replica identity, and still be published.
+    must_unpublish: bool,
 }
 
 /// See [`holdfast_source::LoggedSource::timeline`].
@@ -95,6 +97,7 @@ pub(crate) async fn start(
         writers: OpenWriters::default(),
         position,
         gaps: None,
+        must_unpublish: false,
     }))
 }
 
@@ -113,6 +116,21 @@ async fn check_database(session: &Session, database: Oid) -> Result<(), Fault> {
             "the database was dropped, and another one has its name",
         ))
     }
+}
+
+/// Takes the tables that lost their replica identity out of the publication, because the application
+/// cannot update them there. Returns `false` if one is locked.
+async fn unpublish_unidentified(session: &Session, base: &DatabaseCatalog) -> Result<bool, Fault> {
+    let Some(state) = &base.hold else {
+        return Ok(true);
+    };
+    let unpublishing = hold::unpublish_unidentified(session, &state.names.publication);
+    match session.waiting_briefly(unpublishing).await? {
+        Err(fault) if fault.is_retryable() => return Ok(false),
+        Err(fault) => tracing::warn!(%fault, "cannot unpublish a table without a replica identity"),
+        Ok(_) => {}
+    }
+    Ok(true)
 }
 
 /// How far a read of the log got.
@@ -192,6 +210,10 @@ impl LogFollower for Follower {
         let relations = &self.observer.description().schema.relations;
         changes.end_round(|table| relations.contains_key(&table));
 
+        self.must_unpublish |= observation.has_new_description;
+        if self.must_unpublish {
+            self.must_unpublish = !Box::pin(unpublish_unidentified(session, base)).await?;
+        }
         let known = self
             .gaps
             .take()

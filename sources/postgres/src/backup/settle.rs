@@ -385,7 +385,12 @@ impl SettleContext<'_> {
             RelationEntry {
                 content: match (layout.handling.has_rows(), is_kept) {
                     (false, _) => Content::Definition,
-                    (true, true) if log.is_some_and(|log| log.continues) => Content::Continued,
+                    (true, true) if log.is_some_and(|log| log.continues) => {
+                        let added = changes.and_then(|changes| changes.carried.get(&layout.oid));
+                        added
+                            .cloned()
+                            .map_or(Content::Continued, |added| Content::Carried { added })
+                    }
                     (true, true) => Content::Base,
                     (true, false) => Content::Whole {
                         objects: Vec::new(),

@@ -33,6 +33,9 @@ pub(super) struct DatabaseStamps {
 /// the components of their types, because changing an enum label or a composite's attribute changes
 /// the binary format without touching the table.
 ///
+/// A key is known by its constraint. Under replica identity `FULL`, the log does not show that it
+/// was dropped for a while, and only the names of its columns tell them from the others.
+///
 /// The slot retains catalog rows from its start, so a row that is not older than its `catalog_xmin`
 /// may be newer than the slot. A relation with a row filter or column list (`$NARROWED`)
 /// counts as unpublished. Transaction ids that are too old to compare count as new, which only
@@ -54,15 +57,15 @@ WITH RECURSIVE part(whole, oid) AS (
     WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND c.oid >= 16384 AND a.attnum > 0 AND a.atttypid >= 16384
     UNION
     SELECT u.relation, p.oid FROM used u JOIN part p ON p.whole = u.oid WHERE p.oid >= 16384
-), made(relation, name, xid) AS (
-    SELECT u.relation, 'a' || t.oid || '.' || a.attnum, a.xmin
+), made(relation, name, xid, type) AS (
+    SELECT u.relation, 'a' || t.oid || '.' || a.attnum, a.xmin, t.oid
     FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid AND t.typtype = 'c'
     JOIN pg_catalog.pg_attribute a ON a.attrelid = t.typrelid AND a.attnum > 0
     UNION ALL
-    SELECT u.relation, 't' || t.oid, t.xmin
+    SELECT u.relation, 't' || t.oid, t.xmin, t.oid
     FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid AND t.typtype = 'b' AND t.typcategory <> 'A'
     UNION ALL
-    SELECT a.attrelid, 'c' || a.attnum, a.xmin
+    SELECT a.attrelid, 'c' || a.attnum, a.xmin, NULL
     FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
     WHERE c.relkind = 'r' AND a.attrelid >= 16384 AND a.attnum > 0
 ), form(relation, digest, age) AS (
@@ -72,18 +75,36 @@ WITH RECURSIVE part(whole, oid) AS (
 ), labels(relation, labels, age) AS (
     SELECT u.relation, pg_catalog.jsonb_object_agg(e.oid::pg_catalog.text, e.xmin::pg_catalog.text)::pg_catalog.text, min(pg_catalog.age(e.xmin))
     FROM used u JOIN pg_catalog.pg_enum e ON e.enumtypid = u.oid GROUP BY u.relation
+), types(relation, types) AS (
+    SELECT relation, pg_catalog.jsonb_object_agg(type::pg_catalog.text, digest)::pg_catalog.text
+    FROM (SELECT relation, type, pg_catalog.sum(pg_catalog.hashtextextended(name || ':' || xid, 0))::pg_catalog.text
+          FROM made WHERE type IS NOT NULL GROUP BY relation, type) AS one(relation, type, digest)
+    GROUP BY relation
+), keys(relation, key, age) AS (
+    SELECT c.oid, pg_catalog.concat_ws(' ', c.relreplident, coalesce(o.oid, i.indexrelid), CASE c.relreplident
+               WHEN 'i' THEN i.xmin::pg_catalog.text
+               WHEN 'f' THEN (SELECT pg_catalog.string_agg(a.xmin::pg_catalog.text, ' ' ORDER BY a.attnum) FROM pg_catalog.pg_attribute a
+                              WHERE a.attrelid = c.oid AND a.attnum = ANY (i.indkey)) END),
+           CASE WHEN c.relreplident <> 'd' THEN pg_catalog.age(i.xmin) END
+    FROM pg_catalog.pg_class c
+    JOIN pg_catalog.pg_index i ON i.indrelid = c.oid AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END
+    LEFT JOIN pg_catalog.pg_constraint o ON o.conindid = i.indexrelid AND o.contype IN ('p', 'u')
+    WHERE c.oid >= 16384
 )
 SELECT c.oid,
        CASE WHEN NOT $NARROWED THEN r.oid END,
        coalesce(f.digest, ''), coalesce(l.labels, '{}'), c.xmin::pg_catalog.text::pg_catalog.int8,
-       coalesce(least(pg_catalog.age(c.xmin), pg_catalog.age(r.xmin), pg_catalog.age(p.xmin), f.age, l.age)
-                <= pg_catalog.age(s.catalog_xmin), false)
+       coalesce(least(pg_catalog.age(c.xmin), pg_catalog.age(r.xmin), pg_catalog.age(p.xmin), f.age, l.age, k.age)
+                <= pg_catalog.age(s.catalog_xmin), false),
+       coalesce(y.types, '{}'), coalesce(k.key, '')
 FROM pg_catalog.pg_class c
 LEFT JOIN pg_catalog.pg_publication p ON p.pubname = $1
 LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
 LEFT JOIN form f ON f.relation = c.oid
 LEFT JOIN labels l ON l.relation = c.oid
+LEFT JOIN types y ON y.relation = c.oid
+LEFT JOIN keys k ON k.relation = c.oid
 WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND c.oid >= 16384";
 
 /// Reads the stamps of all tables under the session's snapshot.
@@ -104,6 +125,8 @@ pub(crate) async fn read(
                 membership: row.get::<_, Option<u32>>(1).map(Oid),
                 columns: row.get(2),
                 labels: from_json(row.get::<_, &str>(3).as_bytes())?,
+                types: from_json(row.get::<_, &str>(6).as_bytes())?,
+                key: row.get(7),
             },
             file_node_xid: xid_of(row.get(4)),
             is_recent: row.get(5),

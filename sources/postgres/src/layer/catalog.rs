@@ -6,6 +6,7 @@
 
 mod json;
 
+use crate::log::carry::AddedValue;
 use bytes::Bytes;
 use holdfast_types::{
     Fault, HeldRows, Hlc, MemberEnd, MissingObjects, Position, Relation, RelationId, RowSum,
@@ -25,8 +26,11 @@ use crate::schema::{PG_CLASS, application_path};
 use crate::server::layout::{DefinitionReason, Handling, Layout, Oid, WalPosition};
 pub(crate) use json::{field, from_json, to_json};
 
-/// The newest version, in which relations may share objects.
-pub const VERSION: u32 = 2;
+/// The newest version, in which rows may be carried across DDL.
+pub const VERSION: u32 = 3;
+
+/// The version without [`Content::Carried`], which release 0.2.0 can also read.
+const WITHOUT_CARRIED: u32 = 2;
 
 /// The version without [`Content::Shared`], which older releases can also read. It is written
 /// whenever it suffices.
@@ -196,6 +200,11 @@ pub enum Content {
     /// The rows at the end of the previous layer, with the changes applied in the same way. The
     /// relation was not rewritten since.
     Continued,
+    /// Like [`Self::Continued`], but the older rows have other columns. See [`crate::log::carry`].
+    Carried {
+        /// The values that the older rows get.
+        added: Vec<AddedValue>,
+    },
     /// A full copy in tuple objects, which replaces all older data. Even with history, states
     /// inside the window are not available.
     Whole {
@@ -211,6 +220,12 @@ pub enum Content {
 }
 
 impl Content {
+    /// Whether the rows are those of the previous layer, with changes.
+    #[must_use]
+    pub fn continues(&self) -> bool {
+        matches!(self, Self::Continued | Self::Carried { .. })
+    }
+
     /// Whether the layer has a full copy that does not depend on older layers.
     #[must_use]
     pub fn is_whole(&self) -> bool {
@@ -232,6 +247,13 @@ pub struct RelationStamp {
     /// does not affect existing rows, but renaming one does.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// The part of `columns` that stems from each composite or base type, by its OID.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub types: BTreeMap<String, String>,
+    /// If it is unchanged, the same key was unique and in the log throughout. It is empty without a
+    /// key, and in layers before release 0.3.0.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub key: String,
 }
 
 impl RelationStamp {
@@ -239,7 +261,27 @@ impl RelationStamp {
     #[must_use]
     pub fn has_form_of(&self, then: &Self) -> bool {
         let is_same = |(label, xid): (&String, &String)| self.labels.get(label) == Some(xid);
-        self.columns == then.columns && then.labels.iter().all(is_same)
+        self.columns == then.columns
+            && then.labels.iter().all(is_same)
+            && (then.key.is_empty() || self.key == then.key)
+    }
+
+    /// Whether the log has the key of every change since `then`, and older values are still valid.
+    pub(crate) fn can_carry_from(&self, then: &Self) -> bool {
+        then.membership.is_some()
+            && self.membership == then.membership
+            && !then.key.is_empty()
+            && self.key == then.key
+            && self.has_types_of(then)
+    }
+
+    /// Whether the types that both use have the same format.
+    pub(crate) fn has_types_of(&self, then: &Self) -> bool {
+        let agree = |now: &BTreeMap<String, String>, then: &BTreeMap<String, String>| {
+            now.iter()
+                .all(|(name, own)| then.get(name).is_none_or(|old| old == own))
+        };
+        agree(&self.labels, &then.labels) && agree(&self.types, &then.types)
     }
 }
 
@@ -278,10 +320,13 @@ impl DatabaseCatalog {
     /// # Errors
     /// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if it cannot be serialised as JSON.
     pub fn encode(&mut self) -> Result<Bytes, Fault> {
-        self.version = if self.shared.is_empty() {
+        let is_carried = |entry: &RelationEntry| matches!(entry.content, Content::Carried { .. });
+        self.version = if self.relations.iter().any(is_carried) {
+            VERSION
+        } else if self.shared.is_empty() {
             WITHOUT_SHARED
         } else {
-            VERSION
+            WITHOUT_CARRIED
         };
         to_json(self)
     }

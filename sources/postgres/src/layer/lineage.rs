@@ -2,13 +2,16 @@
 //! and the layers whose changes apply on top.
 
 use futures::stream::BoxStream;
-use holdfast_source::{LayerReader, TupleBlock};
+use holdfast_source::{LayerReader, Row, TupleBlock};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::catalog::{Content, DatabaseCatalog, RelationEntry};
+use super::rows::read_final_row;
 use super::shared_rows;
+use crate::log::carry::{AddedValue, RowCarrier};
 use crate::log::changes::ChangePosition;
+use crate::log::fold::Entry;
 use crate::server::layout::{Layout, Oid};
 
 /// A layer's catalog of one database.
@@ -80,6 +83,14 @@ impl BaseObject {
 }
 
 impl Base {
+    /// Returns the index of the layer that has the base, if there is one.
+    pub(crate) fn place(&self) -> Option<usize> {
+        match self {
+            Self::Nothing | Self::Before => None,
+            Self::Spans(place) | Self::Named(place, _) | Self::Shared(place, _) => Some(*place),
+        }
+    }
+
     /// Returns the layer that has a relation's base objects, and the objects.
     pub(crate) async fn objects(
         &self,
@@ -155,7 +166,7 @@ impl Lineage {
                     Some(name) => Base::Shared(place, name.clone()),
                     None => return Err(broken("a shared object is missing")),
                 },
-                Content::Base | Content::Continued => {
+                Content::Base | Content::Continued | Content::Carried { .. } => {
                     lineage.changes.push(place);
                     lineage.truncated = truncated(place, entry);
                     match (&entry.content, lineage.truncated) {
@@ -169,6 +180,64 @@ impl Lineage {
         }
         lineage.changes.reverse();
         Ok(lineage)
+    }
+}
+
+/// Returns the values of the columns that some layers added to a relation, or `None` if none of them
+/// carried its rows.
+pub(crate) fn added_values(layers: &[LayerCatalog], relation: Oid) -> Option<Vec<AddedValue>> {
+    let entries = layers.iter().filter_map(|layer| layer.relation(relation));
+    let carried = entries.filter_map(|entry| match &entry.content {
+        Content::Carried { added } => Some(added.clone()),
+        _ => None,
+    });
+    carried.reduce(|earlier, later| [earlier, later].concat())
+}
+
+/// Reads the rows that one layer stores of a relation, as rows of its newest layout.
+#[derive(Debug)]
+pub(crate) struct StoredLayout {
+    layout: Layout,
+    carrier: Option<RowCarrier>,
+}
+
+impl StoredLayout {
+    /// Resolves the layer at `place`. `now` is the layout in the last of `layers`.
+    pub(crate) fn at(layers: &[LayerCatalog], place: usize, now: &Layout) -> Self {
+        let then = layers.get(place).and_then(|layer| layer.relation(now.oid));
+        let added = added_values(layers.get(place + 1..).unwrap_or_default(), now.oid);
+        match then.zip(added) {
+            Some((then, added)) => Self {
+                carrier: Some(RowCarrier::new(&then.layout, now, &added)),
+                layout: then.layout.clone(),
+            },
+            None => Self {
+                layout: now.clone(),
+                carrier: None,
+            },
+        }
+    }
+
+    /// Resolves the layer that has a relation's base.
+    pub(crate) fn of_base(layers: &[LayerCatalog], base: &Base, now: &Layout) -> Self {
+        Self::at(layers, base.place().unwrap_or(layers.len()), now)
+    }
+
+    /// Decodes a changed row.
+    pub(crate) fn read_change(&self, row: &Row) -> Result<Entry, Fault> {
+        let entry = read_final_row(row, &self.layout)?;
+        match &self.carrier {
+            Some(carrier) => carrier.carry_entry(entry),
+            None => Ok(entry),
+        }
+    }
+
+    /// Converts a block of the base. Blocking.
+    pub(crate) fn read_block(&self, block: TupleBlock) -> Result<TupleBlock, Fault> {
+        match &self.carrier {
+            Some(carrier) => carrier.carry_block(&block),
+            None => Ok(block),
+        }
     }
 }
 

@@ -1,5 +1,5 @@
 //! What a complete point stores, as JSON. Its catalog is a layer's, in which a table that the log
-//! covers is `Continued`, and a *scanned* table is `Whole` without objects.
+//! covers is `Continued` or `Carried`, and a *scanned* table is `Whole` without objects.
 
 use holdfast_types::{Fault, RowSum};
 use serde::{Deserialize, Serialize};

@@ -5,12 +5,14 @@
 //! yields the same events at the same positions. Transactions are never buffered. Each event is
 //! passed on as it arrives, so a consumer that stores events must tolerate duplicates.
 
+mod cell_map;
 mod event;
 mod reader;
 mod stored_messages;
 mod time_cut;
 mod translator;
 
+pub(crate) use cell_map::CarriedColumns;
 pub use event::{ChangePosition, Event, RowChange, Transaction, Truncation, UnplannedRelation};
 pub(crate) use reader::wait_until_free;
 pub use reader::{

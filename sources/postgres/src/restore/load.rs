@@ -28,6 +28,7 @@ use super::select::{BaseObject, SelectedDatabase, SelectedRelation, Selection};
 use super::{Destination, Restorer, lock};
 use crate::layer::catalog::{split_relation_id, to_json};
 use crate::layer::fingerprint::RowForms;
+use crate::layer::lineage::StoredLayout;
 use crate::restore::{
     LoadOutcome, LoadTarget, RowBlock, is_check_violation, load_noted, prefer_fast_compression,
     verify_noted,
@@ -135,6 +136,8 @@ struct PartLoader<'a> {
     destination: Destination,
     target: LoadTarget,
     forms: Arc<RowForms>,
+    /// The layout of the base.
+    stored: Arc<StoredLayout>,
     oid: Oid,
     /// Whether rows are written. Otherwise they are only read and summed.
     writes: bool,
@@ -250,6 +253,11 @@ impl Restorer {
             destination,
             target,
             forms: Arc::new(forms),
+            stored: Arc::new(StoredLayout::of_base(
+                &database.layers,
+                &relation.base,
+                layout,
+            )),
             oid: layout.oid,
             writes: !restore.options.schema_only,
             layer_reader,
@@ -383,10 +391,11 @@ impl PartLoader<'_> {
             let (changed, forms) = (changed.cloned(), Arc::clone(&self.forms));
             let (sum, env) = (Arc::clone(&sum), self.restorer.env().clone());
             read.fetch_add(block.bytes.len() as u64, Ordering::Relaxed);
+            let stored = Arc::clone(&self.stored);
             async move {
                 let work = move || {
                     let mut own = RowSum::default();
-                    let TupleBlock { bytes, rows } = &block;
+                    let TupleBlock { bytes, rows } = &stored.read_block(block)?;
                     let kept = match changed {
                         Some(changed) => changed.filter(bytes, rows, &forms, &mut own)?,
                         None => unchanged(bytes, rows, columns, &forms, &mut own)?,

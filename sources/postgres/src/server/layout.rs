@@ -257,6 +257,15 @@ impl Layout {
         self.handling == Handling::Keyed
     }
 
+    /// Returns the stored column with a number, and its index.
+    pub(crate) fn column(&self, attnum: i16) -> Option<(usize, &Column)> {
+        let index = self
+            .columns
+            .binary_search_by_key(&attnum, |column| column.attnum)
+            .ok()?;
+        Some((index, self.columns.get(index)?))
+    }
+
     /// Whether any column is [stored as text](Column::as_text).
     pub(crate) fn has_text_columns(&self) -> bool {
         self.columns.iter().any(|column| column.as_text)

@@ -1,5 +1,6 @@
 //! Restores of layers written by a member's own backups.
 
+mod carried;
 mod chains;
 mod compaction;
 mod damaged_tables;

@@ -2,13 +2,16 @@
 
 use holdfast_source::LayerReader;
 use holdfast_types::{Fault, RelationId, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::FollowedServer;
 use crate::backup::stamps::DatabaseStamps;
 use crate::backup::unreadable_objects::UnreadRelation;
+use crate::layer::catalog::{Content, RelationEntry, RelationStamp};
 use crate::layer::gaps::BaseState;
 use crate::layer::lineage::{LayerCatalog, broken};
+use crate::log::carry::{can_carry, read_added_values};
+use crate::log::changes::CarriedColumns;
 use crate::log::visibility::{Visibility, low_bits};
 use crate::schema::PG_CLASS;
 use crate::schema::definition_marks::{DefinitionState, ObjectKey};
@@ -19,6 +22,11 @@ use crate::server::session::Session;
 const NEW_KEYS: &str = "SELECT indrelid FROM pg_catalog.pg_index
 WHERE indisprimary AND pg_catalog.age(xmin) BETWEEN 0 AND pg_catalog.age($1::pg_catalog.text::pg_catalog.xid)";
 
+/// The columns of the table `$1` whose definitions may be younger than the transaction `$2`.
+const WRITTEN_COLUMNS: &str =
+    "SELECT ARRAY(SELECT attnum FROM pg_catalog.pg_attribute WHERE attrelid = $1 AND attnum > 0
+    AND pg_catalog.age(xmin) BETWEEN 0 AND pg_catalog.age($2::pg_catalog.text::pg_catalog.xid))";
+
 /// The chain's newest layer, and what has happened to its tables since.
 pub(super) struct PointBase {
     /// The time that names the layer.
@@ -27,6 +35,8 @@ pub(super) struct PointBase {
     snapshot: Visibility,
     /// The tables that the log did not cover at some point. It never does again.
     uncovered: BTreeSet<Oid>,
+    /// The last stamps of the others. They have the types that the layer does not know.
+    stamps: BTreeMap<Oid, RelationStamp>,
     /// The tables that a point could not read.
     pub(super) unreadable: Vec<UnreadRelation>,
 }
@@ -54,6 +64,7 @@ impl PointBase {
             snapshot: definitions.snapshot.parse()?,
             layer: LayerCatalog::new(0, base.catalog),
             uncovered: BTreeSet::new(),
+            stamps: BTreeMap::new(),
             unreadable: Vec::new(),
         })
     }
@@ -76,14 +87,14 @@ impl PointBase {
         Ok(())
     }
 
-    /// Returns the tables for which the log has every change since the layer, in the layer's form.
+    /// Returns the tables for which the log has every change since the layer, each with its content.
     pub(super) async fn find_logged(
         &mut self,
         session: &Session,
         layouts: &[&Layout],
         stamps: &DatabaseStamps,
         marks: &DefinitionState,
-    ) -> Result<BTreeSet<Oid>, Fault> {
+    ) -> Result<BTreeMap<Oid, Content>, Fault> {
         let catalog = &self.layer.catalog;
         let hold = catalog.hold.as_ref();
         let is_published = hold.is_some_and(|hold| stamps.publication == Some(hold.publication));
@@ -94,28 +105,60 @@ impl PointBase {
         let since = low_bits(self.snapshot.xmin).to_string();
         let new_keys = session.query(NEW_KEYS, &[&since]).await?;
         let new_keys = BTreeSet::from_iter(new_keys.iter().map(|row| Oid(row.get(0))));
-        let mut logged = BTreeSet::new();
+        let mut logged = BTreeMap::new();
         for layout in layouts.iter().filter(|layout| layout.handling.has_rows()) {
             let oid = layout.oid;
-            let both = self.layer.relation(oid).zip(stamps.relations.get(&oid));
-            let is_same = both.is_some_and(|(then, now)| {
-                then.layout.is_published()
-                    && then.layout.same_form(layout)
-                    && then.standing.membership.is_some()
-                    && now.standing.membership == then.standing.membership
-                    && now.standing.has_form_of(&then.standing)
-            });
-            // While a table had no key, or another one, its changes did not have this one.
+            // The stamps of a layer before release 0.3.0 do not show that a table had another key.
             let key = ObjectKey::new(PG_CLASS, oid);
             let may_have_lost_key =
                 new_keys.contains(&oid) && altered.as_ref().is_none_or(|keys| keys.contains(&key));
-            let is_covered = is_published && layout.is_published() && is_same && !may_have_lost_key;
-            if is_covered && !self.uncovered.contains(&oid) {
-                logged.insert(oid)
-            } else {
-                self.uncovered.insert(oid)
+            let is_possible = is_published && !may_have_lost_key && !self.uncovered.contains(&oid);
+            let content = match self.layer.relation(oid).zip(stamps.relations.get(&oid)) {
+                Some((then, now)) if is_possible => {
+                    match self.stamps.insert(oid, now.standing.clone()) {
+                        Some(last) if !now.standing.has_types_of(&last) => None,
+                        _ => continue_table(session, then, (layout, &now.standing), &since).await?,
+                    }
+                }
+                _ => None,
             };
+            match content {
+                Some(content) => drop(logged.insert(oid, content)),
+                None => drop(self.uncovered.insert(oid)),
+            }
         }
         Ok(logged)
     }
+}
+
+/// Returns how the log continues a table of the layer, whose oldest running transaction was `since`.
+async fn continue_table(
+    session: &Session,
+    then: &RelationEntry,
+    (layout, stamp): (&Layout, &RelationStamp),
+    since: &str,
+) -> Result<Option<Content>, Fault> {
+    if then.layout.is_published()
+        && layout.is_published()
+        && then.layout.same_form(layout)
+        && then.standing.membership.is_some()
+        && stamp.membership == then.standing.membership
+        && stamp.has_form_of(&then.standing)
+    {
+        return Ok(Some(Content::Continued));
+    }
+    if !stamp.can_carry_from(&then.standing) || !can_carry(&then.layout, layout) {
+        return Ok(None);
+    }
+    let written: Vec<i16> = session
+        .query_one(WRITTEN_COLUMNS, &[&layout.oid.0, &since])
+        .await?
+        .get(0);
+    if !CarriedColumns::are_distinct(&then.layout, layout, &written) {
+        return Ok(None);
+    }
+    let added = read_added_values(session, &then.layout, layout).await?;
+    let is_unconverted = session.info().client_encoding == session.info().server_encoding
+        || added.iter().all(|added| added.value.is_ascii());
+    Ok(is_unconverted.then_some(Content::Carried { added }))
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_source::LoggedFollow;
 use holdfast_types::{Fault, TargetIndex, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::FollowedServer;
 use super::base::PointBase;
@@ -109,7 +109,7 @@ impl Definitions {
                 .iter()
                 .filter(|facts| facts.layout.handling.has_rows())
         };
-        let scanned = with_rows().filter(|facts| !logged.contains(&facts.layout.oid));
+        let scanned = with_rows().filter(|facts| !logged.contains_key(&facts.layout.oid));
         let oids = scanned.clone().map(|facts| facts.layout.oid.0).collect();
         let traits = read_traits(session, oids).await?;
         let scanned = scanned.map(|facts| {
@@ -201,12 +201,12 @@ fn advise(facts: &RelationFacts, role: &str) -> String {
     }
 }
 
-fn entry_of(layout: &Layout, logged: &BTreeSet<Oid>) -> RelationEntry {
+fn entry_of(layout: &Layout, logged: &BTreeMap<Oid, Content>) -> RelationEntry {
     RelationEntry {
-        content: match (layout.handling.has_rows(), logged.contains(&layout.oid)) {
+        content: match (layout.handling.has_rows(), logged.get(&layout.oid)) {
             (false, _) => Content::Definition,
-            (true, true) => Content::Continued,
-            (true, false) => Content::Whole {
+            (true, Some(content)) => content.clone(),
+            (true, None) => Content::Whole {
                 objects: Vec::new(),
             },
         },

@@ -178,11 +178,15 @@ pub(crate) fn explain_whole(
             "its primary key is deferrable, so keys can be duplicated temporarily",
             alter("DROP CONSTRAINT …, ADD PRIMARY KEY (…) NOT DEFERRABLE"),
         ),
-        WholeReason::IdentityFull => ("its replica identity is FULL", identity),
-        WholeReason::IdentityIndex => (
-            "its replica identity is an index other than the primary key",
+        WholeReason::IdentityFull if facts.layout.generated.is_empty() => (
+            "its replica identity is FULL, and it has no primary key",
+            alter("ADD PRIMARY KEY (…)"),
+        ),
+        WholeReason::IdentityFull => (
+            "its replica identity is FULL, and it has a generated column",
             identity,
         ),
+        WholeReason::IdentityIndex => ("the index of its replica identity was dropped", identity),
         WholeReason::IdentityNothing => ("its replica identity is NOTHING", identity),
         WholeReason::Unlogged => ("it is unlogged", alter("SET LOGGED")),
         WholeReason::ExtensionConfiguration => ("it is an extension's configuration table", None),

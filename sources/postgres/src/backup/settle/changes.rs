@@ -16,12 +16,14 @@ use crate::backup::settle::fixup::{SnapshotRelation, fix_up, replaced};
 use crate::layer::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog};
 use crate::layer::entry_writer::{EntryForm, EntryWriter};
 use crate::layer::scratch_dirs::ScratchDir;
+use crate::log::carry::{AddedValue, can_carry, read_added_values};
 use crate::log::changes::{
     CHUNK, ChangeStream, Event, Transaction, UnplannedRelation, WindowRequest, wait_until_flushed,
 };
 use crate::log::fold::{Fold, History, KeepVersions, NetChanges, Sorter};
 use crate::log::hold::HoldNames;
 use crate::log::snapshot::{HeldSnapshot, import};
+use crate::schema::system_catalog;
 use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::session::Session;
 
@@ -44,6 +46,8 @@ pub(super) struct ChangeCollector {
     steps: Steps,
     times: Option<Times>,
     unplanned: BTreeMap<Oid, UnplannedRelation>,
+    /// The reshaped relations whose changed keys are not all known.
+    keyless: BTreeSet<Oid>,
     /// The latest commit time.
     latest: Timestamp,
 }
@@ -68,6 +72,8 @@ pub(super) struct WindowHistory {
     pub(super) history: Option<History>,
     times: Vec<CommitTimes>,
     unplanned: BTreeMap<Oid, UnplannedRelation>,
+    /// The reshaped relations whose changed keys are not all known.
+    keyless: BTreeSet<Oid>,
     /// The latest commit time.
     pub(super) latest: Timestamp,
 }
@@ -78,6 +84,8 @@ pub(super) struct WindowChanges {
     pub(super) rest: WindowHistory,
     /// The relations that were dropped or are copied in full.
     pub(super) replaced: BTreeSet<Oid>,
+    /// The relations whose older rows are carried across DDL, with the values that those get.
+    pub(super) carried: BTreeMap<Oid, Vec<AddedValue>>,
 }
 
 impl ChangeCollector {
@@ -108,6 +116,7 @@ impl ChangeCollector {
             steps,
             times: history.then(Times::default),
             unplanned: BTreeMap::new(),
+            keyless: BTreeSet::new(),
             latest: Timestamp::default(),
         })
     }
@@ -154,7 +163,9 @@ impl ChangeCollector {
         window: Range<WalPosition>,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
+        stream.keep_keys();
         self.take(env, stream, &window, layer_writer).await?;
+        self.keyless.extend(stream.keyless());
         for relation in stream.unplanned() {
             let seen = self.unplanned.entry(relation.oid);
             seen.or_insert_with(|| relation.clone()).last = relation.last;
@@ -243,6 +254,7 @@ pub(super) async fn end(
         history,
         times,
         unplanned: gathered.unplanned,
+        keyless: gathered.keyless,
         latest,
     };
     Ok((folded, rest))
@@ -342,6 +354,14 @@ impl SettleContext<'_> {
         let env = &self.member.env;
         let session = self.member.data(&self.plan.name).await?;
         import(&session, held.id()?).await?;
+        let mut carried = BTreeMap::new();
+        if log.continues && is_published {
+            let mut altered = replaced.clone();
+            altered
+                .retain(|oid| !rest.keyless.contains(oid) && !folded.truncated().contains_key(oid));
+            carried = self.find_carried(&session, view, &altered).await?;
+            replaced.retain(|oid| !carried.contains_key(oid));
+        }
         let scratch = self.scratch.clone();
         let directory = env.blocking(move || scratch.part("fixes")).await?;
         self.backup.steps.begin("reading changed rows again", 0, 0);
@@ -351,12 +371,14 @@ impl SettleContext<'_> {
             &directory,
             self.member.limits.fold_memory,
         );
-        let fixed = fix_up(env, &session, &now, folded, &replaced, fixes, held.lsn());
+        let kinds = (&replaced, &carried.keys().copied().collect());
+        let fixed = fix_up(env, &session, &now, folded, kinds, fixes, held.lsn());
         let (folded, failed) = fixed.await?;
-        let kept = layouts
-            .values()
-            .filter(|layout| !replaced.contains(&layout.oid));
-        let kept: Vec<&Layout> = kept.map(AsRef::as_ref).collect();
+        let kept = layouts.keys().filter(|oid| !replaced.contains(oid));
+        let kept: Vec<&Layout> = kept
+            .filter_map(|oid| now.get(oid))
+            .map(AsRef::as_ref)
+            .collect();
         let types = ColumnTypes::of(&session, kept).await?;
         types.check(&self.session).await?;
         for (oid, fault) in failed {
@@ -368,12 +390,45 @@ impl SettleContext<'_> {
                 fault.message
             ));
             replaced.insert(oid);
+            carried.remove(&oid);
         }
         Ok(WindowChanges {
             folded,
             rest,
             replaced,
+            carried,
         })
+    }
+
+    /// Returns those of the `altered` relations that need no new copy. A small one still gets one.
+    async fn find_carried(
+        &self,
+        session: &Session,
+        view: &DatabaseSnapshot,
+        altered: &BTreeSet<Oid>,
+    ) -> Result<BTreeMap<Oid, Vec<AddedValue>>, Fault> {
+        let layouts = view
+            .relations
+            .iter()
+            .filter(|now| altered.contains(&now.oid));
+        let pairs = layouts.filter_map(|now| {
+            let then = self.window.planned.get(&now.oid)?;
+            let stamp = &view.stamps.relations.get(&now.oid)?.standing;
+            (stamp.can_carry_from(&then.standing) && can_carry(&then.layout, now))
+                .then_some((&then.layout, now))
+        });
+        let pairs: Vec<_> = pairs.collect();
+        let oids: Vec<Oid> = pairs.iter().map(|(_, now)| now.oid).collect();
+        let sizes = system_catalog::sizes(&self.session, &oids).await?;
+        let mut carried = BTreeMap::new();
+        for (then, now) in pairs {
+            // A locked table has no size.
+            let size = sizes.get(&now.oid);
+            if size.is_none_or(|(_, bytes)| *bytes > self.member.limits.small_relation) {
+                carried.insert(now.oid, read_added_values(session, then, now).await?);
+            }
+        }
+        Ok(carried)
     }
 }
 
@@ -388,12 +443,17 @@ pub(super) async fn write(
         folded,
         rest,
         replaced,
+        carried,
     } = changes;
+    let without_history: BTreeSet<Oid> = carried
+        .into_keys()
+        .chain(replaced.iter().copied())
+        .collect();
     let replaced = Arc::new(replaced);
     let part_size = settling.backup.part_size.0;
     let env = &settling.member.env;
     // The fix-up has already removed the relations that are copied in full.
-    let finals = EntryWriter::new(folded.rows(), EntryForm::Final, Arc::clone(&replaced));
+    let finals = EntryWriter::new(folded.rows(), EntryForm::Final, replaced);
     let finals = finals.write(env, part_size, layer_writer).await?;
     let mut bytes = finals.bytes;
     catalog.rows = finals.names;
@@ -402,13 +462,17 @@ pub(super) async fn write(
     if let Some(history) = rest.history {
         let mut truncations: BTreeMap<_, _> = BTreeMap::new();
         for (relation, position) in history.truncations() {
-            if !replaced.contains(&relation) {
+            if !without_history.contains(&relation) {
                 truncations.insert((relation, position), ());
             }
         }
         catalog.truncations = truncations.into_keys().collect();
         catalog.unplanned = rest.unplanned.into_values().collect();
-        let versions = EntryWriter::new(history.versions(), EntryForm::Version, replaced);
+        let versions = EntryWriter::new(
+            history.versions(),
+            EntryForm::Version,
+            Arc::new(without_history),
+        );
         let versions = versions.write(env, part_size, layer_writer).await?;
         catalog.versions = versions.names;
         bytes += versions.bytes;

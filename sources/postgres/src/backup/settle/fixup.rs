@@ -91,7 +91,9 @@ pub fn replaced(
         .collect()
 }
 
-/// Rereads every incomplete changed row. `session` must be a data session under the final snapshot,
+/// Rereads the incomplete changed rows, and all those of `carried` relations.
+///
+/// `session` must be a data session under the final snapshot,
 /// whose LSN is `f`. The rows of the relations in `replaced` are removed from the fold, because
 /// those relations were dropped or are copied in full elsewhere.
 ///
@@ -111,7 +113,7 @@ pub async fn fix_up(
     session: &Session,
     layouts: &BTreeMap<Oid, Arc<Layout>>,
     folded: NetChanges,
-    replaced: &BTreeSet<Oid>,
+    (replaced, carried): (&BTreeSet<Oid>, &BTreeSet<Oid>),
     fixes: Sorter,
     f: WalPosition,
 ) -> Result<(NetChanges, BTreeMap<Oid, Fault>), Fault> {
@@ -122,7 +124,7 @@ pub async fn fix_up(
     let mut fixes = Some(fixes);
     let mut read = BTreeSet::new();
     loop {
-        let (rows, batch) = next_batch(env, unresolved, replaced.clone()).await?;
+        let (rows, batch) = next_batch(env, unresolved, replaced.clone(), carried.clone()).await?;
         unresolved = rows;
         let Some(relation) = batch.first().map(|entry| entry.version.relation) else {
             break;
@@ -179,12 +181,13 @@ async fn next_batch(
     env: &Env,
     mut rows: FoldedRows,
     replaced: BTreeSet<Oid>,
+    carried: BTreeSet<Oid>,
 ) -> Result<(FoldedRows, Vec<Entry>), Fault> {
     env.blocking(move || {
         let mut batch: Vec<Entry> = Vec::new();
         while batch.len() < BATCH_KEYS {
             let relation = batch.first().map(|entry| entry.version.relation);
-            match rows.next_unresolved(&replaced, relation)? {
+            match rows.next_unresolved(&replaced, &carried, relation)? {
                 Some(entry) => batch.push(entry),
                 None => break,
             }
@@ -334,7 +337,7 @@ fn statement(layout: &Layout, operators: &[String], keys: usize, spelling: Spell
     sql
 }
 
-/// Returns the equality operators of the primary key's index in key order, such as
+/// Returns the equality operators of the key's index in key order, such as
 /// `OPERATOR(pg_catalog.=)`.
 async fn key_operators(session: &Session, layout: &Layout) -> Result<Vec<String>, Fault> {
     let query = format!(
@@ -346,7 +349,9 @@ async fn key_operators(session: &Session, layout: &Layout) -> Result<Vec<String>
           AND ao.amoplefttype = oc.opcintype AND ao.amoprighttype = oc.opcintype \
          JOIN pg_catalog.pg_operator o ON o.oid = ao.amopopr \
          JOIN pg_catalog.pg_namespace n ON n.oid = o.oprnamespace \
-         WHERE i.indrelid = {} AND i.indisprimary ORDER BY c.nth",
+         JOIN pg_catalog.pg_class t ON t.oid = i.indrelid \
+         WHERE i.indrelid = {} AND CASE t.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END \
+         ORDER BY c.nth",
         layout.oid
     );
     let rows = session.query(&query, &[]).await?;
@@ -357,7 +362,7 @@ async fn key_operators(session: &Session, layout: &Layout) -> Result<Vec<String>
     }
     Err(Fault::new(
         ErrorCode::HistoryGone,
-        format!("the primary key of {} was changed", layout.display_name()),
+        format!("the key of {} was changed", layout.display_name()),
     )
     .hint("the final step is retried with a newer snapshot"))
 }

@@ -59,6 +59,13 @@ fn catalog(version: u32) -> DatabaseCatalog {
         relations.push((layout(20_030, Handling::Keyed), content));
         shared.push("1-2-3-1.hfs".to_owned());
     }
+    if version >= 3 {
+        let added = vec![AddedValue {
+            attnum: 2,
+            value: vec![0, 7],
+        }];
+        relations.push((layout(20_040, Handling::Keyed), Content::Carried { added }));
+    }
     let entry = |(layout, content)| RelationEntry {
         layout,
         content,
@@ -66,7 +73,8 @@ fn catalog(version: u32) -> DatabaseCatalog {
         standing: RelationStamp {
             membership: Some(Oid(5)),
             columns: "c0ffee".to_owned(),
-            labels: BTreeMap::new(),
+            key: if version >= 3 { "d 20044" } else { "" }.to_owned(),
+            ..RelationStamp::default()
         },
         rows: Some(3),
         sum: None,

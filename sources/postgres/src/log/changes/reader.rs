@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::stored_messages::CollectedMessages;
-use super::{Event, TimeCut, Translator, UnplannedRelation};
+use super::{CarriedColumns, Event, TimeCut, Translator, UnplannedRelation};
 use crate::log::hold;
 use crate::log::snapshot::parse_lsn;
 use crate::log::visibility::Visibility;
 use crate::server::copy::CopyRows;
 use crate::server::identifier::{identifier_list, literal};
-use crate::server::layout::{Layout, WalPosition};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::pgoutput::decode;
 use crate::server::session::Session;
 use crate::server::tuple::{Field, Tuple};
@@ -276,6 +276,21 @@ impl ChangeStream {
             MessageSource::Slot(_) => None,
             MessageSource::Collection(messages) => Some(&messages.cut),
         }
+    }
+
+    /// See [`Translator::keep_keys`].
+    pub(crate) fn keep_keys(&mut self) {
+        self.translator.keep_keys();
+    }
+
+    /// See [`Translator::keyless`].
+    pub(crate) fn keyless(&self) -> impl Iterator<Item = Oid> {
+        self.translator.keyless()
+    }
+
+    /// See [`Translator::carry`].
+    pub(crate) fn carry(&mut self, relation: Oid, columns: CarriedColumns) {
+        self.translator.carry(relation, columns);
     }
 
     /// See [`Translator::unplanned`].

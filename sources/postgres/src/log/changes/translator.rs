@@ -1,9 +1,10 @@
 //! Translates change log messages into events for the planned layouts.
 
 use holdfast_types::{Fault, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::cell_map::{CarriedColumns, CellMap};
 use super::event::{ChangePosition, Event, RowChange, Transaction, Truncation, UnplannedRelation};
 use crate::log::key::Key;
 use crate::server::layout::{Layout, Oid, WalPosition};
@@ -17,8 +18,13 @@ const POSTGRES_EPOCH: i64 = 946_684_800_000_000;
 #[derive(Debug)]
 enum LayoutMatch {
     Planned(Arc<Layout>),
+    /// They have other columns, among which the planned ones are found.
+    Mapped(Arc<Layout>, CellMap),
     Reshaped,
-    Unplanned { schema: String, name: String },
+    Unplanned {
+        schema: String,
+        name: String,
+    },
 }
 
 /// The stream's current transaction.
@@ -38,6 +44,10 @@ pub struct Translator {
     layouts: BTreeMap<Oid, Arc<Layout>>,
     shapes: BTreeMap<Oid, LayoutMatch>,
     unplanned: BTreeMap<Oid, UnplannedRelation>,
+    /// If it is given, reshaped relations yield the keys of their changes, except for these.
+    keyless: Option<BTreeSet<Oid>>,
+    /// The relations whose layouts are those after DDL in the window.
+    carried: BTreeMap<Oid, CarriedColumns>,
     open: Option<OpenTransaction>,
     last_commit: Option<WalPosition>,
 }
@@ -58,9 +68,27 @@ impl Translator {
                 .collect(),
             shapes: BTreeMap::new(),
             unplanned: BTreeMap::new(),
+            keyless: None,
+            carried: BTreeMap::new(),
             open: None,
             last_commit: None,
         }
+    }
+
+    /// Makes a reshaped relation yield its changes too, as far as their keys can be found. All other
+    /// values are marked as unchanged.
+    pub(super) fn keep_keys(&mut self) {
+        self.keyless.get_or_insert_default();
+    }
+
+    /// Returns the reshaped relations whose keys could not be kept so far.
+    pub(super) fn keyless(&self) -> impl Iterator<Item = Oid> {
+        self.keyless.iter().flatten().copied()
+    }
+
+    /// Makes a relation's changes from before DDL fit its layout from after it.
+    pub(super) fn carry(&mut self, relation: Oid, columns: CarriedColumns) {
+        self.carried.insert(relation, columns);
     }
 
     /// Translates a message, and returns its event if it has one.
@@ -133,16 +161,33 @@ impl Translator {
         }
     }
 
-    fn relation(&mut self, relation: &Relation) -> Option<Event> {
-        let shape = match self.layouts.get(&relation.oid) {
-            None => LayoutMatch::Unplanned {
-                schema: String::from_utf8_lossy(&relation.schema).into_owned(),
-                name: String::from_utf8_lossy(&relation.name).into_owned(),
-            },
-            Some(layout) if fits(layout, relation) => LayoutMatch::Planned(Arc::clone(layout)),
-            Some(_) => LayoutMatch::Reshaped,
+    /// Returns how to read a relation's next changes, and whether values are lost that way.
+    fn match_layout(&mut self, relation: &Relation) -> (LayoutMatch, bool) {
+        let Some(layout) = self.layouts.get(&relation.oid).map(Arc::clone) else {
+            let schema = String::from_utf8_lossy(&relation.schema).into_owned();
+            let name = String::from_utf8_lossy(&relation.name).into_owned();
+            return (LayoutMatch::Unplanned { schema, name }, false);
         };
-        let is_reshaped = matches!(shape, LayoutMatch::Reshaped);
+        if let Some(carried) = self.carried.get(&relation.oid) {
+            return match CellMap::of_all(&layout, carried, relation) {
+                Some(map) => (LayoutMatch::Mapped(layout, map), false),
+                None => (LayoutMatch::Reshaped, true),
+            };
+        }
+        if fits(&layout, relation) {
+            return (LayoutMatch::Planned(layout), false);
+        }
+        if let Some(keyless) = &mut self.keyless {
+            if let Some(map) = CellMap::of_key(&layout, relation) {
+                return (LayoutMatch::Mapped(layout, map), true);
+            }
+            keyless.insert(relation.oid);
+        }
+        (LayoutMatch::Reshaped, true)
+    }
+
+    fn relation(&mut self, relation: &Relation) -> Option<Event> {
+        let (shape, is_reshaped) = self.match_layout(relation);
         self.shapes.insert(relation.oid, shape);
         let open = self.open.as_ref()?;
         // Report this even for a transaction outside the window. The message is sent only once, and
@@ -184,6 +229,11 @@ impl Translator {
                 ));
             }
             Some(LayoutMatch::Planned(layout)) if is_wanted => layout,
+            Some(LayoutMatch::Mapped(layout, map)) if is_wanted => {
+                let old = old.map(|old| map.map_old(old)).transpose()?;
+                let new = new.map(|cells| map.map_cells(cells)).transpose()?;
+                return row_change(layout, position, old.as_ref(), new.as_deref()).map(Some);
+            }
             Some(LayoutMatch::Unplanned { schema, name }) if is_wanted => {
                 let seen = self.unplanned.entry(relation);
                 let seen = seen.or_insert_with(|| UnplannedRelation {
@@ -198,31 +248,7 @@ impl Translator {
             }
             Some(_) => return Ok(None),
         };
-        let named = |fault: Fault| fault.context(layout.display_name());
-        let old_key = old
-            .map(|old| tuple(layout, old.cells(), None).and_then(|row| Key::of(&row, &layout.key)))
-            .transpose()
-            .map_err(named)?;
-        let (key, old_key, new) = match new {
-            None => (
-                old_key.ok_or_else(|| out_of_order_error("a deletion has no key"))?,
-                None,
-                None,
-            ),
-            Some(cells) => {
-                let row = tuple(layout, cells, old).map_err(named)?;
-                let key = Key::of(&row, &layout.key).map_err(named)?;
-                let old_key = old_key.filter(|old| *old != key);
-                (key, old_key, Some(row))
-            }
-        };
-        Ok(Some(Event::Row(RowChange {
-            relation,
-            position,
-            key,
-            old_key,
-            new,
-        })))
+        row_change(layout, position, old, new).map(Some)
     }
 
     fn truncate(
@@ -243,6 +269,39 @@ impl Translator {
     }
 }
 
+fn row_change(
+    layout: &Layout,
+    position: ChangePosition,
+    old: Option<&OldRow>,
+    new: Option<&[Cell]>,
+) -> Result<Event, Fault> {
+    let named = |fault: Fault| fault.context(layout.display_name());
+    let old_key = old
+        .map(|old| tuple(layout, old.cells(), None).and_then(|row| Key::of(&row, &layout.key)))
+        .transpose()
+        .map_err(named)?;
+    let (key, old_key, new) = match new {
+        None => (
+            old_key.ok_or_else(|| out_of_order_error("a deletion has no key"))?,
+            None,
+            None,
+        ),
+        Some(cells) => {
+            let row = tuple(layout, cells, old).map_err(named)?;
+            let key = Key::of(&row, &layout.key).map_err(named)?;
+            let old_key = old_key.filter(|old| *old != key);
+            (key, old_key, Some(row))
+        }
+    };
+    Ok(Event::Row(RowChange {
+        relation: layout.oid,
+        position,
+        key,
+        old_key,
+        new,
+    }))
+}
+
 /// Converts the fields of a `Begin` message. A time of zero means that there is none.
 pub(super) fn transaction(commit: WalPosition, time: i64, xid: u32) -> Transaction {
     let micros = u64::try_from(time.saturating_add(POSTGRES_EPOCH)).unwrap_or_default();
@@ -259,7 +318,7 @@ fn fits(layout: &Layout, relation: &Relation) -> bool {
         b'f' => true,
         _ => layout.key.contains(&index),
     };
-    matches!(relation.identity, b'd' | b'f')
+    matches!(relation.identity, b'd' | b'i' | b'f')
         && !layout.key.is_empty()
         && layout.columns.len() == relation.columns.len()
         && layout
@@ -535,7 +594,7 @@ mod tests {
         for reshaped in [
             relation(b'd', [true, false, false], ["id", "b", "r"]),
             relation(b'd', [false, true, false], ["id", "a", "r"]),
-            relation(b'i', [true, false, false], ["id", "a", "r"]),
+            relation(b'i', [true, true, false], ["id", "a", "r"]),
             relation(b'n', [false, false, false], ["id", "a", "r"]),
         ] {
             let messages = vec![

@@ -175,14 +175,16 @@ impl FoldedRows {
         }
     }
 
-    /// Returns the next incomplete row of a relation that is not in `replaced`. With `only`, stops
-    /// at the first entry of another relation without consuming it. Blocking.
+    /// Returns the next row that is incomplete or of a `carried` relation, unless its relation is
+    /// `replaced`. With `only`, stops at the first entry of another relation without consuming it.
+    /// Blocking.
     ///
     /// # Errors
     /// The disk fails.
     pub fn next_unresolved(
         &mut self,
         replaced: &BTreeSet<Oid>,
+        carried: &BTreeSet<Oid>,
         only: Option<Oid>,
     ) -> Result<Option<Entry>, Fault> {
         while let Some(entry) = self.next_entry()? {
@@ -192,7 +194,7 @@ impl FoldedRows {
                 return Ok(None);
             }
             if let Op::Put { row, .. } = &entry.op
-                && !row.is_whole()
+                && (!row.is_whole() || carried.contains(&relation))
                 && !replaced.contains(&relation)
             {
                 return Ok(Some(entry));

@@ -22,7 +22,9 @@ const MAX_UNPUBLISH_ATTEMPTS: usize = 5;
 
 /// The condition that relation `c` has a usable replica identity. For a partitioned table, only a
 /// primary key counts, because new partitions do not inherit the replica identity.
-const IS_IDENTIFIED: &str = "c.relkind = 'r' AND c.relreplident IN ('f', 'i')
+const IS_IDENTIFIED: &str =
+    "c.relkind = 'r' AND (c.relreplident = 'f' OR c.relreplident = 'i' AND EXISTS (
+        SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisreplident))
     OR (c.relkind = 'p' OR c.relreplident = 'd') AND EXISTS (
         SELECT FROM pg_catalog.pg_index i
         WHERE i.indrelid = c.oid AND i.indisprimary AND i.indimmediate AND i.indisvalid)";

@@ -4,6 +4,7 @@
 //! ones. A group is identified by the OID of its first table, and span bounds are such OIDs (u32
 //! BE).
 
+use crate::layer::catalog::Content;
 use bytes::Bytes;
 use futures::{TryStreamExt, try_join};
 use holdfast_source::{LayerReader, LoadProgress, LoggedRelation, LoggedRestore, TupleBlock};
@@ -108,10 +109,17 @@ impl SelectedDatabase {
             layout.handling,
             Handling::Whole(WholeReason::Unlogged | WholeReason::ExtensionConfiguration)
         );
-        if takes_more || is_apart || self.has_scanned_rows(relation) {
+        let entry = |place: usize| self.layers.get(place)?.relation(layout.oid);
+        let is_carried = |place: &usize| {
+            entry(*place).is_some_and(|it| matches!(it.content, Content::Carried { .. }))
+        };
+        if takes_more
+            || is_apart
+            || self.has_scanned_rows(relation)
+            || relation.changes.iter().any(is_carried)
+        {
             return None;
         }
-        let entry = |place: usize| self.layers.get(place)?.relation(layout.oid);
         let mut bytes = match &relation.base {
             Base::Nothing => 0,
             Base::Named(_, names) if names.is_empty() => 0,

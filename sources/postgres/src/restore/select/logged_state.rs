@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::log_gaps::SegmentState;
 use super::point::RestoredPoint;
-use crate::layer::catalog::{Content, DatabaseCatalog};
+use crate::layer::catalog::DatabaseCatalog;
 use crate::layer::scratch_dirs::ScratchDir;
 use crate::log::changes::ChangeStream;
 use crate::log::fold::{DEFAULT_MEMORY, Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
@@ -97,7 +97,7 @@ impl LoggedChanges {
             .map(|(oid, last)| (*oid, last.position))
             .collect();
         let relations = catalog.relations.iter_mut();
-        for entry in relations.filter(|entry| entry.content == Content::Continued) {
+        for entry in relations.filter(|entry| entry.content.continues()) {
             let range = self.range_of(entry.layout.oid);
             entry.truncated = truncated.get(&entry.layout.oid).map(|last| last.position);
             (entry.rows, entry.sum) = (None, None);

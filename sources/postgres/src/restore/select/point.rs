@@ -11,16 +11,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::choice::choose_again;
+use super::instant::before;
 use super::log::LogRestore;
 use super::logged_state::{LogEnd, LoggedState, LoggedVersions};
 use super::skipped_objects::SkippedObjects;
 use super::unknown_objects::UnknownObjects;
 use super::{LayerCatalog, SelectedDatabase, TargetDatabase};
-use crate::layer::catalog::{Content, DatabaseCatalog, from_json};
+use crate::layer::catalog::{Content, DatabaseCatalog, RelationEntry, from_json};
 use crate::layer::gaps::ALTERED;
 use crate::layer::point::{Piece, PointContents, PointDetails};
 use crate::layer::scanned_rows::{Address, LiveRows};
-use crate::log::changes::{ChangePosition, ChangeStream};
+use crate::log::changes::{CarriedColumns, ChangePosition, ChangeStream};
 use crate::log::fold::{Entry, Fold, Op, Version};
 use crate::log::key::Key;
 use crate::server::layout::{Oid, WalPosition};
@@ -151,14 +152,24 @@ impl LogRestore<'_> {
         if !restore.options.reads_rows() {
             point.segments.clear();
         }
-        let entries = selected.restored_entries()?.into_iter();
-        let logged = entries.filter(|entry| entry.content == Content::Continued);
-        let layouts: Vec<_> = logged.map(|entry| Arc::new(entry.layout.clone())).collect();
-        let (stored, window) = (
-            self.log.changes(database, point.segments),
-            details.base_end..point.end,
-        );
+        let mut logged = selected.restored_entries()?;
+        logged.retain(|entry| entry.content.continues());
+        let layouts = logged.iter().map(|entry| Arc::new(entry.layout.clone()));
+        let stored = self.log.changes(database, point.segments);
+        let window = details.base_end..point.end;
         let mut stream = ChangeStream::of_snapshot(stored, window, details.snapshot, layouts);
+        let base = before(&selected.layers)?;
+        for RelationEntry {
+            layout, content, ..
+        } in logged
+        {
+            if let (Content::Carried { added }, Some(then)) = (content, base.relation(layout.oid)) {
+                stream.carry(
+                    layout.oid,
+                    CarriedColumns::new(&then.layout, layout, added.clone()),
+                );
+            }
+        }
         restore.steps.begin("reading the collected log", 0, 0);
         let versions = LoggedVersions::read(self.scratch_dirs.take().await?, &mut stream).await?;
         let changes = versions.fold_until(point.end).await?;

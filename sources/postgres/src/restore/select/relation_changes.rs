@@ -9,7 +9,7 @@
 
 use futures::TryStreamExt;
 use holdfast_env::Env;
-use holdfast_source::LayerReader;
+use holdfast_source::{LayerReader, Row};
 use holdfast_types::{Fault, RowSum};
 use parking_lot::Mutex;
 use std::ops::Range;
@@ -18,7 +18,8 @@ use std::sync::Arc;
 use super::point::RowOrder;
 use super::{Base, SelectedDatabase, SelectedRelation};
 use crate::layer::fingerprint::RowForms;
-use crate::layer::rows::{read_final_row, read_version_row, relation_range};
+use crate::layer::lineage::StoredLayout;
+use crate::layer::rows::{read_version_row, relation_range};
 use crate::layer::scratch_dirs::ScratchDir;
 use crate::log::changes::{Event, Truncation};
 use crate::log::fold::{
@@ -26,7 +27,7 @@ use crate::log::fold::{
 };
 use crate::log::key::Key;
 use crate::restore::RowBlock;
-use crate::server::layout::{Layout, WalPosition};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::tuple;
 use crate::server::tuple::Tuple;
 use bytes::{Bytes, BytesMut};
@@ -92,9 +93,15 @@ impl RelationChanges {
             match selected.history_of(*place) {
                 None => {
                     let names = &layer.catalog.rows;
-                    let source =
-                        LayerChanges::new(layer_reader, layer.layer, names, &relation.layout, None);
-                    older = source.into_fold(scratch.env(), older).await?;
+                    let stored = StoredLayout::at(&selected.layers, *place, &relation.layout);
+                    let source = LayerChanges {
+                        layer_reader,
+                        layer: layer.layer,
+                        names,
+                        relation: oid,
+                    };
+                    let read = move |row: &Row| stored.read_change(row).map(Some);
+                    older = source.into_fold(scratch.env(), older, read).await?;
                 }
                 Some(_) if selected.log.is_some() => {
                     logged = selected.log.as_ref().map(|log| log.rows_of(oid));
@@ -115,14 +122,18 @@ impl RelationChanges {
                         }
                     }
                     let names = &layer.catalog.versions;
-                    let source = LayerChanges::new(
+                    let source = LayerChanges {
                         layer_reader,
-                        layer.layer,
+                        layer: layer.layer,
                         names,
-                        &relation.layout,
-                        Some(upto),
-                    );
-                    history = Some((source.into_fold(scratch.env(), fold).await?, upto));
+                        relation: oid,
+                    };
+                    let layout = relation.layout.clone();
+                    let read = move |row: &Row| {
+                        let entry = read_version_row(row, &layout)?;
+                        Ok((entry.version.position.commit < upto).then_some(entry))
+                    };
+                    history = Some((source.into_fold(scratch.env(), fold, read).await?, upto));
                 }
             }
         }
@@ -306,49 +317,29 @@ struct LayerChanges<'a> {
     layer_reader: &'a dyn LayerReader,
     layer: usize,
     names: &'a [String],
-    layout: Arc<Layout>,
-    /// With `Some`, reads every version before this position. With `None`, reads the final rows.
-    upto: Option<WalPosition>,
+    relation: Oid,
 }
 
-impl<'a> LayerChanges<'a> {
-    fn new(
-        layer_reader: &'a dyn LayerReader,
-        layer: usize,
-        names: &'a [String],
-        layout: &Layout,
-        upto: Option<WalPosition>,
-    ) -> Self {
-        Self {
-            layer_reader,
-            layer,
-            names,
-            layout: Arc::new(layout.clone()),
-            upto,
-        }
-    }
-
-    async fn into_fold(self, env: &Env, mut fold: Fold) -> Result<Fold, Fault> {
+impl LayerChanges<'_> {
+    /// Adds the entries that `read` makes of the stored rows.
+    async fn into_fold(
+        self,
+        env: &Env,
+        mut fold: Fold,
+        read: impl Fn(&Row) -> Result<Option<Entry>, Fault> + Send + Sync + 'static,
+    ) -> Result<Fold, Fault> {
         if self.names.is_empty() {
             return Ok(fold);
         }
-        let range = relation_range(self.layout.oid);
+        let (range, read) = (relation_range(self.relation), Arc::new(read));
         let mut batches = self.layer_reader.rows(self.layer, self.names, range);
         while let Some(batch) = batches.try_next().await? {
-            let (layout, upto) = (Arc::clone(&self.layout), self.upto);
+            let read = Arc::clone(&read);
             let work = move || {
                 for row in &batch {
-                    let entry = match upto {
-                        None => read_final_row(row, &layout)?,
-                        Some(upto) => {
-                            let entry = read_version_row(row, &layout)?;
-                            if entry.version.position.commit >= upto {
-                                continue;
-                            }
-                            entry
-                        }
-                    };
-                    fold.put(entry)?;
+                    if let Some(entry) = read(row)? {
+                        fold.put(entry)?;
+                    }
                 }
                 Ok::<_, Fault>(fold)
             };

@@ -73,7 +73,8 @@ LEFT JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_class'::pg_catalo
 LEFT JOIN pg_catalog.pg_extension x ON x.oid = d.refobjid
 LEFT JOIN (pg_catalog.pg_index k JOIN pg_catalog.pg_class kc ON kc.oid = k.indexrelid
            JOIN pg_catalog.pg_am ka ON ka.oid = kc.relam AND ka.amname = 'btree')
-      ON k.indrelid = c.oid AND k.indisprimary AND k.indisvalid AND NOT k.indisexclusion
+      ON k.indrelid = c.oid AND CASE c.relreplident WHEN 'i' THEN k.indisreplident ELSE k.indisprimary END
+     AND k.indisvalid AND NOT k.indisexclusion
 WHERE c.relkind IN ('r', 'p', 'f', 'm') AND c.relpersistence <> 't'
   AND n.nspname !~ '^(pg_|holdfast_restore_)' AND n.nspname <> 'information_schema'
   AND ($1::oid IS NULL OR c.oid = $1)
@@ -151,6 +152,7 @@ fn facts(row: &Row, columns: Columns, in_recovery: bool) -> Result<RelationFacts
         key: immediate.zip(key.as_deref()),
         columns: &columns.stored,
         copy_only: !columns.copy_only.is_empty(),
+        has_generated: !columns.generated.is_empty(),
         is_owner: access.owner,
         in_recovery,
     });

@@ -14,12 +14,15 @@ pub(super) struct Traits<'a> {
     pub(super) is_heap: bool,
     /// `Some` if the relation belongs to an extension, with `true` for a configuration table.
     pub(super) extension: Option<bool>,
-    /// The primary key, if any: whether it is checked immediately, and its column numbers.
+    /// The index of the replica identity, or else the primary key: whether it is checked immediately,
+    /// and its column numbers.
     pub(super) key: Option<(bool, &'a [i16])>,
     /// The stored columns.
     pub(super) columns: &'a [Column],
     /// Whether some columns have a different format in the change log than in a copy.
     pub(super) copy_only: bool,
+    /// Whether any column is generated.
+    pub(super) has_generated: bool,
     /// Whether the role has the owner's privileges.
     pub(super) is_owner: bool,
     /// Whether the server is a standby.
@@ -51,10 +54,12 @@ pub(super) fn classify(traits: &Traits<'_>) -> (Handling, Vec<usize>) {
     if !traits.is_heap {
         return whole(WholeReason::AccessMethod);
     }
-    match traits.identity {
-        b'd' => {}
-        b'f' => return whole(WholeReason::IdentityFull),
-        b'i' => return whole(WholeReason::IdentityIndex),
+    match (traits.identity, traits.key) {
+        (b'd', _) | (b'i', Some(_)) => {}
+        // From 18, such a table cannot be updated if it is published and has a generated column.
+        (b'f', Some(_)) if !traits.has_generated => {}
+        (b'f', _) => return whole(WholeReason::IdentityFull),
+        (b'i', None) => return whole(WholeReason::IdentityIndex),
         _ => return whole(WholeReason::IdentityNothing),
     }
     let Some((immediate, numbers)) = traits.key else {

@@ -23,6 +23,21 @@ impl Session {
         (self.info().deadlock_timeout / BRIEF_SHARE).clamp(SHORTEST_WAIT, LOCK_TIMEOUT)
     }
 
+    /// Runs work whose statements wait only briefly for locks. The session must be outside a
+    /// transaction. Not cancel-safe.
+    ///
+    /// # Errors
+    /// The connection is lost.
+    pub(crate) async fn waiting_briefly<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Fault> {
+        let set = |wait: Duration| format!("SET lock_timeout = {}", wait.as_millis());
+        self.execute(&set(self.brief_wait())).await?;
+        let done = work.await;
+        self.execute(&set(LOCK_TIMEOUT)).await.map(|()| done)
+    }
+
     /// Returns the statement that keeps the waits of the current transaction brief.
     pub(crate) fn wait_briefly(&self) -> String {
         format!(

@@ -129,7 +129,7 @@ async fn a_table_that_grew_is_not_copied_as_a_small_one() {
     server.psql(
         &database,
         "INSERT INTO added SELECT i, repeat('x', 20000) FROM generate_series(1, 100) i;
-         INSERT INTO altered TABLE added; ALTER TABLE altered ADD w int DEFAULT 7;
+         INSERT INTO altered TABLE added; ALTER TABLE altered ADD w float DEFAULT random();
          INSERT INTO unkeyed TABLE added; ALTER TABLE unkeyed DROP CONSTRAINT unkeyed_pkey;
          INSERT INTO small VALUES (1); ALTER TABLE small ADD w int DEFAULT 7",
     );
@@ -285,9 +285,10 @@ async fn backup_across(server: &'static Server, sql: &str) -> (Job, String) {
     const IS_READ: &str = "SELECT count(*) > 0 FROM pg_stat_activity
         WHERE wait_event_type = 'Lock' AND query LIKE 'COPY%'";
     let database = server.create_database("across");
+    // A locked table cannot be measured, so it needs an estimate of its size.
     server.psql(
         &database,
-        "CREATE TABLE t (x int, y int); INSERT INTO t VALUES (1, 2)",
+        "CREATE TABLE t (x int, y int); INSERT INTO t VALUES (1, 2); ANALYZE t",
     );
     let mut job = Job::over(server, &server.dsn("postgres"), &database, 65, usual());
     let backup = job.backup(false);

@@ -268,7 +268,8 @@ impl Job {
             (catalog, catalog.relation(oid).expect("the relation"))
         };
         let mut first = catalogs.len() - 1;
-        while of_layer(first).1.content == Content::Continued {
+        // Attaching a partition carries its rows without changing them. `restore/carried.rs` has the rest.
+        while of_layer(first).1.content.continues() {
             first -= 1;
         }
         let (catalog, start) = of_layer(first);

@@ -62,7 +62,7 @@ fn unresolved(folded: &NetChanges) -> usize {
     let mut rows = folded.rows();
     let mut count = 0;
     while rows
-        .next_unresolved(&BTreeSet::new(), None)
+        .next_unresolved(&BTreeSet::new(), &BTreeSet::new(), None)
         .expect("readable")
         .is_some()
     {
@@ -395,7 +395,7 @@ async fn a_table_that_was_swapped_after_the_snapshot_is_not_taken_for_the_other(
     );
     let reader = session(chain.server, &chain.database, Some(&slot.snapshot)).await;
     let (env, planned, at) = (&chain.env, &chain.planned, slot.position);
-    let error = fix_up(env, &reader, planned, folded, &none, fixes, at).await;
+    let error = fix_up(env, &reader, planned, folded, (&none, &none), fixes, at).await;
     assert!(needs_new_snapshot(&error.expect_err("noticed")));
 }
 

@@ -20,7 +20,7 @@ const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'ok'); CREATE TYPE pair A
     CREATE TABLE allowed (id int PRIMARY KEY, acl aclitem); CREATE ROLE hf_before;
     INSERT INTO allowed SELECT i, makeaclitem('hf_before'::regrole, 'hf_before'::regrole, 'SELECT', false) FROM generate_series(1, 20) i";
 
-fn entry(store: &Chain, layer: usize, table: &str) -> RelationEntry {
+pub(super) fn entry(store: &Chain, layer: usize, table: &str) -> RelationEntry {
     let catalog = DatabaseCatalog::decode(&store.0[layer].catalogs()[0]).expect("a catalog");
     let mut entries = catalog.relations.into_iter();
     let entry = entries.find(|entry| entry.layout.name == table);

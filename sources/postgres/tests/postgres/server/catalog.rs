@@ -25,6 +25,9 @@ async fn every_kind_of_relation_has_its_handling() {
          CREATE TABLE only_unique (a int NOT NULL UNIQUE);
          CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE INITIALLY DEFERRED);
          CREATE TABLE ident_full (id int PRIMARY KEY); ALTER TABLE ident_full REPLICA IDENTITY FULL;
+         CREATE TABLE ident_loose (id int); ALTER TABLE ident_loose REPLICA IDENTITY FULL;
+         CREATE TABLE ident_lost (id int NOT NULL); CREATE UNIQUE INDEX lost ON ident_lost (id);
+         ALTER TABLE ident_lost REPLICA IDENTITY USING INDEX lost; DROP INDEX lost;
          CREATE TABLE ident_none (id int PRIMARY KEY); ALTER TABLE ident_none REPLICA IDENTITY NOTHING;
          CREATE TABLE ident_index (id int PRIMARY KEY, u int NOT NULL UNIQUE); ALTER TABLE ident_index REPLICA IDENTITY USING INDEX ident_index_u_key;
          CREATE UNLOGGED TABLE unlogged (id int PRIMARY KEY);
@@ -58,9 +61,11 @@ async fn every_kind_of_relation_has_its_handling() {
         ("keyless", Whole(Why::NoKey)),
         ("only_unique", Whole(Why::NoKey)),
         ("deferred", Whole(Why::DeferrableKey)),
-        ("ident_full", Whole(Why::IdentityFull)),
+        ("ident_full", Keyed),
+        ("ident_loose", Whole(Why::IdentityFull)),
+        ("ident_lost", Whole(Why::IdentityIndex)),
         ("ident_none", Whole(Why::IdentityNothing)),
-        ("ident_index", Whole(Why::IdentityIndex)),
+        ("ident_index", Keyed),
         ("unlogged", Whole(Why::Unlogged)),
         ("parent", Definition(Only::Partitioned)),
         ("leaf", Keyed),
