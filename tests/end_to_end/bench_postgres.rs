@@ -90,12 +90,20 @@ fn following_is_measured_and_nothing_is_left() {
     let server = Server::start(Options::default());
     let to = server.dsn("postgres");
     let line = ["bench", "follow", "--server", &to, "--json"];
-    let little = ["--seconds", "2", "--scale", "1", "--recovery-point", "1s"];
+    let little = [
+        "--seconds",
+        "2",
+        "--scale",
+        "1",
+        "--recovery-point",
+        "1s",
+        "--points",
+    ];
     let output = run(&[&line[..], &little].concat());
     assert_eq!(output.code, 0, "{}", output.stderr);
     let loads: Vec<Value> = serde_json::from_str(&output.stdout).expect("JSON");
     let is_positive = |value: &Value| value.as_f64().is_some_and(|number| number > 0.0);
-    assert_eq!(loads.len(), 4);
+    assert_eq!(loads.len(), 5);
     for load in &loads {
         assert!(is_positive(&load["transactions_per_second"]), "{load}");
     }

@@ -9,6 +9,7 @@ pub(super) mod follow;
 mod import;
 mod incremental;
 mod pgbackrest;
+mod points;
 mod processor;
 mod program;
 mod report;

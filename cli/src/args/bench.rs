@@ -113,7 +113,7 @@ pub struct FollowBenchArgs {
     /// The role's password, if the address has none; prefer PGPASSWORD or a password file
     #[arg(long, value_name = "PASSWORD")]
     pub password: Option<RawAddress>,
-    /// The duration of each of the four loads
+    /// The duration of each load
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub seconds: u32,
     /// The scale factor of pgbench
@@ -125,6 +125,9 @@ pub struct FollowBenchArgs {
     /// The recovery point of the followed chain
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     pub recovery_point: String,
+    /// Add 196 tables, 50 of them without a key, and a load with a DDL statement every 3 seconds
+    #[arg(long)]
+    pub points: bool,
     /// The directory for the WAL and the collections. Default: a temporary directory
     #[arg(long, value_name = "DIR")]
     pub directory: Option<String>,

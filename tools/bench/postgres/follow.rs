@@ -3,13 +3,13 @@
 
 use holdfast_types::{ByteCount, Fault, Millis, SegmentId, Timestamp};
 use serde::Serialize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::export::{backup, backup_program};
 use super::program::Program;
 use super::server::Server;
-use super::{Bench, local_error, processor, size_of, with_bench};
+use super::{Bench, local_error, points, processor, size_of, with_bench};
 use holdfast_cli::args::FollowBenchArgs;
 use holdfast_cli::context::Context;
 use holdfast_cli::exit::Exit;
@@ -31,6 +31,8 @@ enum Protection {
     ReceiveWal,
     Chain,
     Follow,
+    /// A followed chain, while definitions change.
+    Deploy,
 }
 
 /// The figures of one load.
@@ -53,23 +55,31 @@ struct LoadFigures {
 struct LogFigures {
     lag_p50_seconds: f64,
     lag_p99_seconds: f64,
+    /// The age of the newest complete point.
+    point_age_p50_seconds: f64,
+    point_age_p99_seconds: f64,
     segments_per_hour: u64,
     bytes_per_hour: u64,
 }
 
 /// A segment in the collection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct StoredSegment {
     until: Timestamp,
     written: Timestamp,
+    path: PathBuf,
 }
 
 pub(crate) async fn run(context: &Context, arguments: FollowBenchArgs) -> Result<Exit, Fault> {
     let server = read_server(context, &arguments.server, arguments.password.as_ref()).await?;
     let measuring = async |bench: &Bench<'_>| {
-        use Protection::{Chain, Follow, Nothing, ReceiveWal};
+        use Protection::{Chain, Deploy, Follow, Nothing, ReceiveWal};
         let mut all = Vec::new();
-        for protection in [Nothing, ReceiveWal, Chain, Follow] {
+        let deploy = arguments.points.then_some(Deploy);
+        for protection in [Nothing, ReceiveWal, Chain, Follow]
+            .into_iter()
+            .chain(deploy)
+        {
             let note = format!("{} s of load: {}", arguments.seconds, protection.name());
             context.output.note(note);
             all.push(Box::pin(measure(bench, &arguments, protection)).await?);
@@ -89,6 +99,7 @@ impl Protection {
             Self::ReceiveWal => "pg_receivewal",
             Self::Chain => "a chain",
             Self::Follow => "a followed chain",
+            Self::Deploy => "a followed chain in a deploy",
         }
     }
 }
@@ -109,7 +120,16 @@ async fn measure(
     let key = "ALTER TABLE pgbench_history ADD id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY";
     server.run_sql(Some(&database), &[key.to_owned()]).await?;
 
-    let loading = Box::pin(load(bench, arguments, &database, protection));
+    if arguments.points {
+        points::add_tables(server, &database).await?;
+    }
+    let changing = points::change_tables(server, &database, protection == Protection::Deploy);
+    let loading = Box::pin(async {
+        tokio::select! {
+            figures = load(bench, arguments, &database, protection) => figures,
+            Err(fault) = changing, if arguments.points => Err(fault),
+        }
+    });
     let mut figures = match protection {
         Protection::Nothing => loading.await?,
         Protection::Chain => {
@@ -128,7 +148,7 @@ async fn measure(
                 })
                 .await?
         }
-        Protection::Follow => {
+        Protection::Follow | Protection::Deploy => {
             let more = ["--recovery-point", arguments.recovery_point.as_str()];
             let follower = backup_program(bench, &database, &name, &more)?;
             follower
@@ -169,11 +189,16 @@ async fn followed(
     let mut stored = segments(directory);
     stored.sort_unstable();
     let lags = lags(&stored, start, end);
-    let lag = |percent: usize| lags.get(lags.len() * percent / 100).map_or(0, |it| it.0);
+    let named = stored
+        .iter()
+        .filter_map(|it| Some((it.written, points::read_point(&it.path)?)));
+    let ages = points::ages(&Vec::from_iter(named), instants(start, end));
     let per_hour = |amount: u64| amount.saturating_mul(3_600_000) / end.since(start).0.max(1);
     figures.log = Some(LogFigures {
-        lag_p50_seconds: lag(50) as f64 / 1000.0,
-        lag_p99_seconds: lag(99) as f64 / 1000.0,
+        lag_p50_seconds: percentile(&lags, 50),
+        lag_p99_seconds: percentile(&lags, 99),
+        point_age_p50_seconds: percentile(&ages, 50),
+        point_age_p99_seconds: percentile(&ages, 99),
         segments_per_hour: per_hour(stored.len().saturating_sub(count) as u64),
         bytes_per_hour: per_hour(size_of(directory).saturating_sub(bytes)),
     });
@@ -234,6 +259,7 @@ fn segments(path: &Path) -> Vec<StoredSegment> {
         Some(StoredSegment {
             until: id.until,
             written: Timestamp::from_micros(u64::try_from(micros).ok()?),
+            path: path.to_owned(),
         })
     };
     let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
@@ -244,15 +270,26 @@ fn segments(path: &Path) -> Vec<StoredSegment> {
 /// Returns how long each instant of a period took to become restorable, in ascending order. The
 /// segments must be sorted.
 fn lags(segments: &[StoredSegment], start: Timestamp, end: Timestamp) -> Vec<Millis> {
-    let lag = |offset: u64| {
-        let instant = start.plus(Millis(offset));
+    let lag = |instant: Timestamp| {
         let first = segments.get(segments.partition_point(|segment| segment.until < instant))?;
         Some(first.written.since(instant))
     };
-    let offsets = (0..end.since(start).0).step_by(LAG_STEP);
-    let mut lags: Vec<Millis> = offsets.filter_map(lag).collect();
+    let mut lags: Vec<Millis> = instants(start, end).filter_map(lag).collect();
     lags.sort_unstable();
     lags
+}
+
+fn instants(start: Timestamp, end: Timestamp) -> impl Iterator<Item = Timestamp> {
+    let offsets = (0..end.since(start).0).step_by(LAG_STEP);
+    offsets.map(move |offset| start.plus(Millis(offset)))
+}
+
+/// Returns a percentile of sorted times, in seconds.
+fn percentile(sorted: &[Millis], percent: usize) -> f64 {
+    sorted
+        .get(sorted.len() * percent / 100)
+        .map_or(0, |it| it.0) as f64
+        / 1000.0
 }
 
 fn text(all: &[LoadFigures]) -> String {
@@ -275,17 +312,20 @@ fn text(all: &[LoadFigures]) -> String {
             seconds(figures.incremental_seconds),
         ]);
     }
-    let log = all.iter().find_map(|figures| figures.log.as_ref());
-    let log = log.map(|log| {
-        format!(
-            "\nlag from commit to durable: p50 {:.2} s, p99 {:.2} s\ncollected in an hour: {} segments, {}\n",
+    let logs = all.iter().filter_map(|figures| {
+        let log = figures.log.as_ref()?;
+        Some(format!(
+            "\n{}:\nlag from commit to durable: p50 {:.2} s, p99 {:.2} s\nage of the newest complete point: p50 {:.2} s, p99 {:.2} s\ncollected in an hour: {} segments, {}\n",
+            figures.protection.name(),
             log.lag_p50_seconds,
             log.lag_p99_seconds,
+            log.point_age_p50_seconds,
+            log.point_age_p99_seconds,
             log.segments_per_hour,
             ByteCount(log.bytes_per_hour)
-        )
+        ))
     });
-    format!("{table}{}", log.unwrap_or_default())
+    format!("{table}{}", String::from_iter(logs))
 }
 
 #[cfg(test)]
@@ -298,6 +338,7 @@ mod tests {
         let segment = |until, written| StoredSegment {
             until: at(until),
             written: at(written),
+            path: PathBuf::new(),
         };
         let stored = [segment(110, 115), segment(130, 200)];
         assert_eq!(lags(&stored, at(100), at(140)), [5, 15, 70, 80].map(Millis));
