@@ -26,6 +26,7 @@ mod protection;
 mod residency;
 mod restores;
 mod slot_holders;
+mod sources;
 pub(crate) mod users;
 mod view_context;
 mod watch;

@@ -261,22 +261,28 @@ async fn the_embedded_store_is_tested_with_former_keys_and_never_on_an_older_bac
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_test_of_a_followed_chain_applies_the_collected_log() {
+async fn a_test_of_a_followed_chain_restores_its_newest_complete_point() {
     let server = Server::start(Options::default());
     server.psql("postgres", "CREATE DATABASE shop");
-    server.psql("shop", "CREATE TABLE orders (id int PRIMARY KEY)");
+    let schema = "CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE notes (line text)";
+    server.psql("shop", schema);
     let cluster = cluster(1).await;
     register_servers(&cluster, "shop", &[("m0", &server, 0)]).await;
     create(&cluster, "shop", "--recovery-point 1s").await;
-    server.psql("shop", "INSERT INTO orders VALUES (1), (2), (3)");
-    let end = server.psql("postgres", "SELECT pg_current_wal_insert_lsn()");
-    // The slot passes a position only once it is in the collection.
-    server.psql("shop", "UPDATE orders SET id = id");
-    let passed = format!(
-        "SELECT confirmed_flush_lsn > '{end}' FROM pg_replication_slots WHERE database = 'shop'"
+    server.psql(
+        "shop",
+        "INSERT INTO orders VALUES (1), (2); INSERT INTO notes VALUES ('x')",
     );
-    let is_collected = || async { (server.psql("postgres", &passed) == "t").then_some(()) };
-    eventually("the rows are collected", is_collected).await;
+    let request = v1::CreatePointRequest {
+        name: "filled".to_owned(),
+        source: "shop".to_owned(),
+        ..v1::CreatePointRequest::default()
+    };
+    cluster
+        .client()
+        .create_point(request)
+        .await
+        .expect("a point");
 
     let result = prove(&cluster, "shop").await;
     assert!(result.passed, "{result:?}");

@@ -1,12 +1,11 @@
 //! The in-process [`ControlApi`].
 
-use super::points;
 use async_trait::async_trait;
 use holdfast_client::{ControlApi, JobStream};
 use holdfast_ledger::{AccessChange, Action, Setting};
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
-use holdfast_types::{ErrorCode, Fault, HoldId, JobId, NodeId, SourceName, SourceRecord};
+use holdfast_types::{ErrorCode, Fault, HoldId, JobId, NodeId, SourceName};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +13,8 @@ use std::time::Duration;
 use super::forwarding::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::job_filter::JobFilter;
 use super::{
-    check, cluster, collections, connections, holds, keys, protection, residency, users, watch,
+    check, cluster, collections, connections, holds, keys, points, protection, residency, users,
+    watch,
 };
 use crate::access::{audit, manage, status, switch};
 use crate::core::Core;
@@ -93,26 +93,6 @@ impl Coordinator {
             )
             .hint("try again in a moment, or see `holdfast status`")),
         }
-    }
-
-    async fn change_source(
-        &self,
-        request: v1::RegisterSourceRequest,
-        before: Option<&SourceRecord>,
-        action: impl FnOnce(SourceRecord) -> Action,
-    ) -> Result<v1::Source, Fault> {
-        let (key, now) = (&self.core.config.cluster_key, self.core.env.clock.now());
-        let source = submit::read_source(request, before, key, now)?;
-        let name = source.name.clone();
-        let view = submit::source_view(&source);
-        self.core.replica.make(action(source)).await?;
-        // Prefer the stored record if this node has applied it, because an update keeps the
-        // registration time.
-        Ok(self
-            .core
-            .replica
-            .read(|ledger| ledger.source(&name).map(submit::source_view))
-            .unwrap_or(view))
     }
 
     async fn members(&self) -> v1::MembersResponse {
@@ -219,27 +199,7 @@ impl ControlApi for Coordinator {
     }
 
     async fn update_source(&self, request: v1::RegisterSourceRequest) -> Result<v1::Source, Fault> {
-        // Members keep their passwords, which exist only in the state.
-        submit::catch_up(&self.core).await?;
-        let name: SourceName = request.name.parse()?;
-        let before = self
-            .core
-            .replica
-            .read(|ledger| ledger.source(&name).cloned());
-        let members = request.members.iter();
-        let keeping: Vec<String> = members
-            .filter(|member| !member.clear_password)
-            .map(|member| member.name.clone())
-            .collect();
-        let change = |source: SourceRecord| Action::UpdateSource {
-            source,
-            track_moves: true,
-        };
-        let mut view = self.change_source(request, before.as_ref(), change).await?;
-        if let Some(before) = &before {
-            view.notes = submit::lost_passwords(before, &keeping, &view);
-        }
-        Ok(view)
+        self.replace_source(request).await
     }
 
     async fn drop_source(&self, name: &str) -> Result<(), Fault> {

@@ -1,6 +1,7 @@
 //! Complete points restore what the log lacks, say how old they are, and yield to the application.
 
 use holdfast_client::{ControlApi, v1};
+use holdfast_format::{CatalogFile, Segment};
 use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_tests::{eventually, run};
 use holdfast_types::{Millis, Timestamp};
@@ -57,7 +58,8 @@ async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer() {
         .await
         .expect("a lock");
     scene.run("INSERT INTO victims VALUES (1)").await;
-    let is_named = |it: &v1::FollowedDatabase| it.hindrance.contains("notes");
+    let is_named =
+        |it: &v1::FollowedDatabase| it.hindrance.contains("notes") && it.hindrance.contains("lock");
     let database = scene.followed.until("a hindrance", is_named).await;
     let point: Timestamp = database.complete_until.parse().expect("a time");
     let time = point.plus(Millis(1500));
@@ -144,6 +146,24 @@ async fn a_table_that_loses_its_key_leaves_the_publication_and_is_scanned() {
     let want = Truth::read(scene.server, &scene.database);
     let copy = scene.restore(point, &[]).await.expect("a restore");
     want.assert_is(&Truth::read(scene.server, &copy), "the point");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_sums_of_a_point_show_that_the_log_lost_a_row() {
+    let mut scene = Scene::new(NOTES).await;
+    let point = scene.run_to_point("INSERT INTO victims VALUES (1)").await;
+    for (_, path) in segments_in(&scene.followed.world.cluster.collection()) {
+        let file = std::fs::read(&path).expect("a file").into();
+        let content = CatalogFile::decode(&file).expect("its content");
+        let mut segment = Segment::decode(&content).expect("a segment");
+        if !std::mem::take(&mut segment.tail).is_empty() {
+            let file = CatalogFile::encode(&segment.encode().expect("bytes"), None);
+            std::fs::write(path, file.expect("a file").bytes).expect("written");
+        }
+    }
+    let (_, job) = scene.run_restore(point, &[], false).await;
+    let expected = "public.victims: 0 rows were loaded, but they differ from the 1 rows";
+    assert!(job.problems.concat().contains(expected), "{job:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

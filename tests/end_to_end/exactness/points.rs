@@ -31,10 +31,8 @@ async fn compare_with_steps(seed: u64) {
     let writers = Writers::start(server, &scene.database, seed);
     let mut instants = Vec::new();
     for number in 0..INSTANTS {
-        let point = scene
-            .followed
-            .reach_point(clock(server).plus(Millis(1000)))
-            .await;
+        let reaching = scene.followed.reach_point(clock(server).plus(Millis(1000)));
+        let point = writers.let_happen(reaching).await;
         instants.push(if number % 2 == 0 {
             point
         } else {

@@ -111,13 +111,20 @@ struct Step {
     began: Timestamp,
 }
 
+#[derive(Default)]
+struct Signals {
+    is_over: AtomicBool,
+    /// Whether the writers only change rows.
+    is_calm: AtomicBool,
+}
+
 /// Takes random steps until it is told to stop.
 async fn write(
     server: &'static Server,
     database: String,
     writer: u32,
     seed: u64,
-    is_over: Arc<AtomicBool>,
+    signals: Arc<Signals>,
 ) -> Vec<Step> {
     let mut random = StdRng::seed_from_u64(seed * 1000 + u64::from(writer));
     let client = connect(server, &database).await;
@@ -127,9 +134,10 @@ async fn write(
     );
     client.batch_execute(&setup).await.expect("settings");
     let mut steps = Vec::new();
-    while !is_over.load(Ordering::Relaxed) {
+    while !signals.is_over.load(Ordering::Relaxed) {
+        let may_lock = !signals.is_calm.load(Ordering::Relaxed);
         let mut sql: Vec<String> = (0..3).map(|_| change_rows(&mut random, writer)).collect();
-        if random.random_ratio(1, 60) {
+        if may_lock && random.random_ratio(1, 60) {
             sql[1] = change_definition(&mut random);
         }
         let sql = format!("{}; UPDATE steps SET done = done + 1", sql.join("; "));
@@ -142,7 +150,7 @@ async fn write(
         client.batch_execute("COMMIT").await.expect("an end");
         let began = Timestamp::from_micros(micros.unsigned_abs());
         steps.extend(is_done.then_some(Step { sql, began }));
-        if random.random_ratio(1, 30) {
+        if may_lock && random.random_ratio(1, 30) {
             let how = if random.random_ratio(1, 6) {
                 "FULL"
             } else {
@@ -161,28 +169,40 @@ async fn write(
 
 /// The running writers.
 pub(crate) struct Writers {
-    is_over: Arc<AtomicBool>,
+    signals: Arc<Signals>,
     tasks: Vec<JoinHandle<Vec<Step>>>,
 }
 
 impl Writers {
     pub(crate) fn start(server: &'static Server, database: &str, seed: u64) -> Self {
-        let is_over = Arc::<AtomicBool>::default();
+        let signals = Arc::<Signals>::default();
         let start = |writer| {
             tokio::spawn(write(
                 server,
                 database.to_owned(),
                 writer,
                 seed,
-                Arc::clone(&is_over),
+                Arc::clone(&signals),
             ))
         };
         let tasks = (0..WRITERS).map(start).collect();
-        Self { is_over, tasks }
+        Self { signals, tasks }
+    }
+
+    /// Waits for something that constant DDL can prevent. If it is late, there is no DDL meanwhile.
+    pub(crate) async fn let_happen<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        if let Ok(done) = tokio::time::timeout(Duration::from_secs(4), &mut work).await {
+            return done;
+        }
+        self.signals.is_calm.store(true, Ordering::Relaxed);
+        let done = work.await;
+        self.signals.is_calm.store(false, Ordering::Relaxed);
+        done
     }
 
     pub(crate) async fn stop(self) -> Scripts {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.signals.is_over.store(true, Ordering::Relaxed);
         let mut scripts = Vec::new();
         for task in self.tasks {
             scripts.push(task.await.expect("no panic"));

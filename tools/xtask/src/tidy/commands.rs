@@ -174,18 +174,19 @@ fn read_help(path: &Path, command: &[String]) -> Option<String> {
         .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Returns the names under `Commands:` in a clap help text, and those in its line `Access:`.
+/// Returns the names under `Commands:` in a clap help text, and those in its shared lines.
 fn subcommands(help: &str) -> Vec<String> {
-    let access = help
-        .lines()
-        .filter_map(|line| line.strip_prefix("Access: "));
+    let shared = help.lines().filter_map(|line| {
+        line.strip_prefix("Access: ")
+            .or(line.strip_prefix("Shell: "))
+    });
     help.lines()
         .skip_while(|line| line.trim() != "Commands:")
         .skip(1)
         .take_while(|line| !line.trim().is_empty())
         .filter(|line| line.starts_with("  ") && !line.starts_with("   "))
         .filter_map(|line| line.split_whitespace().next())
-        .chain(access.flat_map(|names| names.split(", ")))
+        .chain(shared.flat_map(|names| names.split(", ")))
         .map(ToOwned::to_owned)
         .collect()
 }

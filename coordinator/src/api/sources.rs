@@ -1,0 +1,57 @@
+//! Registers and updates sources.
+
+use holdfast_ledger::Action;
+use holdfast_proto::v1;
+use holdfast_types::{Fault, SourceName, SourceRecord};
+
+use super::Coordinator;
+use crate::submit;
+
+impl Coordinator {
+    pub(super) async fn change_source(
+        &self,
+        request: v1::RegisterSourceRequest,
+        before: Option<&SourceRecord>,
+        action: impl FnOnce(SourceRecord) -> Action,
+    ) -> Result<v1::Source, Fault> {
+        let (key, now) = (&self.core().config.cluster_key, self.core().env.clock.now());
+        let source = submit::read_source(request, before, key, now)?;
+        let name = source.name.clone();
+        let view = submit::source_view(&source);
+        self.core().replica.make(action(source)).await?;
+        // Prefer the stored record if this node has applied it, because an update keeps the
+        // registration time.
+        Ok(self
+            .core()
+            .replica
+            .read(|ledger| ledger.source(&name).map(submit::source_view))
+            .unwrap_or(view))
+    }
+
+    pub(super) async fn replace_source(
+        &self,
+        request: v1::RegisterSourceRequest,
+    ) -> Result<v1::Source, Fault> {
+        // Members keep their passwords, which exist only in the state.
+        submit::catch_up(self.core()).await?;
+        let name: SourceName = request.name.parse()?;
+        let before = self
+            .core()
+            .replica
+            .read(|ledger| ledger.source(&name).cloned());
+        let members = request.members.iter();
+        let keeping: Vec<String> = members
+            .filter(|member| !member.clear_password)
+            .map(|member| member.name.clone())
+            .collect();
+        let change = |source: SourceRecord| Action::UpdateSource {
+            source,
+            track_moves: true,
+        };
+        let mut view = self.change_source(request, before.as_ref(), change).await?;
+        if let Some(before) = &before {
+            view.notes = submit::lost_passwords(before, &keeping, &view);
+        }
+        Ok(view)
+    }
+}
