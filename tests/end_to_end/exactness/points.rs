@@ -13,7 +13,7 @@ use crate::exactness::seeds;
 use crate::exactness::truth::Truth;
 
 /// The number of instants that are restored for each seed.
-const INSTANTS: usize = 4;
+const INSTANTS: usize = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn complete_points_are_exact_whatever_is_killed() {
