@@ -84,6 +84,14 @@ pub(crate) fn task_grant(
         spec,
         hold: job.hold().map_or(0, |hold| hold.0),
         cluster_id: cluster.0.to_vec().into(),
+        needs_publication: task.kind == TaskKind::Plan
+            && ledger
+                .workers()
+                .any(|worker| is_before_test_decoding(&worker.version)),
         work: Some(work),
     })
+}
+
+fn is_before_test_decoding(release: &str) -> bool {
+    release.starts_with("0.1.") || release.starts_with("0.2.")
 }

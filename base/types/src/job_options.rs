@@ -51,6 +51,8 @@ pub struct JobOptions {
     pub point_budget: Option<u8>,
     /// For a restore from the collected log, the earlier states that it may give instead.
     pub fallback: Option<Fallback>,
+    /// Whether a new chain reads its log through a publication.
+    pub publication: bool,
 }
 
 /// Exclusion patterns, in the syntax of [`NamePattern`].
@@ -97,6 +99,7 @@ pub(crate) enum StoredOption {
     Shortfalls(Vec<String>),
     PointBudget(u8),
     Fallback(Fallback),
+    Publication,
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -127,6 +130,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             patterns(options.shortfalls, StoredOption::Shortfalls),
             options.point_budget.map(StoredOption::PointBudget),
             options.fallback.map(StoredOption::Fallback),
+            options.publication.then_some(StoredOption::Publication),
         ];
         all.into_iter().flatten().collect()
     }
@@ -153,6 +157,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::Shortfalls(list) => options.shortfalls = list,
                 StoredOption::PointBudget(share) => options.point_budget = Some(share),
                 StoredOption::Fallback(fallback) => options.fallback = Some(fallback),
+                StoredOption::Publication => options.publication = true,
             }
         }
         options
@@ -169,7 +174,10 @@ impl JobOptions {
     /// Returns whether an option is set that releases before 0.3.0 cannot decode.
     #[must_use]
     pub fn needs_level_2(&self) -> bool {
-        !self.shortfalls.is_empty() || self.point_budget.is_some() || self.fallback.is_some()
+        !self.shortfalls.is_empty()
+            || self.point_budget.is_some()
+            || self.fallback.is_some()
+            || self.publication
     }
 }
 
@@ -324,6 +332,7 @@ mod tests {
             }),
             shortfalls: vec!["a layer".into()],
             point_budget: Some(20),
+            publication: true,
             fallback: Some(Fallback {
                 points: Vec::new(),
                 recovery_point: Millis(10_000),
@@ -343,7 +352,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, new_name_if_exists"
         );
     }
 

@@ -139,6 +139,16 @@ impl JobOption {
             help: "PostgreSQL: let complete points use this share of one server core (5%)",
             field: Field::Percent(|options| &mut options.point_budget),
         },
+        Self {
+            name: "publication",
+            flag: "publication",
+            short: None,
+            jobs: &[Backup],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: start chains with a publication, instead of test_decoding",
+            field: Field::Switch(|options| &mut options.publication),
+        },
     ];
 }
 

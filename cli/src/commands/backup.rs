@@ -208,7 +208,7 @@ async fn report_earlier_chains(context: &Context, cluster: &LocalCluster) {
             "replication slot {name}_… retains the server's WAL for the earlier chain {}: \
              --append continues that chain, and a full backup with --start-chain replaces it; to \
              end it: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE \
-             slot_name LIKE '{name}_%'; DROP PUBLICATION {name};",
+             slot_name LIKE '{name}_%'; DROP PUBLICATION IF EXISTS {name};",
             hold.chain
         ));
     }

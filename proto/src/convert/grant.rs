@@ -126,6 +126,7 @@ impl From<&Grant> for v1::TaskGrant {
             spec: to_json(&grant.spec),
             hold: grant.hold.map_or(0, |hold| hold.0),
             cluster_id: Bytes::copy_from_slice(&grant.cluster.0),
+            needs_publication: false,
             work: Some(work),
         }
     }
@@ -168,9 +169,13 @@ impl TryFrom<v1::TaskGrant> for Grant {
             },
             None => return Err(malformed("grant.work", "is missing")),
         };
+        let mut spec = from_json(&wire.spec, "grant.spec")?;
+        if let JobSpec::Backup(backup) = &mut spec {
+            backup.job_options.publication |= wire.needs_publication;
+        }
         Ok(Self {
             lease: Lease::new(wire.job, wire.task, wire.epoch),
-            spec: from_json(&wire.spec, "grant.spec")?,
+            spec,
             hold: (wire.hold != 0).then_some(HoldId(wire.hold)),
             cluster: cluster_from_wire(&wire.cluster_id)?
                 .ok_or_else(|| malformed("grant.cluster_id", "is missing"))?,

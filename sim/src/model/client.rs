@@ -200,7 +200,7 @@ impl LoggedSource for ModelClient {
         let mut relations = Vec::new();
         for layout in self.server.layouts() {
             let name = table_name(&layout)?;
-            if layout.is_published() && backup.target.covers(&name) {
+            if layout.is_tracked() && backup.target.covers(&name) {
                 relations.push(LoggedRelation {
                     relation: relation(layout.oid, name, slot.confirmed, encode(&layout)?),
                     spans: self.cut(&layout),

@@ -22,7 +22,7 @@ type Definitions = BTreeMap<Oid, u32>;
 
 /// Returns whether the log restores a table of a layer, given the definitions at the log's end.
 fn is_covered(entry: &TableEntry, definitions: &Definitions) -> bool {
-    entry.layout.is_published() && definitions.get(&entry.layout.oid) == Some(&entry.definition)
+    entry.layout.is_tracked() && definitions.get(&entry.layout.oid) == Some(&entry.definition)
 }
 
 /// Follows the only database of a model server.
@@ -92,7 +92,7 @@ impl LogFollower for ModelFollower {
             dropped: Vec::new(),
             lacks_database: false,
 
-            needs_layer: uncovered.clone().any(|entry| entry.layout.is_published()),
+            needs_layer: uncovered.clone().any(|entry| entry.layout.is_tracked()),
         })
     }
 

@@ -56,7 +56,7 @@ pub(super) async fn settle(
         }
     };
     // The other tables are not published.
-    layouts.retain(|_, layout| layout.is_published());
+    layouts.retain(|_, layout| layout.is_tracked());
     for _ in 0..ATTEMPTS {
         client.server.gate().await?;
         client.verify(backup, plan.start)?;

@@ -50,8 +50,8 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use crate::layer::scratch_dirs::ScratchDirs;
 use crate::log::hold::HoldNames;
+pub use crate::log::scratch_dirs::ScratchDirs;
 use crate::restore::Restorer;
 use crate::schema::{self, DumpExclusions, DumpTool};
 use crate::server::dsn::Dsn;

@@ -6,6 +6,8 @@ pub mod changes;
 pub mod fold;
 pub mod hold;
 pub mod key;
+pub(crate) mod multiset;
 pub mod pages;
+pub(crate) mod scratch_dirs;
 pub mod snapshot;
 pub mod visibility;

@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::layer::scratch_dirs::ScratchDirs;
+use crate::log::scratch_dirs::ScratchDirs;
 use crate::server::dsn::Dsn;
 use crate::server::layout::{Layout, Oid};
 use crate::server::session::Session;

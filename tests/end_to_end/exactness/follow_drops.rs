@@ -32,7 +32,8 @@ async fn a_dropped_table_is_restorable_up_to_its_drop_even_after_the_next_layer(
 /// Returns a scene whose WAL sender has described `orders`, and has no reason to do so again.
 async fn with_described_orders() -> Scene {
     // An automatic ANALYZE would be a reason.
-    let scene = Scene::new("ALTER TABLE orders SET (autovacuum_enabled = off)").await;
+    let more = "ALTER TABLE orders SET (autovacuum_enabled = off)";
+    let scene = Scene::with(more, &[("publication", "true")]).await;
     scene.run("UPDATE orders SET state = 'paid'").await;
     scene
 }

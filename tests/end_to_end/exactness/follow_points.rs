@@ -138,7 +138,7 @@ async fn a_point_carries_an_altered_table_without_reading_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_that_loses_its_key_leaves_the_publication_and_is_scanned() {
-    let mut scene = Scene::new("").await;
+    let mut scene = Scene::with("", &[("publication", "true")]).await;
     scene
         .run_to_point("ALTER TABLE orders DROP CONSTRAINT orders_pkey")
         .await;
@@ -279,4 +279,49 @@ async fn a_migration_of_two_tables_is_never_the_victim_of_a_point() {
     })
     .await;
     scene.followed.reach_point(clock(scene.server)).await;
+}
+
+/// The application's statements are those that fail on a published table.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_chain_leaves_nothing_in_the_database_and_stores_no_excluded_row() {
+    let more = "CREATE TABLE secrets (id int PRIMARY KEY, word text)";
+    let mut scene = Scene::with(more, &[("exclude_tables", "secrets")]).await;
+    let sql = "INSERT INTO secrets VALUES (1, 'open sesame');
+        ALTER TABLE orders REPLICA IDENTITY NOTHING; UPDATE orders SET id = -id; ALTER TABLE orders REPLICA IDENTITY DEFAULT;
+        ALTER TABLE victims SET UNLOGGED; INSERT INTO victims VALUES (1); ALTER TABLE victims SET LOGGED";
+    let point = scene.run_to_point(sql).await;
+    let server = scene.server;
+    assert_eq!(server.psql(&scene.database, "TABLE pg_publication"), "");
+    server.psql(&scene.database, "DROP TABLE secrets");
+    let want = Truth::read(server, &scene.database);
+    let copy = scene.restore(point, &[]).await.expect("a restore");
+    want.assert_is(&Truth::read(server, &copy), "the point");
+
+    let mut tails = Vec::new();
+    for (_, path) in segments_in(&scene.followed.world.cluster.collection()) {
+        let content = CatalogFile::decode(&std::fs::read(path).expect("a file").into());
+        tails.extend(
+            Segment::decode(&content.expect("its content"))
+                .expect("a segment")
+                .tail,
+        );
+    }
+    let has = |text: &str| {
+        tails
+            .windows(text.len())
+            .any(|bytes| bytes == text.as_bytes())
+    };
+    assert!(has("secrets") && !has("open sesame"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_that_logs_its_old_rows_is_exact_between_points() {
+    let more = "CREATE TABLE bag AS SELECT i % 2 AS n FROM generate_series(1, 6) i; ALTER TABLE bag REPLICA IDENTITY FULL";
+    let mut scene = Scene::new(more).await;
+    let sql = "DELETE FROM bag WHERE ctid = '(0,1)'; UPDATE bag SET n = NULL WHERE ctid = '(0,2)'";
+    let time = scene.run(sql).await;
+    scene.run("DELETE FROM bag").await;
+    let copy = scene.restore(time, &[]).await.expect("no gap");
+    let rows = "SELECT array_agg(n ORDER BY n) FROM bag";
+    assert_eq!(scene.server.psql(&copy, rows), "{0,0,1,1,NULL}");
 }

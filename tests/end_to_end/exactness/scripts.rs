@@ -83,7 +83,7 @@ fn change_rows(random: &mut StdRng, writer: u32) -> String {
 fn change_definition(random: &mut StdRng) -> String {
     let table = TABLES[random.random_range(0..TABLES.len())];
     let (n, big) = (random.random_range(0..3), random.random_range(0..1_000_000));
-    match random.random_range(0..17u32) {
+    match random.random_range(0..21u32) {
         0 | 1 => format!("ALTER TABLE {table} ADD c{n} int DEFAULT {big}"),
         2 => format!("ALTER TABLE {table} DROP c{n}"),
         3 => format!("ALTER TABLE {table} ALTER n TYPE bigint"),
@@ -100,7 +100,11 @@ fn change_definition(random: &mut StdRng) -> String {
         13 => "ALTER TABLE loose SET UNLOGGED".to_owned(),
         14 => "ALTER TABLE loose SET LOGGED".to_owned(),
         15 => format!("ALTER TABLE keyed REPLICA IDENTITY {}", ["DEFAULT", "FULL", "DEFAULT"][n]),
-        _ => format!("CREATE OR REPLACE VIEW seen AS SELECT {big} AS n"),
+        16 => format!("ALTER TABLE keyed REPLICA IDENTITY NOTHING; UPDATE keyed SET id = -id WHERE id % 9 = {n}; ALTER TABLE keyed REPLICA IDENTITY DEFAULT"),
+17 => format!("ALTER TABLE {table} SET UNLOGGED; UPDATE {table} SET n = {big}; ALTER TABLE {table} SET LOGGED"),
+18 => format!("ALTER TABLE {table} RENAME TO x; DELETE FROM x WHERE id % 50 = {n}; ALTER TABLE x RENAME TO {table}"),
+19 => "GRANT USAGE ON SCHEMA public TO PUBLIC".to_owned(),
+_ => format!("CREATE OR REPLACE VIEW seen AS SELECT {big} AS n"),
     }
 }
 

@@ -91,7 +91,7 @@ fn an_administrator_who_is_no_superuser_gets_a_server_back() {
 fn a_dropped_publication_ends_the_chain_at_once() {
     let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
     scene
-        .types("holdfast backup $SERVER/shop INTO ./c --start-chain")
+        .types("holdfast backup $SERVER/shop INTO ./c --start-chain --publication")
         .assert_ok();
     scene.sql(&format!(
         "DROP PUBLICATION {}",

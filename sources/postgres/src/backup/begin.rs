@@ -1,5 +1,6 @@
 //! The start of a backup: placing the hold and planning.
 
+mod hold_placer;
 mod settling;
 
 use bytes::Bytes;
@@ -7,30 +8,29 @@ use futures::future::join;
 use holdfast_source::{LoggedBackup, LoggedRelation};
 use holdfast_types::{ErrorCode, Fault, TableName, Target, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use super::failover::{fork_after, note_former_primary};
 use super::omissions;
 use super::omissions::{OmittedObjects, blocking};
 use super::plan::LogPlan;
 use super::spans::{RelationSize, cut, keep_largest, parts_per_span, with_spans};
-use super::stamps::{self, DatabaseStamps};
+
 use super::{PostgresMember, named_tables, wal_budget};
 use crate::backup::notes;
 use crate::backup::preflight;
-use crate::backup::preflight::{Mode, Request};
+use crate::backup::preflight::{Mode, PublicationReason, Request};
 use crate::layer::catalog::{DatabaseCatalog, RelationEntry, split_relation_id, table_name};
 use crate::log::hold;
-use crate::log::hold::{HoldNames, HoldWait, SlotState, WaitReporter, WalStatus};
-use crate::schema::coverage::covered_relations;
-use crate::schema::system_catalog;
+
 use crate::schema::system_catalog::{Database, databases, half_dropped};
-use crate::server::dsn::Dsn;
+
 use crate::server::identifier::quote;
-use crate::server::layout::{Layout, Oid, WalPosition};
+use crate::server::layout::{Layout, Oid};
+use crate::server::plugin::Plugin;
 use crate::server::replication::{ReplicationSession, SystemIdentity};
 use crate::server::session::{Purpose, Session};
 use crate::server::throttle;
+use hold_placer::HoldPlacer;
 use settling::{database_plan, settling, unreadable};
 
 /// See [`holdfast_source::LoggedSource::begin`].
@@ -41,7 +41,21 @@ pub(crate) async fn begin(
     let session = member
         .pooled(&member.dsn.database, Purpose::Control)
         .await?;
-    let relations = Box::pin(plan(member, &session, backup)).await?;
+    let requested = backup
+        .job_options
+        .publication
+        .then_some(PublicationReason::Requested);
+    let relations = match Box::pin(plan(member, &session, backup, requested)).await {
+        Err(fault) if Plugin::is_refused(&fault) => {
+            backup.notes.add(format!(
+                "the log is read through a publication: {}",
+                fault.message
+            ));
+            let refused = Some(PublicationReason::Refused(fault.message));
+            Box::pin(plan(member, &session, backup, refused)).await?
+        }
+        planned => planned?,
+    };
     member.idle.give_back(session);
     Ok(relations)
 }
@@ -51,6 +65,7 @@ async fn plan(
     member: &PostgresMember,
     session: &Session,
     backup: &LoggedBackup,
+    publication: Option<PublicationReason>,
 ) -> Result<Vec<LoggedRelation>, Fault> {
     throttle::check_spare_connections(session).await?;
     let parents = parents(backup)?;
@@ -64,8 +79,15 @@ async fn plan(
         return Ok(Vec::new());
     }
     let tool = member.tried_dump_tool(session.info().major());
-    let continued = parents.keys().copied().collect();
-    let report = run_preflight(member, session, backup, &chosen, continued);
+    let plugins = parents.iter().map(|(oid, parent)| (*oid, parent.plugin()));
+    let report = run_preflight(
+        member,
+        session,
+        backup,
+        &chosen,
+        plugins.collect(),
+        publication,
+    );
     let (report, tool) = join(report, tool).await;
     let report = report?;
     tool?;
@@ -122,6 +144,7 @@ async fn plan(
                 has_others |= !started.is_empty();
                 relations.extend(started);
             }
+            Err(fault) if Plugin::is_refused(&fault) => return Err(fault),
             Err(fault) if omissions::affects_only_one_database(&fault) => {
                 relations.push(unreadable(backup, database, &fault.message)?);
                 failures.push((database.name.as_str(), fault));
@@ -215,13 +238,15 @@ async fn run_preflight(
     session: &Session,
     backup: &LoggedBackup,
     chosen: &[Database],
-    continued: Vec<Oid>,
+    continued: BTreeMap<Oid, Plugin>,
+    publication: Option<PublicationReason>,
 ) -> Result<preflight::Report, Fault> {
     let exclude = &backup.job_options.exclude;
     let request = Request {
         target: backup.target.clone(),
         has_exclusions: !exclude.schemas.is_empty() || !exclude.tables.is_empty(),
         continued,
+        publication,
         ..Request::default()
     };
     // With many databases, idle sessions would pile up before they are used.
@@ -389,7 +414,7 @@ async fn continue_chain(
         fork,
     };
     let system = (identity.system_id, identity.timeline);
-    let is_read_again = |entry: &&RelationEntry| !entry.layout.is_published();
+    let is_read_again = |entry: &&RelationEntry| !entry.layout.is_tracked();
     let read = parent.relations.iter().filter(is_read_again);
     let bytes = read.filter_map(|entry| Some(entry.sum?.bytes.0)).sum();
     let plan = database_plan(backup, database, system, Some(log));
@@ -411,7 +436,6 @@ async fn start(
     let Some(mut relations) = named_tables::list_markers(backup, database, layouts) else {
         return Ok(Vec::new());
     };
-    let dsn = member.dsn.with_database(&database.name);
     let session = member.pooled(&database.name, Purpose::Control).await?;
     let omitted = OmittedObjects::of_backup(&session, backup, &database.name).await?;
     // pg_dump runs last, so check now that it supports the exclusions, before any rows are read.
@@ -430,32 +454,19 @@ async fn start(
         return plan_snapshots(backup, std::slice::from_ref(database), report, system, true);
     }
     member.unplaced.remove(backup.hold);
-    let found = hold::state(&session, &names.slot).await?;
-    let found = match found.filter(|slot| is_ready(slot, &database.name)) {
-        Some(slot) => Some((
-            read_relations(&session, backup, &database.name, &names).await?,
-            slot,
-        )),
-        None => None,
+    let plugin = report.plugin(&database.name);
+    let placing = HoldPlacer {
+        member,
+        backup,
+        session: &session,
+        database: &database.name,
+        names: &names,
+        plugin,
     };
-    let (seen, stamps, start) = match found {
-        Some(((seen, stamps), slot)) if stamps.publication.is_some() => {
-            wal_budget::check(member, &session, backup.hold, &names, Some(&backup.notes)).await?;
-            // The process that created the slot may not have waited for visibility.
-            let deadline = member.limits.hold_deadline;
-            let reporter =
-                WaitReporter::new(Arc::clone(&member.env.clock), &backup.notes, &backup.steps);
-            hold::wait_for_writers(&session, deadline, &|waiting| reporter.report(waiting)).await?;
-            (seen, stamps, slot.confirmed)
-        }
-        _ => place(member, backup, &session, &dsn, &names, seen).await?,
-    };
-    let publication = stamps.publication.ok_or_else(|| {
-        Fault::unavailable("the publication was dropped while the hold was being placed")
-    })?;
+    let (seen, stamps, start) = placing.find_or_place(seen).await?;
     let log = LogPlan {
         names,
-        publication,
+        publication: stamps.publication,
         start,
         continues: false,
         fork: None,
@@ -496,85 +507,4 @@ async fn start(
     plan.covered = by_number(backup, database, whole);
     relations.push(settling(plan, bytes)?);
     Ok(relations)
-}
-
-/// Whether a slot was fully created and is usable.
-fn is_ready(slot: &SlotState, database: &str) -> bool {
-    slot.database.as_deref() == Some(database)
-        && slot.plugin.as_deref() == Some("pgoutput")
-        && slot.confirmed > WalPosition::ZERO
-        && slot.invalidated.is_none()
-        && slot.wal_status != WalStatus::Lost
-}
-
-/// Places a new hold. Relations that are read in spans are published, and then inspected again.
-/// Relations that are copied in full at the end are only published if an incremental may follow.
-async fn place(
-    member: &PostgresMember,
-    backup: &LoggedBackup,
-    session: &Session,
-    dsn: &Dsn,
-    names: &HoldNames,
-    mut seen: Vec<RelationSize>,
-) -> Result<(Vec<RelationSize>, DatabaseStamps, WalPosition), Fault> {
-    hold::release(session, names).await?;
-    let published = |seen: &[RelationSize]| -> Vec<Layout> {
-        let spanned = with_spans(seen, member.limits.small_relation);
-        let published =
-            (seen.iter()).filter(|it| backup.keeps_hold || spanned.contains(&it.layout.oid));
-        published.map(|relation| relation.layout.clone()).collect()
-    };
-    let mut stamps = DatabaseStamps::default();
-    if !with_spans(&seen, member.limits.small_relation).is_empty() {
-        hold::publish(session, &names.publication, &published(&seen))
-            .await
-            .map_err(make_retryable)?;
-        // This runs after publishing and before the slot is created, so the state is valid from the
-        // slot's start.
-        (seen, stamps) = read_relations(session, backup, &dsn.database, names).await?;
-    }
-    let deadline = member.limits.hold_deadline;
-    let reporter = WaitReporter::new(Arc::clone(&member.env.clock), &backup.notes, &backup.steps);
-    let show = |waiting: &HoldWait| reporter.report(waiting);
-    let placed = hold::place(&member.env, dsn, names, &published(&seen), deadline, &show)
-        .await
-        .map_err(make_retryable)?;
-    for relation in stamps.relations.values_mut() {
-        relation.is_recent = false;
-    }
-    if stamps.publication.is_none() {
-        stamps.publication = stamps::publication(session, &names.publication).await?;
-    }
-    Ok((seen, stamps, placed.start))
-}
-
-/// Makes the error retryable if a relation was dropped or renamed while it was being published.
-fn make_retryable(fault: Fault) -> Fault {
-    match fault.code {
-        ErrorCode::NotFound | ErrorCode::AlreadyExists => Fault {
-            code: ErrorCode::Unavailable,
-            ..fault
-        },
-        _ => fault,
-    }
-}
-
-/// Reads the covered relations that are not left out, with their stamps, under one snapshot.
-async fn read_relations(
-    session: &Session,
-    backup: &LoggedBackup,
-    database: &str,
-    names: &HoldNames,
-) -> Result<(Vec<RelationSize>, DatabaseStamps), Fault> {
-    session
-        .execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
-        .await?;
-    let mut facts = system_catalog::read(session).await?;
-    let stamps = stamps::read(session, &names.publication, &names.slot).await?;
-    session.execute("COMMIT").await?;
-    let covered = covered_relations(&backup.target, database, &BTreeSet::new(), &facts);
-    facts.retain(|facts| covered.contains(&facts.layout.oid));
-    let omitted = OmittedObjects::of_backup(session, backup, database).await?;
-    let left = (facts.into_iter()).filter(|facts| !omitted.has(facts.layout.oid));
-    Ok((left.map(RelationSize::from).collect(), stamps))
 }

@@ -18,6 +18,7 @@ const FINE_NAMED: usize = 1000;
 pub(crate) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault> {
     let request = Request {
         connections: throttle::max_member_sessions(member.limits.streams),
+        publication: preflight::find_refusal(&member.env, &member.dsn).await,
         ..Request::default()
     };
     let report = preflight::check(&member.env, &member.dsn, None, &request).await?;

@@ -4,38 +4,35 @@
 //! layer's changes. If one of the layers has a full copy of a relation, its final state is written
 //! in full. Everything else, including the schema, comes from the last layer.
 
-use bytes::{Bytes, BytesMut};
+mod final_rows;
+
+use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_env::Env;
 use holdfast_source::{LayerReader, LayerWriter, LoggedCompaction, Row, TupleBlock};
 use holdfast_types::{ByteCount, Fault, Hlc, KeyRange, MemberEnd, Relation, SettledDatabase};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::final_rows::{BaseFilter, ChangedRows};
 use super::PostgresMember;
 use super::read::RowWriter;
-use crate::layer::catalog::{
-    Content, DatabaseCatalog, LargeObjectParts, no_catalog, split_relation_id,
-};
+use crate::layer::catalog::{Content, DatabaseCatalog, no_catalog, split_relation_id};
 use crate::layer::entry_writer::{EntryForm, EntryWriter};
+use crate::layer::large_object_chunks::{self, ChunkWriter};
 use crate::layer::lineage::{
     Base, LayerCatalog, Lineage, StoredLayout, added_values, broken, read_part,
 };
+use crate::layer::row_balance::{CountedChanges, RowBalance, check_surplus, sum_net_rows};
 use crate::layer::rows::relation_of;
-use crate::layer::scratch_dirs::ScratchDir;
 use crate::layer::shared_rows::{SharedWriter, block_of};
-use crate::log::fold::{ChangedKeys, Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op};
-use crate::log::key::Key;
+use crate::log::fold::{Fold, KeepVersions, NetChanges, RelationRange};
+use crate::log::multiset;
+use crate::log::scratch_dirs::{ScratchDir, ScratchDirs};
+
 use crate::server::layout::{Layout, Oid};
-use crate::server::tuple::Tuple;
-
-/// The size of one block of changed rows, in bytes.
-const BLOCK: usize = 1 << 20;
-
-/// The number of columns in a large object chunk.
-const CHUNK_COLUMNS: u16 = 3;
 
 /// See [`holdfast_source::LoggedSource::compact`].
 pub(super) async fn compact(
@@ -58,8 +55,10 @@ pub(super) async fn compact(
     }
     let (oid, _) = split_relation_id(database.id);
     let layers = read_part(layer_reader, oid).await?;
-    let merging = LayerMerge {
+    let mut merging = LayerMerge {
         env: &member.env,
+        scratch_dirs: &member.scratch_dirs,
+        ranges: BTreeMap::new(),
         lineages: lineages(&layers)?,
         layers: &layers,
         layer_reader,
@@ -68,14 +67,27 @@ pub(super) async fn compact(
     };
     (compaction.steps).begin("reading the rows that changed", 0, 0);
     let scratch = member.scratch_dirs.take().await?;
-    let folded = merging.fold(&scratch, member.limits.fold_memory).await?;
-    let index = move || Ok::<_, Fault>((folded.touched()?, folded));
-    let (touched, folded) = member.env.blocking(index).await?;
+    let memory = member.limits.fold_memory;
+    let folded = merging.fold(&scratch, memory, false).await?;
+    let first = merging.fold(&scratch, memory, true).await?;
+    let index = move || {
+        let balance = RowBalance {
+            first: Some(CountedChanges::of(&first)?),
+            all: CountedChanges::of(&folded)?,
+        };
+        let base_filter = BaseFilter {
+            touched: folded.touched()?,
+            balance: Some(balance),
+            surplus: 0,
+        };
+        Ok::<_, Fault>((base_filter, folded.relations()?, folded))
+    };
+    let (touched, ranges, folded) = member.env.blocking(index).await?;
+    merging.ranges = ranges;
     (compaction.steps).begin("writing the merged layer", 0, 0);
     let mut catalog = merging.catalog()?;
-    let rows = folded.rows();
     let mut read = merging
-        .rewrite(rows, touched, &mut catalog, layer_writer)
+        .rewrite(&folded, touched, &mut catalog, layer_writer)
         .await?;
     let rebuilt = merging.lineages.iter();
     let rebuilt: BTreeSet<Oid> = rebuilt
@@ -100,6 +112,8 @@ pub(super) async fn compact(
 struct MergedRelation {
     layout: Arc<Layout>,
     lineage: Lineage,
+    /// The rows that the changes add to the base, if they were counted.
+    net_rows: Option<i64>,
     /// Whether all rows are written, and not only the changed ones, because one of the layers has
     /// the relation's base.
     is_rebuilt: bool,
@@ -125,6 +139,7 @@ fn lineages(layers: &[LayerCatalog]) -> Result<BTreeMap<Oid, MergedRelation>, Fa
         };
         let relation = MergedRelation {
             layout: Arc::new(entry.layout.clone()),
+            net_rows: sum_net_rows(layers, entry.layout.oid, &lineage.base, &lineage.changes),
             lineage,
             is_rebuilt: !is_continued,
         };
@@ -140,6 +155,9 @@ fn newest(layers: &[LayerCatalog]) -> Result<&LayerCatalog, Fault> {
 /// The inputs and limits of one compaction.
 struct LayerMerge<'a> {
     env: &'a Env,
+    scratch_dirs: &'a Arc<ScratchDirs>,
+    /// Where each relation is in the fold.
+    ranges: BTreeMap<Oid, RelationRange>,
     layers: &'a [LayerCatalog],
     lineages: BTreeMap<Oid, MergedRelation>,
     layer_reader: &'a dyn LayerReader,
@@ -149,22 +167,30 @@ struct LayerMerge<'a> {
 }
 
 impl LayerMerge<'_> {
-    /// Folds the layers' changed rows, including deletions.
-    async fn fold(&self, scratch: &ScratchDir, memory: usize) -> Result<NetChanges, Fault> {
+    /// Folds the layers' changed rows, including deletions, or only those that make page ranges exact.
+    async fn fold(
+        &self,
+        scratch: &ScratchDir,
+        memory: usize,
+        is_of_ranges: bool,
+    ) -> Result<NetChanges, Fault> {
         let own = scratch.clone();
         let new = move || {
             let disk = Arc::clone(&own.env().disk);
             Ok::<_, Fault>(Fold::new(
                 KeepVersions::Last,
                 disk,
-                &own.part("merged")?,
+                &own.part(if is_of_ranges { "ranges" } else { "merged" })?,
                 memory,
             ))
         };
         let mut fold = self.env.blocking(new).await?;
         for (place, layer) in self.layers.iter().enumerate() {
             let layouts = self.lineages.iter();
-            let layouts = layouts.filter(|(_, made)| made.lineage.changes.contains(&place));
+            let layouts = layouts.filter(|(_, made)| {
+                made.lineage.changes.contains(&place)
+                    && (!is_of_ranges || made.lineage.base == Base::Spans(place))
+            });
             let layouts: BTreeMap<Oid, StoredLayout> = layouts
                 .map(|(oid, made)| (*oid, StoredLayout::at(self.layers, place, &made.layout)))
                 .collect();
@@ -199,6 +225,7 @@ impl LayerMerge<'_> {
         for entry in &mut relations {
             if let Some(made) = self.lineages.get(&entry.layout.oid) {
                 entry.truncated = made.lineage.truncated.filter(|_| !made.is_rebuilt);
+                entry.net_rows = made.net_rows.filter(|_| !made.is_rebuilt);
                 entry.content = match added_values(self.layers, entry.layout.oid) {
                     _ if made.is_rebuilt => Content::Whole {
                         objects: Vec::new(),
@@ -225,8 +252,8 @@ impl LayerMerge<'_> {
     /// Writes the final state of each relation that is stored in full. Returns the bytes written.
     async fn rewrite(
         &self,
-        rows: FoldedRows,
-        touched: ChangedKeys,
+        folded: &NetChanges,
+        touched: BaseFilter,
         catalog: &mut DatabaseCatalog,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<u64, Fault> {
@@ -235,7 +262,7 @@ impl LayerMerge<'_> {
         let names = std::mem::take(&mut catalog.shared);
         let mut shared = SharedWriter::new(catalog.end, self.part_size, names);
         let touched = Arc::new(Mutex::new(touched));
-        let changed = Arc::new(Mutex::new(ChangedRows { rows, ahead: None }));
+        let changed = ChangedRows::share(folded);
         let mut entries: Vec<_> = catalog.relations.iter_mut().collect();
         // Follow the order of the changed rows, which are read only once.
         entries.sort_by_key(|entry| entry.layout.oid);
@@ -248,6 +275,35 @@ impl LayerMerge<'_> {
                 let copied = self.copy(last, objects, columns, layer_writer).await?;
                 (*objects, bytes) = (copied.0, bytes + copied.1);
                 continue;
+            };
+            // The scratch directory outlives the files in it.
+            let (_scratch, touched, changed) = if made.layout.is_multiset() {
+                let scratch = self.scratch_dirs.take().await?;
+                let range = self
+                    .ranges
+                    .get(&made.layout.oid)
+                    .copied()
+                    .unwrap_or_default();
+                let merging = multiset::merge(
+                    &scratch,
+                    &made.layout,
+                    (folded, range),
+                    self.read_base(made).await?,
+                );
+                let merged = Box::pin(merging).await?;
+                check_surplus(&made.layout, merged.surplus)?;
+                let own = BaseFilter {
+                    touched: merged.replaced,
+                    balance: None,
+                    surplus: 0,
+                };
+                (
+                    Some(scratch),
+                    Arc::new(Mutex::new(own)),
+                    ChangedRows::share(&merged.rows),
+                )
+            } else {
+                (None, Arc::clone(&touched), Arc::clone(&changed))
             };
             let mut rows = self.final_rows(made, &touched, &changed).await?;
             let mut small = Vec::new();
@@ -280,6 +336,7 @@ impl LayerMerge<'_> {
                 objects.extend(name);
                 bytes += more;
             }
+            touched.lock().end_relation(made)?;
             // Any existing counts refer to an earlier state.
             (entry.rows, entry.sum) = (None, None);
         }
@@ -287,31 +344,40 @@ impl LayerMerge<'_> {
         Ok(bytes)
     }
 
+    async fn read_base(
+        &self,
+        made: &MergedRelation,
+    ) -> Result<BoxStream<'_, Result<TupleBlock, Fault>>, Fault> {
+        let (oid, base) = (made.layout.oid, &made.lineage.base);
+        let (layer, objects) = base.objects(self.layers, oid, self.layer_reader).await?;
+        let blocks = stream::iter(objects)
+            .flat_map(move |object| object.blocks(self.layer_reader, layer, oid));
+        Ok(blocks.boxed())
+    }
+
     /// Streams a relation's final rows: the unchanged base rows, then the changed rows.
     async fn final_rows(
         &self,
         made: &MergedRelation,
-        touched: &Arc<Mutex<ChangedKeys>>,
+        touched: &Arc<Mutex<BaseFilter>>,
         changed: &Arc<Mutex<ChangedRows>>,
     ) -> Result<BoxStream<'_, Result<Bytes, Fault>>, Fault> {
         let oid = made.layout.oid;
-        let base = &made.lineage.base;
-        let (layer, objects) = base.objects(self.layers, oid, self.layer_reader).await?;
-        let blocks = objects
-            .into_iter()
-            .map(move |object| object.blocks(self.layer_reader, layer, oid));
+        let (base, blocks) = (&made.lineage.base, self.read_base(made).await?);
         let (layout, touched) = (Arc::clone(&made.layout), Arc::clone(touched));
         let stored = Arc::new(StoredLayout::of_base(self.layers, base, &layout));
-        let base = stream::iter(blocks).flatten().and_then(move |block| {
+        let base = blocks.and_then(move |block| {
             let (layout, touched) = (Arc::clone(&layout), Arc::clone(&touched));
             let stored = Arc::clone(&stored);
             self.env.blocking(move || {
-                untouched(&stored.read_block(block)?, &layout, &mut lock(&touched))
+                touched
+                    .lock()
+                    .keep_untouched(&stored.read_block(block)?, &layout)
             })
         });
         let changed = stream::try_unfold(Arc::clone(changed), move |changed| async move {
             let own = Arc::clone(&changed);
-            let next = self.env.blocking(move || lock(&own).next_of(oid)).await?;
+            let next = self.env.blocking(move || own.lock().next_of(oid)).await?;
             Ok::<_, Fault>((!next.is_empty()).then_some((next, changed)))
         });
         Ok(base.chain(changed).boxed())
@@ -376,77 +442,22 @@ impl LayerMerge<'_> {
             let blob = self.layer_reader.blob(last, name).await?;
             *name = layer_writer.catalog(blob).await?;
         }
-        let LargeObjectParts {
-            descriptions,
-            chunks,
-            ..
-        } = &mut catalog.large_objects;
-        for name in descriptions {
+        let parts = &mut catalog.large_objects;
+        for name in &mut parts.descriptions {
             let blob = self.layer_reader.blob(last, name).await?;
             *name = layer_writer.catalog(blob).await?;
         }
-        let copied = self.copy(last, chunks, CHUNK_COLUMNS, layer_writer).await?;
-        *chunks = copied.0;
-        Ok(copied.1)
+        let (chunks, changed) = large_object_chunks::merge(self.layers, self.layer_reader).await?;
+        parts.changed = large_object_chunks::write_changed(changed, layer_writer).await?;
+        let mut writer = ChunkWriter::begin(layer_writer, self.part_size).await?;
+        writer.take(chunks).await?;
+        let bytes;
+        (parts.chunks, bytes) = writer.finish().await?;
+        Ok(bytes)
     }
 }
 
 fn columns_of(layout: &Layout) -> Result<u16, Fault> {
     u16::try_from(layout.columns.len())
         .map_err(|_| Fault::corrupted(format!("{} has too many columns", layout.display_name())))
-}
-
-/// Returns the rows of a block that did not change later. Blocking.
-fn untouched(
-    block: &TupleBlock,
-    layout: &Layout,
-    touched: &mut ChangedKeys,
-) -> Result<Bytes, Fault> {
-    let mut kept = BytesMut::with_capacity(block.bytes.len());
-    for range in &block.rows {
-        let row = block.bytes.get(range.clone());
-        let row = row.ok_or_else(|| broken("a row lies outside its block"))?;
-        let tuple = Tuple::parse(block.bytes.slice_ref(row), layout.columns.len())?;
-        if !touched.contains(layout.oid, &Key::of(&tuple, &layout.key)?)? {
-            kept.extend_from_slice(row);
-        }
-    }
-    Ok(kept.freeze())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
-/// Reads the changed rows that exist at the end, one relation at a time.
-struct ChangedRows {
-    rows: FoldedRows,
-    ahead: Option<Entry>,
-}
-
-impl ChangedRows {
-    /// Returns a relation's next block of rows, which is empty at the end. Skips earlier relations.
-    /// Blocking.
-    fn next_of(&mut self, oid: Oid) -> Result<Bytes, Fault> {
-        let mut rows = BytesMut::new();
-        while rows.len() < BLOCK {
-            let next = match self.ahead.take() {
-                Some(entry) => Some(entry),
-                None => self.rows.next_entry()?,
-            };
-            match next {
-                Some(entry) if entry.version.relation > oid => {
-                    self.ahead = Some(entry);
-                    break;
-                }
-                Some(Entry {
-                    version,
-                    op: Op::Put { row, .. },
-                }) if version.relation == oid => rows.extend_from_slice(row.bytes()),
-                Some(_) => {}
-                None => break,
-            }
-        }
-        Ok(rows.freeze())
-    }
 }

@@ -5,12 +5,14 @@
 //! between that layer and the round's end, so the log is all that happened.
 
 mod feed;
+mod kept_tables;
 mod last_changes;
 mod observer;
 mod partition_watch;
 mod rest;
 mod visibility;
 pub(super) mod waiting_backup;
+mod window_writer;
 
 use async_trait::async_trait;
 use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow, PointMaker};
@@ -28,13 +30,11 @@ use crate::log::hold;
 use crate::log::snapshot::{clock, log_end};
 use crate::server::layout::{Oid, WalPosition};
 use crate::server::session::Session;
-use feed::{Feed, RoundSummary};
+use feed::Feed;
+use kept_tables::KeptTables;
 use observer::Observer;
 use visibility::{OpenWriters, wait_for_logged};
-
-/// The bytes of WAL that one round covers at most, so that a follower that is far behind makes
-/// progress durable on its way.
-const STEP: u64 = 256 << 20;
+use window_writer::RoundSummary;
 
 /// The number of times that one round reads the log at most. It reads again after it finds a table
 /// gone, because that table's last changes may follow the end that it chose before.
@@ -48,6 +48,7 @@ struct Follower {
     session: Session,
     feed: Feed,
     observer: Observer,
+    kept: KeptTables,
     writers: OpenWriters,
     /// The end of the previous round.
     position: WalPosition,
@@ -83,6 +84,7 @@ pub(crate) async fn start(
     let feed = Box::pin(opening).await?;
     Ok(Box::new(Follower {
         observer: Observer::new(&base.catalog, names, request.job_options.globals),
+        kept: KeptTables::default(),
         request: request.clone(),
         server: FollowedServer {
             member: member.clone(),
@@ -121,7 +123,7 @@ async fn check_database(session: &Session, database: Oid) -> Result<(), Fault> {
 /// Takes the tables that lost their replica identity out of the publication, because the application
 /// cannot update them there. Returns `false` if one is locked.
 async fn unpublish_unidentified(session: &Session, base: &DatabaseCatalog) -> Result<bool, Fault> {
-    let Some(state) = &base.hold else {
+    let Some(state) = base.hold.as_ref().filter(|hold| hold.publication.is_some()) else {
         return Ok(true);
     };
     let unpublishing = hold::unpublish_unidentified(session, &state.names.publication);
@@ -159,9 +161,17 @@ impl Follower {
         // Unflushed log can be lost in a crash, and other records then take its positions.
         wait_until_flushed(session, server_end).await?;
 
-        let end = server_end.min(self.position.plus(STEP));
-        let reading = (self.feed).read(session, self.position..end, &open, sink, read);
-        Box::pin(reading).await?;
+        if let Some(decoder) = self
+            .feed
+            .decoder
+            .as_mut()
+            .filter(|_| server_end > self.position)
+        {
+            let base = &self.base.catalog;
+            Box::pin(self.kept.update(session, &self.request, base, decoder)).await?;
+        }
+        let reading = (self.feed).read(session, self.position..server_end, &open, sink, read);
+        let end = Box::pin(reading).await?;
         self.position = end;
         let waiting = Box::pin(wait_for_logged(session, open, &read.open_committed));
         let remaining = self.feed.keep_alive_during(waiting).await??;
@@ -183,6 +193,7 @@ impl LogFollower for Follower {
             return Err(Fault::unavailable(message));
         }
         self.base = base;
+        self.kept.forget_digest();
         self.gaps = None;
         Ok(())
     }

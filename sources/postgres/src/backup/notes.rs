@@ -52,15 +52,16 @@ fn by_message<'a>(findings: impl Iterator<Item = &'a Finding>) -> BTreeMap<&'a s
 }
 
 /// Notes the relations that were copied in full although their page ranges were read or the chain
-/// had their changes. Only relations that exist at the end are listed.
+/// had their changes. Only relations with a key that exist at the end are listed.
 pub(super) fn replaced(
     backup: &LoggedBackup,
     database: &str,
     there: &[Arc<Layout>],
     replaced: &BTreeSet<Oid>,
 ) {
-    let is_replaced =
-        |layout: &&Arc<Layout>| replaced.contains(&layout.oid) && layout.handling.has_rows();
+    let is_replaced = |layout: &&Arc<Layout>| {
+        replaced.contains(&layout.oid) && layout.handling.has_rows() && !layout.is_multiset()
+    };
     let copied = there.iter().filter(is_replaced);
     let mut names: Vec<String> = copied.map(|layout| layout.display_name()).collect();
     if names.is_empty() {

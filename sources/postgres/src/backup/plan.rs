@@ -1,6 +1,7 @@
 //! The plans that [`begin`](super::begin) stores in relation definitions, so that later steps can
 //! run on any worker.
 
+use crate::server::plugin::Plugin;
 use holdfast_types::{Exclusions, Fault, Relation};
 use serde::{Deserialize, Serialize};
 
@@ -41,8 +42,8 @@ pub(super) struct DatabasePlan {
 pub(super) struct LogPlan {
     /// The names of the slot and the publication.
     pub(crate) names: HoldNames,
-    /// The publication's identity at the start.
-    pub(crate) publication: PublicationMark,
+    /// The publication's identity at the start, if the slot is for `pgoutput`.
+    pub(crate) publication: Option<PublicationMark>,
     /// The inclusive start of the window.
     pub(crate) start: WalPosition,
     /// Whether `start` is the end of the database's parent layer.
@@ -50,6 +51,12 @@ pub(super) struct LogPlan {
     /// Set if the server was promoted after the parent layer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) fork: Option<super::failover::Fork>,
+}
+
+impl LogPlan {
+    pub(crate) fn plugin(&self) -> Plugin {
+        Plugin::of_publication(self.publication)
+    }
 }
 
 /// The plan for a relation, stored as its definition.

@@ -5,21 +5,26 @@
 //! The check changes nothing on the server.
 
 mod database;
+mod plugin;
 mod pooler;
 mod provider;
 pub(super) mod relation;
 mod report;
 mod server;
 
+pub use plugin::PublicationReason;
+pub(crate) use plugin::find_refusal;
 pub use report::{DatabaseReport, Finding, Mode, RelationReport, Report, Severity};
 
 use futures::{StreamExt, TryStreamExt, stream, try_join};
 use holdfast_env::Env;
 use holdfast_types::{Fault, Target};
+use std::collections::BTreeMap;
 
 use crate::schema::system_catalog::{Database, databases};
 use crate::server::dsn::Dsn;
 use crate::server::layout::Oid;
+use crate::server::plugin::Plugin;
 use crate::server::session::{Purpose, Session};
 
 /// The number of free connections that a backup with two streams needs, for control, two snapshot
@@ -38,9 +43,11 @@ pub struct Request {
     /// Whether tables or schemas are excluded. `pg_dump` does not lock those, and their number is
     /// unknown.
     pub has_exclusions: bool,
-    /// The databases whose chain continues. Their keyed tables are not planned again, so estimated
-    /// sizes are enough.
-    pub continued: Vec<Oid>,
+    /// The databases whose chain continues, each with its plugin. Their keyed tables are not planned
+    /// again, so estimated sizes are enough.
+    pub continued: BTreeMap<Oid, Plugin>,
+    /// Why new chains need a publication, if all of them do.
+    pub publication: Option<PublicationReason>,
     /// Whether to use snapshot mode even if the server supports log mode.
     pub snapshot_mode: bool,
     /// The maximum number of sessions that a backup uses.
@@ -52,7 +59,8 @@ impl Default for Request {
         Self {
             target: Target::Source,
             has_exclusions: false,
-            continued: Vec::new(),
+            continued: BTreeMap::new(),
+            publication: None,
             snapshot_mode: false,
             connections: CONNECTIONS,
         }

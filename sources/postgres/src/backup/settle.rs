@@ -12,13 +12,17 @@ mod final_snapshot;
 pub mod fixup;
 mod hidden_objects;
 
+mod names;
 mod objects;
+mod publishing;
 mod schema;
+mod slot_log;
 mod small_tables;
 mod unreadable;
 mod whole_tables;
 mod window;
 
+use crate::server::plugin::Plugin;
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
 use holdfast_types::{ErrorCode, Fault, Relation, TargetIndex};
 use parking_lot::{Mutex, MutexGuard};
@@ -29,12 +33,12 @@ use std::time::Duration;
 use super::omissions::OmittedObjects;
 use super::plan::{DatabasePlan, LogPlan, database_plan};
 use super::unreadable_objects::UnreadRelation;
-use super::{PostgresMember, any_database, stamps, unreadable_objects};
+use super::{PostgresMember, any_database, unreadable_objects};
 use crate::layer::catalog::{Content, DatabaseCatalog, HoldState, RelationEntry, table_name};
 use crate::layer::omissions::Omissions;
-use crate::layer::scratch_dirs::ScratchDir;
 use crate::log::hold;
-use crate::log::hold::WaitReporter;
+use crate::log::scratch_dirs::ScratchDir;
+
 use crate::log::snapshot::{HeldSnapshot, log_end};
 use crate::schema::coverage::covered_relations;
 use crate::schema::system_catalog::RelationFacts;
@@ -75,7 +79,7 @@ struct SettleContext<'a> {
     /// The relations that cannot be read under the current snapshot.
     unread: Mutex<BTreeMap<Oid, UnreadRelation>>,
     /// The approximate page at which reading each relation failed before. Reading starts there.
-    bad_pages: BTreeMap<Oid, u32>,
+    bad_pages: Mutex<BTreeMap<Oid, u32>>,
 }
 
 /// See [`holdfast_source::LoggedSource::settle`].
@@ -120,13 +124,13 @@ async fn settle_database(
         member.control(&plan.name).await?
     };
     throttle::check_spare_connections(&session).await?;
-    let mut settling = SettleContext {
+    let settling = SettleContext {
         member,
         backup,
         session,
         dsn: member.dsn.with_database(&plan.name),
         plan,
-        bad_pages: window.bad_pages.clone(),
+        bad_pages: Mutex::new(window.bad_pages.clone()),
         window,
         scratch: member.scratch_dirs.take().await?,
         given_up: OnceLock::new(),
@@ -134,9 +138,11 @@ async fn settle_database(
         unread: Mutex::default(),
     };
     settling.check().await?;
-    if let Some(log) = plan.log.as_ref().filter(|log| !log.continues) {
-        let publication = &log.names.publication;
-        settling.bad_pages = hold::take_bad_pages(&settling.session, publication).await;
+    if let Some(log) = plan.log.as_ref().filter(|log| !log.continues)
+        && let Some(publication) = log.names.publication_for(log.plugin())
+    {
+        let bad_pages = hold::take_bad_pages(&settling.session, publication).await;
+        settling.bad_pages.lock().extend(bad_pages);
     }
     settling.publish().await?;
     let (mut tries, mut missed) = (0, None);
@@ -188,102 +194,32 @@ async fn settle_database(
         ));
         let unread = std::mem::take(&mut *settling.unread()).into_values();
         let bad_pages = unread.filter_map(|it| Some((it.layout.oid, it.page?)));
-        settling.bad_pages.extend(bad_pages);
+        settling.bad_pages.lock().extend(bad_pages);
         tokio::time::sleep(PAUSE).await;
         settling.check().await?;
     }
 }
 
 impl SettleContext<'_> {
-    /// Returns the names of the publication and the slot. Both are empty in snapshot mode.
-    fn hold_names(&self) -> (&str, &str) {
+    /// Returns the plugin. Without a log, it makes no difference.
+    fn plugin(&self) -> Plugin {
+        self.plan
+            .log
+            .as_ref()
+            .map_or(Plugin::TestDecoding, LogPlan::plugin)
+    }
+
+    /// Returns the names of the publication, if there is one, and of the slot, which is empty in
+    /// snapshot mode.
+    fn hold_names(&self) -> (Option<&str>, &str) {
         match &self.plan.log {
-            Some(log) => (&log.names.publication, &log.names.slot),
-            None => ("", ""),
+            Some(log) => (log.names.publication_for(log.plugin()), &log.names.slot),
+            None => (None, ""),
         }
     }
 
     fn lock_changing(&self) -> MutexGuard<'_, BTreeMap<Oid, SmallRelation>> {
         self.changing.lock()
-    }
-
-    /// Publishes the relations created since the hold was placed, so that the next window has their
-    /// changes. Unpublishes those that lost their replica identity. The final snapshot decides what
-    /// counts as published, so a blocking lock or a lost privilege is harmless.
-    async fn publish(&self) -> Result<(), Fault> {
-        let Some(log) = &self.plan.log else {
-            return Ok(());
-        };
-        if !self.backup.keeps_hold || self.is_published(log).await? {
-            return Ok(());
-        }
-        let facts = crate::schema::system_catalog::read_measuring(&self.session, |_| false).await?;
-        let omitted = self.find_omitted().await?;
-        let covered = self.covered(&facts);
-        let layouts: Vec<Layout> = facts
-            .into_iter()
-            .map(|facts| facts.layout)
-            .filter(|layout| covered.contains(&layout.oid) && !omitted.has(layout.oid))
-            .collect();
-        let published = hold::publish(&self.session, &log.names.publication, &layouts).await;
-        if hold::may_miss_new_tables(self.session.info().version) {
-            self.refresh_decoding(log, &layouts).await?;
-        }
-        let is_passed = |fault: &Fault| {
-            matches!(fault.code, ErrorCode::Unavailable | ErrorCode::NotFound)
-                || is_permanent_read_error(fault)
-        };
-        match published {
-            Err(fault) if is_passed(&fault) => {
-                self.backup.notes.add(format!(
-                    "database {}: relations created during the backup could not be published, so the next layer may copy them whole: {fault}",
-                    self.plan.name
-                ));
-                Ok(())
-            }
-            other => other,
-        }
-    }
-
-    /// Makes an old minor release notice the newly published relations. The transactions that were
-    /// open meanwhile must have ended, or they would confuse it again.
-    async fn refresh_decoding(&self, log: &LogPlan, layouts: &[Layout]) -> Result<(), Fault> {
-        if layouts
-            .iter()
-            .all(|layout| !layout.is_published() || self.window.tracks(layout))
-        {
-            return Ok(());
-        }
-        let (notes, steps) = (&self.backup.notes, &self.backup.steps);
-        let reporter = WaitReporter::new(Arc::clone(&self.member.env.clock), notes, steps);
-        let deadline = self.member.limits.hold_deadline;
-        hold::wait_for_writers(&self.session, deadline, &|waiting| reporter.report(waiting))
-            .await?;
-        match hold::refresh_decoding(&self.session, &log.names.publication).await {
-            // Its table was dropped meanwhile.
-            Err(fault) if fault.code == ErrorCode::NotFound => Err(Fault {
-                code: ErrorCode::Unavailable,
-                ..fault
-            }),
-            other => other,
-        }
-    }
-
-    /// Whether there is nothing to publish, because the publication is unchanged and no relation
-    /// was created or altered.
-    async fn is_published(&self, log: &LogPlan) -> Result<bool, Fault> {
-        // A follower advances the slot, which then no longer shows the age of the catalog rows.
-        if self.window.has_unpublished || self.backup.log.is_some() {
-            return Ok(false);
-        }
-        let present = hold::published(&self.session, &log.names.publication).await?;
-        let is_sound = present.iter().all(|it| it.identified && !it.narrowed);
-        let present: BTreeSet<Oid> = present.iter().map(|it| it.oid).collect();
-        let planned = &self.window.planned;
-        if !is_sound || !planned.keys().all(|oid| present.contains(oid)) {
-            return Ok(false);
-        }
-        stamps::is_older_than_slot(&self.session, &log.names.slot).await
     }
 
     /// Returns the relations that the backup covers.
@@ -342,24 +278,28 @@ impl SettleContext<'_> {
             .values()
             .map(|planned| Arc::clone(&planned.layout))
             .collect();
-        if let Some(collected) = self.backup.log.as_deref() {
+        let collecting = async {
+            let Some(collected) = self.backup.log.as_deref() else {
+                return self
+                    .collect_from_slot(log, &layouts, gathered, upto, layer_writer)
+                    .await;
+            };
             let (logs, end) = ((log, collected), (upto, reach));
-            return Box::pin(self.collect_from_log(logs, &layouts, gathered, end, layer_writer))
-                .await;
+            self.collect_from_log(logs, &layouts, gathered, end, layer_writer)
+                .await
+        };
+        match Box::pin(collecting).await {
+            Err(fault) if log.plugin().cannot_print(&fault) => {
+                self.backup.notes.add(format!(
+            "database {}: all tables are copied whole, because test_decoding cannot print a changed row; start the next chain with --publication: {}",
+            self.plan.name, fault.message
+        ));
+                gathered
+                    .skip_to(&self.member.env, upto, layouts.iter().map(|it| it.oid))
+                    .await
+            }
+            collected => collected,
         }
-        let session = self.member.data(&self.plan.name).await?;
-        gathered
-            .take_to(
-                &self.member.env,
-                &session,
-                &log.names,
-                &layouts,
-                upto,
-                layer_writer,
-            )
-            .await?;
-        self.member.idle.give_back(session);
-        Ok(())
     }
 
     /// Builds the catalog before the full copies are made, so those have no objects yet. The caller
@@ -401,6 +341,11 @@ impl SettleContext<'_> {
                 rows: None,
                 sum: None,
                 changes: None,
+                net_rows: changes
+                    .filter(|_| {
+                        is_kept && layout.is_tracked() && self.plugin() == Plugin::TestDecoding
+                    })
+                    .map(|changes| changes.rest.tally(layout.oid).net_rows),
                 is_only_a_partition: !self.window.by_number.contains(&layout.oid)
                     && !target.covers(&table_name(&self.plan.name, &layout)),
                 layout,
@@ -415,7 +360,7 @@ impl SettleContext<'_> {
             facts: view.facts.clone(),
             hold: log.map(|log| HoldState {
                 names: log.names.clone(),
-                publication: view.stamps.publication.unwrap_or(log.publication),
+                publication: view.stamps.publication.or(log.publication),
             }),
             start: log.map_or(held.lsn(), |log| log.start),
             end: held.lsn(),

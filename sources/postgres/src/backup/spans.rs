@@ -61,7 +61,7 @@ impl From<&RelationReport> for RelationSize {
 pub(super) fn with_spans(relations: &[RelationSize], small_relation: u64) -> BTreeSet<Oid> {
     let published = relations
         .iter()
-        .filter(|relation| relation.layout.is_published());
+        .filter(|relation| relation.layout.is_tracked());
     let mut published: Vec<&RelationSize> = published.collect();
     published.sort_by_key(|relation| (relation.total_bytes, relation.layout.oid));
     let mut together = 0;
@@ -114,9 +114,10 @@ pub(crate) fn cut(
         .filter(|seen| !seen.is_recent)
         .map(|seen| seen.standing.clone())
         .unwrap_or_default();
-    let parts = match standing.membership {
-        Some(_) => pages::plan(facts.heap_bytes, facts.total_bytes, page_bytes),
-        None => Vec::new(),
+    let parts = if standing.is_in_log() {
+        pages::plan(facts.heap_bytes, facts.total_bytes, page_bytes)
+    } else {
+        Vec::new()
     };
     let bounds: Vec<u32> = parts.iter().map(|part| part.start).collect();
     let weight = facts.total_bytes / bounds.len().max(1) as u64;

@@ -1,11 +1,11 @@
-//! Stamps, which show whether relations were continuously published and kept the same columns.
+//! Reads the stamps of relations.
 
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
-use crate::layer::catalog::{PublicationMark, RelationStamp, from_json};
+use crate::layer::catalog::{NameStamp, PublicationMark, RelationStamp, from_json};
 use crate::log::hold::is_narrowed;
-use crate::server::layout::Oid;
+use crate::server::layout::{FileNode, Oid};
 use crate::server::session::Session;
 
 /// A relation's stamp, and the transaction that last changed its row in `pg_class`.
@@ -33,8 +33,9 @@ pub(super) struct DatabaseStamps {
 /// the components of their types, because changing an enum label or a composite's attribute changes
 /// the binary format without touching the table.
 ///
-/// A key is known by its constraint. Under replica identity `FULL`, the log does not show that it
-/// was dropped for a while, and only the names of its columns tell them from the others.
+/// A key is known by its constraint. Under replica identity `FULL`, or without a publication, the
+/// log does not show that it was dropped for a while, and only the names of its columns tell them
+/// from the others.
 ///
 /// The slot retains catalog rows from its start, so a row that is not older than its `catalog_xmin`
 /// may be newer than the slot. A relation with a row filter or column list (`$NARROWED`)
@@ -81,12 +82,12 @@ WITH RECURSIVE part(whole, oid) AS (
           FROM made WHERE type IS NOT NULL GROUP BY relation, type) AS one(relation, type, digest)
     GROUP BY relation
 ), keys(relation, key, age) AS (
-    SELECT c.oid, pg_catalog.concat_ws(' ', c.relreplident, coalesce(o.oid, i.indexrelid), CASE c.relreplident
-               WHEN 'i' THEN i.xmin::pg_catalog.text
-               WHEN 'f' THEN (SELECT pg_catalog.string_agg(a.xmin::pg_catalog.text, ' ' ORDER BY a.attnum) FROM pg_catalog.pg_attribute a
-                              WHERE a.attrelid = c.oid AND a.attnum = ANY (i.indkey)) END),
-           CASE WHEN c.relreplident <> 'd' THEN pg_catalog.age(i.xmin) END
-    FROM pg_catalog.pg_class c
+    SELECT c.oid, pg_catalog.concat_ws(' ', c.relreplident, coalesce(o.oid, i.indexrelid), CASE c.relreplident WHEN 'i' THEN i.xmin END,
+           CASE WHEN c.relreplident = 'f' OR $1::pg_catalog.name IS NULL
+             THEN (SELECT pg_catalog.string_agg(a.xmin::pg_catalog.text, ' ' ORDER BY a.attnum) FROM pg_catalog.pg_attribute a
+                   WHERE a.attrelid = c.oid AND a.attnum = ANY (i.indkey)) END),
+         CASE WHEN c.relreplident <> 'd' OR $1 IS NULL THEN pg_catalog.age(i.xmin) END
+  FROM pg_catalog.pg_class c
     JOIN pg_catalog.pg_index i ON i.indrelid = c.oid AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END
     LEFT JOIN pg_catalog.pg_constraint o ON o.conindid = i.indexrelid AND o.contype IN ('p', 'u')
     WHERE c.oid >= 16384
@@ -94,10 +95,17 @@ WITH RECURSIVE part(whole, oid) AS (
 SELECT c.oid,
        CASE WHEN NOT $NARROWED THEN r.oid END,
        coalesce(f.digest, ''), coalesce(l.labels, '{}'), c.xmin::pg_catalog.text::pg_catalog.int8,
-       coalesce(least(pg_catalog.age(c.xmin), pg_catalog.age(r.xmin), pg_catalog.age(p.xmin), f.age, l.age, k.age)
+       coalesce(least(pg_catalog.age(c.xmin), pg_catalog.age(r.xmin), pg_catalog.age(p.xmin), f.age, l.age, k.age,
+                      pg_catalog.age(t.xmin), pg_catalog.age(n.xmin))
                 <= pg_catalog.age(s.catalog_xmin), false),
-       coalesce(y.types, '{}'), coalesce(k.key, '')
+       coalesce(y.types, '{}'), coalesce(k.key, ''),
+       t.xmin::pg_catalog.text::pg_catalog.int8, n.xmin::pg_catalog.text::pg_catalog.int8, c.relfilenode, c.reltoastrelid,
+       e.relation IS NOT NULL
 FROM pg_catalog.pg_class c
+LEFT JOIN pg_catalog.pg_type t ON t.oid = c.reltype AND $1 IS NULL AND c.relpersistence = 'p'
+LEFT JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
+LEFT JOIN (SELECT i.indrelid, x.relfilenode::pg_catalog.int8 - 1 FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
+           WHERE i.indrelid >= 16384) AS e(relation, file) ON e.relation = c.oid AND e.file = c.relfilenode::pg_catalog.int8
 LEFT JOIN pg_catalog.pg_publication p ON p.pubname = $1
 LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
@@ -107,16 +115,20 @@ LEFT JOIN types y ON y.relation = c.oid
 LEFT JOIN keys k ON k.relation = c.oid
 WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND c.oid >= 16384";
 
-/// Reads the stamps of all tables under the session's snapshot.
+/// Reads the stamps of all tables under the session's snapshot. Without a publication, they are for
+/// `test_decoding`.
 ///
 /// # Errors
 /// A query fails.
 pub(crate) async fn read(
     session: &Session,
-    publication: &str,
+    publication: Option<&str>,
     slot: &str,
 ) -> Result<DatabaseStamps, Fault> {
-    let publication_mark = self::publication(session, publication).await?;
+    let publication_mark = match publication {
+        Some(name) => self::publication(session, name).await?,
+        None => None,
+    };
     let sql = STAMPS.replace("$NARROWED", is_narrowed(session));
     let rows = session.query(&sql, &[&publication, &slot]).await?;
     let seen = |row: &tokio_postgres::Row| {
@@ -127,6 +139,14 @@ pub(crate) async fn read(
                 labels: from_json(row.get::<_, &str>(3).as_bytes())?,
                 types: from_json(row.get::<_, &str>(6).as_bytes())?,
                 key: row.get(7),
+                named: row.get::<_, Option<i64>>(8).map(|name_xid| NameStamp {
+                    name_xid: xid_of(name_xid),
+                    schema_xid: row.get::<_, Option<i64>>(9).map_or(0, xid_of),
+                    class_xid: xid_of(row.get(4)),
+                    file: FileNode(row.get(10)),
+                    toast: Oid(row.get(11)),
+                    is_emptied: row.get(12),
+                }),
             },
             file_node_xid: xid_of(row.get(4)),
             is_recent: row.get(5),

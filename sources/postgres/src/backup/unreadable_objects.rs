@@ -1,10 +1,9 @@
 //! Handles objects that turn out to be unreadable for a permanent reason specific to them. The
 //! backup continues without them.
 //!
-//! A worker that cannot read a page range removes the relation from the hold's publication. A
-//! relation that was not published throughout is copied in full when the backup settles. A partly
-//! read relation therefore never counts, whichever process crashes in between. If the full copy
-//! also fails, the catalog file omits the relation.
+//! A worker that cannot read a page range records that on the server, and the relation is copied in
+//! full when the backup settles. A partly read relation therefore never counts, whichever process
+//! crashes in between. If the full copy also fails, the catalog file omits the relation.
 
 use holdfast_source::LoggedBackup;
 use holdfast_types::{ErrorCode, Fault};
@@ -55,7 +54,7 @@ pub(super) fn is_of_database(backup: &LoggedBackup, fault: &Fault) -> bool {
 /// Abandons a relation's page ranges, because the range that starts at `page` cannot be read.
 ///
 /// # Errors
-/// As [`of_relation`], or any error from unpublishing the relation.
+/// As [`of_relation`], or any error from recording it.
 pub(super) async fn give_up_ranges(
     member: &PostgresMember,
     backup: &LoggedBackup,
@@ -65,10 +64,7 @@ pub(super) async fn give_up_ranges(
 ) -> Result<(), Fault> {
     let fault = of_relation(backup, fault)?;
     let session = member.control(database).await?;
-    // The span is complete after this, so the change must survive a server crash.
-    session.execute("SET synchronous_commit = local").await?;
-    hold::unpublish(&session, &hold.publication, layout.oid).await?;
-    hold::note_bad_page(&session, &hold.publication, layout.oid, page).await;
+    hold::give_up_relation(&session, hold, layout.oid, page).await?;
     backup.notes.add(format!(
         "database {database}: {} cannot be read, and will be retried at the end of the backup: {}",
         layout.display_name(),

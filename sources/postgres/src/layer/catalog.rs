@@ -5,15 +5,17 @@
 //! stays readable.
 
 mod json;
+mod stamp;
 
 use crate::log::carry::AddedValue;
+use crate::server::plugin::Plugin;
 use bytes::Bytes;
 use holdfast_types::{
     Fault, HeldRows, Hlc, MemberEnd, MissingObjects, Position, Relation, RelationId, RowSum,
     SettledDatabase, TableName, Timestamp,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::layer::omissions::Omissions;
 use crate::log::changes::{ChangePosition, UnplannedRelation};
@@ -25,9 +27,13 @@ use crate::schema::globals::DatabaseFacts;
 use crate::schema::{PG_CLASS, application_path};
 use crate::server::layout::{DefinitionReason, Handling, Layout, Oid, WalPosition};
 pub(crate) use json::{field, from_json, to_json};
+pub use stamp::{NameStamp, RelationStamp};
 
-/// The newest version, in which rows may be carried across DDL.
-pub const VERSION: u32 = 3;
+/// The newest version, in which a hold may have no publication, and a layer only the large objects that changed.
+pub const VERSION: u32 = 4;
+
+/// The version in which rows may be carried across DDL.
+const WITH_CARRIED: u32 = 3;
 
 /// The version without [`Content::Carried`], which release 0.2.0 can also read.
 const WITHOUT_CARRIED: u32 = 2;
@@ -105,7 +111,7 @@ pub struct DatabaseCatalog {
     pub sequences: String,
     /// Materialised views.
     pub matviews: Vec<MaterializedView>,
-    /// The large objects. Every layer contains all of them.
+    /// The large objects.
     pub large_objects: LargeObjectParts,
     /// Each partition and its parent table. Empty in layers from releases that did not record this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -128,8 +134,8 @@ pub struct DatabaseCatalog {
 pub struct HoldState {
     /// The names of the slot and the publication.
     pub names: HoldNames,
-    /// The publication's identity.
-    pub publication: PublicationMark,
+    /// The publication's identity, if the slot is for `pgoutput`.
+    pub publication: Option<PublicationMark>,
 }
 
 /// Identifies one version of a publication by its OID and the transaction that wrote its row. Equal
@@ -163,6 +169,10 @@ pub struct RelationEntry {
     /// not count them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changes: Option<HeldRows>,
+    /// The rows that the window inserted, less those that it deleted, since its last truncation. Only
+    /// a log without a publication needs this. See [`super::row_balance`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub net_rows: Option<i64>,
     /// Whether the relation is only covered as a partition of a covered table. If so, it leaves the
     /// chain when it is detached. All other relations stay, even if they are renamed.
     #[serde(rename = "comes_along")]
@@ -171,6 +181,11 @@ pub struct RelationEntry {
 }
 
 impl RelationEntry {
+    /// Whether the log can continue the relation, whatever happens to its rows.
+    pub(crate) fn is_followed(&self) -> bool {
+        self.layout.is_tracked() || self.layout.logs_old_rows() && self.standing.named.is_some()
+    }
+
     /// Returns the size of the relation's rows in the database's own objects, or `None` if that is
     /// zero or was not counted.
     fn held(&self) -> Option<HeldRows> {
@@ -233,58 +248,6 @@ impl Content {
     }
 }
 
-/// A relation's publication membership, columns and labels at a moment. If a part differs at the
-/// end of a window, its changes may be incomplete.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct RelationStamp {
-    /// The OID of the relation's row in `pg_publication_rel`. If it is unchanged, the relation was
-    /// published continuously.
-    pub membership: Option<Oid>,
-    /// A digest of the transactions that wrote the columns' catalog rows, and of the structure of
-    /// their types.
-    pub columns: String,
-    /// The enum labels in those types, by OID, each with the transaction that wrote it. A new label
-    /// does not affect existing rows, but renaming one does.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub labels: BTreeMap<String, String>,
-    /// The part of `columns` that stems from each composite or base type, by its OID.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub types: BTreeMap<String, String>,
-    /// If it is unchanged, the same key was unique and in the log throughout. It is empty without a
-    /// key, and in layers before release 0.3.0.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub key: String,
-}
-
-impl RelationStamp {
-    /// Whether values that were read since `then` have the same format as current ones.
-    #[must_use]
-    pub fn has_form_of(&self, then: &Self) -> bool {
-        let is_same = |(label, xid): (&String, &String)| self.labels.get(label) == Some(xid);
-        self.columns == then.columns
-            && then.labels.iter().all(is_same)
-            && (then.key.is_empty() || self.key == then.key)
-    }
-
-    /// Whether the log has the key of every change since `then`, and older values are still valid.
-    pub(crate) fn can_carry_from(&self, then: &Self) -> bool {
-        then.membership.is_some()
-            && self.membership == then.membership
-            && !then.key.is_empty()
-            && self.key == then.key
-            && self.has_types_of(then)
-    }
-
-    /// Whether the types that both use have the same format.
-    pub(crate) fn has_types_of(&self, then: &Self) -> bool {
-        let agree = |now: &BTreeMap<String, String>, then: &BTreeMap<String, String>| {
-            now.iter()
-                .all(|(name, own)| then.get(name).is_none_or(|old| old == own))
-        };
-        agree(&self.labels, &then.labels) && agree(&self.types, &then.types)
-    }
-}
-
 /// The commit times for part of the window. The object has entries of [`COMMIT_TIME_BYTES`], sorted
 /// by position: the commit record's LSN (u64 BE) and microseconds since 1970 (u64 BE). The time of
 /// a replicated transaction is zero.
@@ -312,6 +275,10 @@ pub struct LargeObjectParts {
     pub descriptions: Vec<String>,
     /// The tuple objects with the data, in three columns: OID (u32 BE), offset (u64 BE) and bytes.
     pub chunks: Vec<String>,
+    /// If the chunks are only those that changed since the previous layer, the object with a JSON list
+    /// of the large objects that were written or removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed: Option<String>,
 }
 
 impl DatabaseCatalog {
@@ -321,8 +288,15 @@ impl DatabaseCatalog {
     /// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if it cannot be serialised as JSON.
     pub fn encode(&mut self) -> Result<Bytes, Fault> {
         let is_carried = |entry: &RelationEntry| matches!(entry.content, Content::Carried { .. });
-        self.version = if self.relations.iter().any(is_carried) {
+        self.version = if self
+            .hold
+            .as_ref()
+            .is_some_and(|hold| hold.publication.is_none())
+            || self.large_objects.changed.is_some()
+        {
             VERSION
+        } else if self.relations.iter().any(is_carried) {
+            WITH_CARRIED
         } else if self.shared.is_empty() {
             WITHOUT_SHARED
         } else {
@@ -359,6 +333,20 @@ impl DatabaseCatalog {
             let own = changes.get(&entry.layout.oid);
             entry.changes = Some(own.copied().unwrap_or_default());
         }
+    }
+
+    /// Returns the relations that stay in the chain even if they are renamed.
+    pub(crate) fn covered_by_number(&self) -> BTreeSet<Oid> {
+        let named = self
+            .relations
+            .iter()
+            .filter(|entry| !entry.is_only_a_partition);
+        named.map(|entry| entry.layout.oid).collect()
+    }
+
+    /// Returns the plugin through which the chain's log is read.
+    pub(crate) fn plugin(&self) -> Plugin {
+        Plugin::of_publication(self.hold.as_ref().and_then(|hold| hold.publication))
     }
 
     /// The entry of a relation.

@@ -1,7 +1,7 @@
 //! Finds the objects that the log after a layer cannot restore.
 //!
 //! An object is covered only if a later description proves that its definition did not change, and
-//! that all changes to its rows were published. Followers use the result to report gaps and to ask
+//! that the log has all changes to its rows. Followers use the result to report gaps and to ask
 //! for a layer. Restores compute it again from the collection, and refuse these objects by name.
 
 use holdfast_env::Env;
@@ -22,6 +22,7 @@ pub(crate) const ALTERED: &str = "altered since the last backup";
 const DROPPED: &str = "dropped since the last backup";
 const RENAMED: &str = "renamed since the last backup";
 const UNPUBLISHED: &str = "not in the publication all the time";
+const REWRITTEN: &str = "rewritten, or in a schema that was altered, since the last backup";
 const MOVED: &str = "attached or detached since the last backup";
 pub(crate) const NOT_LOGGED: &str = "not in the change log";
 
@@ -73,7 +74,7 @@ pub(crate) fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec
         objects: now.schema.marks.clone(),
     };
     let mut changed = marks.changed_since(then);
-    let is_published = now.schema.publication == Some(hold.publication);
+    let is_published = now.schema.publication == hold.publication;
     let mut gaps = Vec::new();
     for entry in &base.relations {
         let layout = &entry.layout;
@@ -81,7 +82,7 @@ pub(crate) fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec
         let is_altered = changed.remove(&key);
         let (reason, is_lasting) = match table_gap(entry, now, is_altered, is_published) {
             Some(reason) => (reason.to_owned(), false),
-            None if layout.handling.has_rows() && !layout.is_published() => {
+            None if layout.handling.has_rows() && !entry.is_followed() => {
                 (layout.handling.to_string(), true)
             }
             None => continue,
@@ -173,15 +174,14 @@ fn table_gap(
     if is_altered {
         return Some(ALTERED);
     }
-    if !layout.is_published() {
+    if !entry.is_followed() {
         return None;
     }
     let then = &entry.standing;
     match &relation.stamp {
         Some(stamp) if !stamp.has_form_of(then) => Some(ALTERED),
-        Some(stamp) if is_published && then.membership.is_some() => {
-            (stamp.membership != then.membership).then_some(UNPUBLISHED)
-        }
+        Some(stamp) if is_published && stamp.continues(then, layout) => None,
+        _ if then.named.is_some() => Some(REWRITTEN),
         _ => Some(UNPUBLISHED),
     }
 }

@@ -8,6 +8,7 @@
 //! values. It is preceded by the row's previous key, under which they are found: its length (u32
 //! BE) and its bytes. The length is zero if the key did not change.
 
+use crate::log::multiset;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use holdfast_source::{Change, Row};
 use holdfast_types::{Fault, KeyRange, Position};
@@ -166,9 +167,14 @@ fn version(row: &Row, layout: &Layout) -> Result<Version, Fault> {
     if relation != layout.oid {
         return Err(malformed());
     }
+    let parts = if layout.is_multiset() {
+        multiset::KEY_PARTS
+    } else {
+        layout.key.len()
+    };
     Ok(Version {
         relation,
-        key: Key::parse(row.key.slice(4..), layout.key.len())?,
+        key: Key::parse(row.key.slice(4..), parts)?,
         position: ChangePosition {
             commit: WalPosition(at.lsn),
             ordinal: u64::from(at.ordinal),

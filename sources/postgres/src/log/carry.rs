@@ -41,8 +41,8 @@ pub(crate) fn can_carry(then: &Layout, now: &Layout) -> bool {
         }
         None => column.attnum > newest && !column.as_text,
     };
-    then.is_published()
-        && now.is_published()
+    then.is_tracked()
+        && now.is_tracked()
         && then.file_node == now.file_node
         && then.key_columns().map(attnum).eq(now.key_columns().map(attnum))
         && now.columns.iter().all(has_source)

@@ -123,7 +123,7 @@ impl Fold {
     /// # Errors
     /// Any error from the stream or from [`Self::push`]. The fold is then lost, so create a new one
     /// or resume from an earlier result.
-    pub async fn take(mut self, env: &Env, stream: &mut ChangeStream) -> Result<Self, Fault> {
+    pub async fn take(mut self, env: &Env, stream: &mut ChangeStream<'_>) -> Result<Self, Fault> {
         let mut batch = Vec::new();
         let mut bytes = 0;
         loop {

@@ -1,5 +1,5 @@
-//! Holds. A hold retains a database's changes. It consists of a publication of the keyed relations
-//! and a logical slot that decodes it.
+//! Holds. A hold retains a database's changes. It is a logical slot, and for `pgoutput` also a
+//! publication of the keyed relations.
 //!
 //! # Invariants
 //! * The publication exists before the slot, because a slot cannot decode changes that were not
@@ -15,20 +15,21 @@
 //! An interrupted [`place()`] leaves at most a publication and a slot under the hold's names.
 //! [`release`] removes them. It is idempotent and safe at any time.
 
+mod bad_pages;
 mod blockers;
 mod placement;
 mod publication;
 mod slot;
 mod wait_reporter;
 
+pub(crate) use bad_pages::{give_up_relation, parse_bad_page};
 pub use blockers::Blocker;
 pub(crate) use blockers::{remaining, writers};
 pub(crate) use placement::create as create_slot;
 pub use placement::{HoldWait, PlacedHold, place, wait_for_writers};
 pub use publication::{PublicationState, publish, published, unpublish_unidentified};
 pub(crate) use publication::{
-    is_member, is_narrowed, may_miss_new_tables, note_bad_page, refresh_decoding, take_bad_pages,
-    try_publishing, unpublish,
+    is_member, is_narrowed, may_miss_new_tables, refresh_decoding, take_bad_pages, try_publishing,
 };
 pub use slot::{SlotState, WalStatus, advance, release, state, verify};
 pub(crate) use slot::{drop_slot, has_slots, verify_present};
@@ -37,12 +38,14 @@ pub(crate) use wait_reporter::WaitReporter;
 use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 
+use crate::server::plugin::Plugin;
+
 /// The names of a hold on the server.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HoldNames {
     /// The slot, unique on the server.
     pub slot: String,
-    /// The publication, unique in the database.
+    /// The publication, unique in the database. It exists only for `pgoutput`.
     pub publication: String,
 }
 
@@ -69,6 +72,11 @@ impl HoldNames {
             slot: format!("{}{database}", Self::slot_prefix(tag)),
             publication: format!("{PREFIX}{tag}"),
         })
+    }
+
+    /// Returns the publication, if the plugin reads one.
+    pub(crate) fn publication_for(&self, plugin: Plugin) -> Option<&str> {
+        (plugin == Plugin::Pgoutput).then_some(&self.publication)
     }
 
     /// Returns the prefix that the slots of a hold have in all databases.

@@ -9,6 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_types::Fault;
 use std::fmt;
 
+use crate::server::layout::Layout;
 use crate::server::tuple::{Field, Tuple, fields_of, take};
 
 /// The key of a row. Each key column is encoded in key order as its length (u32 BE) and its bytes.
@@ -32,6 +33,15 @@ impl Key {
         let mut bytes = Vec::new();
         key_into(row.bytes(), columns, &mut bytes)?;
         Ok(Self(bytes.into()))
+    }
+
+    /// Returns the key under which changes replace a row of the base.
+    pub(crate) fn of_base_row(row: &Tuple, layout: &Layout) -> Result<Self, Fault> {
+        if layout.is_multiset() {
+            super::multiset::content_key(row)
+        } else {
+            Self::of(row, &layout.key)
+        }
     }
 
     /// Builds a key from its parts, in key order.

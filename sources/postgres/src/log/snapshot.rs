@@ -9,6 +9,7 @@
 //! A snapshot is lost when all its holders are gone. Its work is then repeated under a later
 //! snapshot. Transactions that already imported it can finish.
 
+use crate::server::plugin::Plugin;
 use futures::try_join;
 use holdfast_env::Env;
 use holdfast_types::{Fault, Timestamp};
@@ -66,7 +67,15 @@ impl HeldSnapshot {
             let system_id = slots.identify().await?.system_id;
             // A temporary slot belongs to its session, so the backend's pid makes the name unique.
             let name = format!("holdfast_exact_{}", slots.pid());
-            let slot = create_slot(&first, &mut slots, &name, true, deadline, show).await?;
+            let slot = create_slot(
+                &first,
+                &mut slots,
+                (&name, Plugin::Pgoutput),
+                true,
+                deadline,
+                show,
+            )
+            .await?;
             Ok((first, slots, system_id, name, slot))
         };
         let ((first, mut slots, system_id, name, slot), second) = try_join!(creating, holder())?;

@@ -9,10 +9,12 @@ pub(super) mod publish;
 mod related_objects;
 mod statistics;
 
+use super::select::relation_changes::PartSum;
+use crate::layer::row_balance::check_surplus;
 use futures::FutureExt;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, KeyRange, RowSum};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::comparison::{compare, compare_with_point};
 use self::related_objects::RelatedObjects;
@@ -297,20 +299,27 @@ impl Restorer {
                 .await?;
             }
         }
-        let mut sums = Sums::new();
+        let (mut sums, mut surpluses) = (Sums::new(), BTreeMap::<Oid, i64>::new());
         for (part, note) in marks.part_notes(session).await? {
             let oid = table_of(&part).ok_or_else(|| {
                 super::select::broken("the records of the loaded parts are damaged")
             })?;
-            let sum: RowSum = from_json(note.as_bytes())?;
-            sums.entry(oid).or_default().merge(&sum);
+            let sum: PartSum = from_json(note.as_bytes())?;
+            sums.entry(oid).or_default().merge(&sum.rows);
+            *surpluses.entry(oid).or_default() += sum.surplus;
         }
         let reporter = RestoreReporter::of(restore, &database.name);
         let mut total = RowSum::default();
         for relation in relations() {
             let loaded = sums.get(&relation.layout.oid).copied().unwrap_or_default();
             compare(database, relation, &loaded)?;
-            match compare_with_point(database, relation, &loaded) {
+            let surplus = surpluses
+                .get(&relation.layout.oid)
+                .copied()
+                .unwrap_or_default();
+            match check_surplus(&relation.layout, surplus)
+                .and_then(|()| compare_with_point(database, relation, &loaded))
+            {
                 // Outside a test, one table does not stop the others.
                 Err(fault) if restore.job_options.scratch.is_none() => {
                     reporter.problem(&fault.message, fault.hint.as_deref())?;

@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use self::postponed_rows::{postpone, postponed};
 use super::begin::bound;
-use super::select::relation_changes::{ChangedParts, RelationChanges, unchanged};
+use super::select::relation_changes::{ChangedParts, PartSum, RelationChanges, unchanged};
 use super::select::{BaseObject, SelectedDatabase, SelectedRelation, Selection};
 use super::{Destination, Restorer, lock};
 use crate::layer::catalog::{split_relation_id, to_json};
@@ -277,7 +277,9 @@ impl Restorer {
             && covered.changed.0 < covered.changed.1
         {
             let parts = changed.parts(restore.part_size.0);
-            loader.changed(parts, covered.changed, progress).await?;
+            loader
+                .changed(parts, changed.surplus, covered.changed, progress)
+                .await?;
         }
         let nothing = (ByteCount(0), ByteCount(0), RowCount(0));
         progress
@@ -346,7 +348,7 @@ impl PartLoader<'_> {
         &self,
         part: &str,
         rows: BoxStream<'_, Result<RowBlock, Fault>>,
-        sum: &Mutex<RowSum>,
+        sum: &Mutex<PartSum>,
     ) -> Result<Option<LoadOutcome>, Fault> {
         // Prepare the first rows before taking a stream.
         let mut rows = rows.peekable();
@@ -383,7 +385,7 @@ impl PartLoader<'_> {
         object: &BaseObject,
         changed: Option<&Arc<RelationChanges>>,
     ) -> Result<PartTotals, Fault> {
-        let sum = Arc::new(Mutex::new(RowSum::default()));
+        let sum = Arc::new(Mutex::new(PartSum::default()));
         let read = Arc::new(AtomicU64::new(0));
         let columns = self.target.columns.len();
         let blocks = object.blocks(self.layer_reader, layer, self.oid);
@@ -394,11 +396,11 @@ impl PartLoader<'_> {
             let stored = Arc::clone(&self.stored);
             async move {
                 let work = move || {
-                    let mut own = RowSum::default();
+                    let mut own = PartSum::default();
                     let TupleBlock { bytes, rows } = &stored.read_block(block)?;
                     let kept = match changed {
                         Some(changed) => changed.filter(bytes, rows, &forms, &mut own)?,
-                        None => unchanged(bytes, rows, columns, &forms, &mut own)?,
+                        None => unchanged(bytes, rows, columns, &forms, &mut own.rows)?,
                     };
                     lock(&sum).merge(&own);
                     Ok::<_, Fault>(kept)
@@ -416,6 +418,7 @@ impl PartLoader<'_> {
     async fn changed(
         &self,
         parts: ChangedParts,
+        surplus: i64,
         covered: (u32, u32),
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
@@ -425,7 +428,7 @@ impl PartLoader<'_> {
             if number >= covered.1 {
                 return Ok(());
             }
-            let sum = Arc::new(Mutex::new(RowSum::default()));
+            let sum = Arc::new(Mutex::new(PartSum::default()));
             if number >= covered.0 {
                 let rows = stream::try_unfold((), |()| async {
                     let batch = self.batch(&parts, &sum).await?;
@@ -433,7 +436,7 @@ impl PartLoader<'_> {
                 });
                 let part = changed_part(self.oid, number);
                 let outcome = self.part(&part, rows.boxed(), &sum).await?;
-                let read = lock(&sum).bytes.0;
+                let read = lock(&sum).rows.bytes.0;
                 let done = loaded(outcome, read, &sum);
                 self.report_progress(progress, bound(1, number + 1), done)
                     .await?;
@@ -447,7 +450,10 @@ impl PartLoader<'_> {
         if postponed.contains(&self.oid) && !self.target.is_lenient {
             return Ok(());
         }
-        let none = Mutex::new(RowSum::default());
+        let none = Mutex::new(PartSum {
+            surplus,
+            ..PartSum::default()
+        });
         let part = last_part(self.oid);
         self.part(&part, stream::empty().boxed(), &none).await?;
         Ok(())
@@ -456,13 +462,13 @@ impl PartLoader<'_> {
     async fn batch(
         &self,
         parts: &Arc<Mutex<ChangedParts>>,
-        sum: &Arc<Mutex<RowSum>>,
+        sum: &Arc<Mutex<PartSum>>,
     ) -> Result<RowBlock, Fault> {
         let (parts, sum) = (Arc::clone(parts), Arc::clone(sum));
         let forms = Arc::clone(&self.forms);
         let work = move || {
-            let mut own = RowSum::default();
-            let batch = lock(&parts).next_rows(&forms, &mut own)?;
+            let mut own = PartSum::default();
+            let batch = lock(&parts).next_rows(&forms, &mut own.rows)?;
             lock(&sum).merge(&own);
             Ok(batch)
         };
@@ -470,11 +476,11 @@ impl PartLoader<'_> {
     }
 }
 
-fn loaded(outcome: Option<LoadOutcome>, read: u64, sum: &Mutex<RowSum>) -> PartTotals {
+fn loaded(outcome: Option<LoadOutcome>, read: u64, sum: &Mutex<PartSum>) -> PartTotals {
     match outcome {
         Some(LoadOutcome::Loaded { .. }) => PartTotals {
             read,
-            sum: *lock(sum),
+            sum: lock(sum).rows,
         },
         Some(LoadOutcome::AlreadyLoaded) | None => PartTotals::default(),
     }

@@ -31,7 +31,7 @@ use self::skipped_objects::SkippedObjects;
 use self::unknown_objects::UnknownObjects;
 use crate::layer::catalog::RelationEntry;
 use crate::layer::lineage::{Lineage, read_all};
-use crate::layer::scratch_dirs::ScratchDirs;
+use crate::log::scratch_dirs::ScratchDirs;
 use crate::restore::{Finding, StagedTable, TableRestore};
 use crate::server::layout::{Layout, Oid, WalPosition};
 

@@ -1,14 +1,14 @@
-//! Large objects. They are not in the change log, so every backup copies them in full under the
-//! final snapshot.
+//! Large objects. They are not in the change log, so backups read them under the final snapshot.
 
 use crate::schema::globals::Grant;
 use crate::server::layout::Oid;
 use crate::server::session::{Session, fault as session_fault};
-use crate::server::text_row::query_rows;
+use crate::server::text_row::{LONG_DEADLINE, ask_within, query_rows};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// The number of large object pages per server block.
@@ -112,6 +112,24 @@ pub async fn can_read_pages(session: &Session) -> Result<bool, Fault> {
     )
     .await?;
     Ok(rows.first().is_some_and(|row| row.flag(0)))
+}
+
+/// Returns the large objects from `first` to `last` that a transaction from `since` on may have
+/// created or written. Even a truncation writes a page. Requires [`can_read_pages`].
+pub(crate) async fn list_written(
+    session: &Session,
+    first: Oid,
+    last: Oid,
+    since: u32,
+) -> Result<BTreeSet<Oid>, Fault> {
+    let is_written =
+        format!("BETWEEN {first} AND {last} AND age(xmin) BETWEEN 0 AND age('{since}'::xid)");
+    let sql = format!(
+        "SELECT loid FROM pg_catalog.pg_largeobject WHERE loid {is_written} \
+         UNION SELECT oid FROM pg_catalog.pg_largeobject_metadata WHERE oid {is_written}"
+    );
+    let rows = ask_within(LONG_DEADLINE, session, "cannot compare large objects", &sql).await?;
+    rows.iter().map(|row| row.oid(0)).collect()
 }
 
 /// Streams the large objects from `first` to `last` inclusive, sorted by OID and offset, in the

@@ -10,9 +10,11 @@ mod relations;
 mod row_handling;
 mod sizes;
 mod types;
+mod value_types;
 
 pub use databases::{Database, databases, half_dropped};
 pub use partitions::partitions;
 pub(crate) use relations::read_measuring;
 pub use relations::{Access, RelationFacts, read, read_one};
 pub(crate) use sizes::sizes;
+pub(crate) use value_types::read_value_types;

@@ -151,7 +151,7 @@ pub enum WholeReason {
     NotOwner,
     /// The table does not use the built-in heap, so it has no page ranges.
     AccessMethod,
-    /// The member is backed up in snapshot mode, which publishes nothing.
+    /// The member is backed up in snapshot mode, which reads no changes.
     SnapshotMode,
 }
 
@@ -175,10 +175,9 @@ pub enum DefinitionReason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "how", content = "why", rename_all = "snake_case")]
 pub enum Handling {
-    /// Read in page ranges under different snapshots, and made exact by the change log. The
-    /// relation is published.
+    /// Read in page ranges under different snapshots, and made exact by the change log.
     Keyed,
-    /// Copied in full under the final snapshot. The relation is not published.
+    /// Copied in full under the final snapshot.
     Whole(WholeReason),
     /// Only the definition is backed up.
     Definition(DefinitionReason),
@@ -250,11 +249,25 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Whether the relation belongs in the publication, because its changes make its page ranges
-    /// exact.
+    /// Whether its changes make its page ranges exact. If the hold has a publication, it belongs there.
     #[must_use]
-    pub fn is_published(&self) -> bool {
+    pub fn is_tracked(&self) -> bool {
         self.handling == Handling::Keyed
+    }
+
+    /// Whether it has no usable key, but a log without a publication can still add rows to it.
+    pub(crate) fn is_multiset(&self) -> bool {
+        use WholeReason::{DeferrableKey, IdentityFull, IdentityIndex, IdentityNothing, NoKey};
+        matches!(
+            self.handling,
+            Handling::Whole(NoKey | DeferrableKey | IdentityFull | IdentityIndex | IdentityNothing)
+        ) && !self.columns.is_empty()
+            && !self.has_text_columns()
+    }
+
+    /// Whether it is a multiset from which the log can also remove rows.
+    pub(crate) fn logs_old_rows(&self) -> bool {
+        self.is_multiset() && self.handling == Handling::Whole(WholeReason::IdentityFull)
     }
 
     /// Returns the stored column with a number, and its index.

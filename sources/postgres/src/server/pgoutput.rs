@@ -4,6 +4,7 @@
 //! Changes from rolled-back savepoints are omitted.
 
 pub(crate) mod decode;
+pub(crate) mod encode;
 
 pub use decode::decode;
 
@@ -106,9 +107,25 @@ pub struct Relation {
     pub schema: Bytes,
     /// The relation's name, in the database's encoding.
     pub name: Bytes,
-    /// The replica identity: `d`efault, `n`othing, `f`ull or `i`ndex.
+    /// The replica identity: `d`efault, `n`othing, `f`ull or `i`ndex. Or one of Holdfast's own values,
+    /// such as [`Relation::NAMED`].
     pub identity: u8,
     pub columns: Vec<Column>,
+}
+
+impl Relation {
+    /// It describes lines of `test_decoding`, which has only names. They are in UTF-8, the OID just
+    /// numbers the description, and the columns have neither flags nor modifiers.
+    pub(crate) const NAMED: u8 = b'N';
+    /// Like [`Self::NAMED`], with only the columns of a deletion, or none for a truncation.
+    pub(crate) const NAMED_KEY: u8 = b'K';
+    /// Like [`Self::NAMED`], for changes whose values were not kept.
+    pub(crate) const NAMED_EMPTY: u8 = b'E';
+
+    /// Whether only its name says which table it is.
+    pub(crate) fn is_named(&self) -> bool {
+        self.identity.is_ascii_uppercase()
+    }
 }
 
 /// A column of a relation.

@@ -5,6 +5,7 @@ mod login;
 mod stream;
 mod wire;
 
+use crate::server::plugin::Plugin;
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
@@ -124,7 +125,7 @@ impl ReplicationSession {
         })
     }
 
-    /// Creates a logical slot for `pgoutput` and exports the snapshot of its consistent point.
+    /// Creates a logical slot and exports the snapshot of its consistent point.
     /// Waits for all transactions that are currently writing, in any database of the server.
     ///
     /// # Errors
@@ -133,14 +134,16 @@ impl ReplicationSession {
     pub async fn create_slot(
         &mut self,
         name: &str,
+        plugin: Plugin,
         temporary: bool,
         deadline: Duration,
     ) -> Result<CreatedSlot, Fault> {
         let kind = if temporary { "TEMPORARY " } else { "" };
         // Use the old syntax, which every version accepts.
         let sql = format!(
-            "CREATE_REPLICATION_SLOT {} {kind}LOGICAL pgoutput EXPORT_SNAPSHOT",
-            quote(name)
+            "CREATE_REPLICATION_SLOT {} {kind}LOGICAL {} EXPORT_SNAPSHOT",
+            quote(name),
+            plugin.name()
         );
         let row = self.command(deadline, &sql).await?;
         let field = |index: usize| row.get(index).and_then(Option::clone).unwrap_or_default();

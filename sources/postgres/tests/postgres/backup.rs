@@ -18,3 +18,4 @@ mod small_tables;
 mod standby;
 
 mod support;
+mod text_forms;

@@ -24,6 +24,7 @@ mod search_paths;
 mod settings;
 mod small_tables;
 mod tables;
+mod unpublished;
 mod wraparound;
 
 use holdfast_env::Env;

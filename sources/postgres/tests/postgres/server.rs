@@ -18,6 +18,7 @@ use holdfast_env::Env;
 use holdfast_postgres::schema::system_catalog::RelationFacts;
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::layout::Layout;
+use holdfast_postgres::server::plugin::Plugin;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres_testing::Server;
 use std::time::Duration;
@@ -54,7 +55,7 @@ async fn data(server: &Server, database: &str) -> Session {
 
 async fn all(server: &Server, database: &str) -> Vec<RelationFacts> {
     let session = control(server, database).await;
-    holdfast_postgres::schema::system_catalog::read(&session)
+    holdfast_postgres::schema::system_catalog::read(&session, Plugin::Pgoutput)
         .await
         .expect("the catalogs")
 }

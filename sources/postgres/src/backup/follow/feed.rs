@@ -4,9 +4,11 @@
 //! the slot's restart position each time, but needs no WAL sender and cannot be mistaken for a
 //! synchronous standby.
 
+use super::window_writer::{RoundSummary, WindowWriter};
+use crate::server::plugin::Plugin;
 use bytes::{Bytes, BytesMut};
 use holdfast_source::LogSink;
-use holdfast_types::{ErrorCode, Fault, Timestamp};
+use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -15,30 +17,24 @@ use super::last_changes::LastChanges;
 use crate::backup::PostgresMember;
 use crate::layer::catalog::DatabaseCatalog;
 use crate::log::changes::{
-    MessageFilter, SlotMessages, WindowRequest, begun_by, erase_time, frame, wait_until_free,
+    MessageFilter, SlotMessages, TextDecoder, WindowRequest, wait_until_free,
 };
 use crate::log::hold;
 use crate::log::hold::HoldNames;
 use crate::log::snapshot::log_end;
 use crate::server::layout::WalPosition;
-use crate::server::replication::{LogStream, ReplicationSession, StreamEvent, SystemIdentity};
+use crate::server::replication::{LogStream, ReplicationSession, SystemIdentity};
 use crate::server::session::{Purpose, Session};
+
+/// The bytes of WAL that one round covers at most, so that a follower that is far behind makes
+/// progress durable on its way.
+const STEP: u64 = 256 << 20;
 
 /// The WAL senders that followers leave free, for standbys and for the snapshots of backups.
 const SPARE_SENDERS: i64 = 3;
 
-/// The bytes of messages that are passed to the sink at once.
-const BATCH_BYTES: usize = 256 << 10;
-
-/// The silence after which the server is asked for its progress.
-const PING_AFTER: Duration = Duration::from_millis(100);
-
 /// The interval at which an idle stream tells the server that it is alive.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(400);
-/// The silence after which the connection counts as lost. The server does not reply while it
-/// decodes a transaction without published changes, which can take long.
-const SILENCE_LIMIT: Duration = Duration::from_secs(900);
-
 /// Whether `synchronous_standby_names` matches every replication connection. The application's
 /// commits would then wait for the follower, or count it as a standby.
 const MATCHES_ALL: &str =
@@ -80,33 +76,11 @@ enum Transport {
 pub(super) struct Feed {
     transport: Transport,
     names: HoldNames,
+    plugin: Plugin,
+    /// `None` for `pgoutput`.
+    pub(super) decoder: Option<TextDecoder>,
     filter: MessageFilter,
     pub(super) last_changes: LastChanges,
-}
-
-/// The transactions of a round.
-#[derive(Debug, Default)]
-pub(super) struct RoundSummary {
-    pub(super) transactions: u64,
-    /// The latest commit time.
-    pub(super) latest: Timestamp,
-    /// The transactions that have committed although they were still open at the window's end.
-    pub(super) open_committed: BTreeSet<u32>,
-}
-
-/// Passes the messages of a window to a sink.
-struct WindowWriter<'a> {
-    window: Range<WalPosition>,
-    open: &'a BTreeSet<u32>,
-    filter: &'a mut MessageFilter,
-    sink: &'a mut dyn LogSink,
-    batch: BytesMut,
-    is_in_transaction: bool,
-    /// The time of a transaction of the window that has just begun, and its place in the batch. The
-    /// next message shows whether that time is the server's own.
-    begun: Option<(Timestamp, usize)>,
-    summary: &'a mut RoundSummary,
-    last_changes: &'a mut LastChanges,
 }
 
 impl Feed {
@@ -124,7 +98,7 @@ impl Feed {
         // Connect one database at a time, so that each counts the WAL senders of the others.
         let _turn = member.connecting.lock().await;
         let (slot, name) = (names.slot.as_str(), base.facts.name.as_str());
-        let dsn = member.dsn.with_database(name);
+        let (dsn, plugin) = (member.dsn.with_database(name), base.plugin());
         let mut sender = ReplicationSession::connect(&member.env, &dsn).await?;
         let now = sender.identify().await?;
         let then = SystemIdentity {
@@ -153,7 +127,7 @@ impl Feed {
                 sender,
                 control.info(),
                 &names.slot,
-                &names.publication,
+                names.publication_for(plugin),
                 start,
             )
             .await?;
@@ -170,6 +144,9 @@ impl Feed {
         };
         Ok(Self {
             transport,
+            plugin,
+            decoder: (plugin == Plugin::TestDecoding)
+                .then(|| TextDecoder::new(slot, &member.scratch_dirs)),
             names,
             filter: MessageFilter::new(start),
             last_changes: LastChanges::default(),
@@ -178,7 +155,7 @@ impl Feed {
 
     /// Passes the transactions that commit in a window to `sink`, and adds them to `summary`. The
     /// window must be flushed, and start where the previous one ended. `open` lists the
-    /// transactions to look out for.
+    /// transactions to look out for. Returns how far it got, which is about one step at most.
     pub(crate) async fn read(
         &mut self,
         control: &Session,
@@ -186,10 +163,15 @@ impl Feed {
         open: &BTreeSet<u32>,
         sink: &mut dyn LogSink,
         summary: &mut RoundSummary,
-    ) -> Result<(), Fault> {
+    ) -> Result<WalPosition, Fault> {
         self.filter.restart(window.start);
+        let (end, is_text) = (
+            window.end.min(window.start.plus(STEP)),
+            self.decoder.is_some(),
+        );
         let mut writer = WindowWriter {
-            window,
+            window: window.start..end,
+            furthest: if is_text { window.end } else { end },
             open,
             filter: &mut self.filter,
             sink,
@@ -197,23 +179,41 @@ impl Feed {
             is_in_transaction: false,
             begun: None,
             summary,
-            last_changes: &mut self.last_changes,
+            last_changes: Some(&mut self.last_changes).filter(|_| !is_text),
         };
-        match &mut self.transport {
-            Transport::Stream { stream, ahead } => {
-                if matches_all(control).await? {
-                    let message = "synchronous_standby_names now matches every WAL sender";
-                    return Err(Fault::unavailable(message));
+        let decoder = self.decoder.as_mut();
+        let reading = async {
+            match &mut self.transport {
+                Transport::Stream { stream, ahead } => {
+                    if matches_all(control).await? {
+                        let message = "synchronous_standby_names now matches every WAL sender";
+                        return Err(Fault::unavailable(message));
+                    }
+                    stream.ping().await?;
+                    let decoding = decoder.map(|decoder| (decoder, control));
+                    *ahead = writer.take_stream(stream, ahead.take(), decoding).await?;
                 }
-                stream.ping().await?;
-                *ahead = writer.take_stream(stream, ahead.take()).await?;
+                Transport::Sql(_) if writer.window.is_empty() => {
+                    control.query(KEEP_ACTIVE, &[&self.names.slot]).await?;
+                }
+                Transport::Sql(session) => {
+                    let request =
+                        WindowRequest::of(&self.names, self.plugin, writer.window.clone());
+                    let opening = SlotMessages::open_checked(session, control, &request);
+                    // A new layer may have moved the slot. The next attempt starts at that layer.
+                    let moved =
+                        || Fault::unavailable("the replication slot has moved past the follower");
+                    let messages = opening.await?.ok_or_else(moved)?;
+                    writer
+                        .take_sql(messages.decoded_by(decoder, control))
+                        .await?;
+                }
             }
-            Transport::Sql(_) if writer.window.is_empty() => {
-                control.query(KEEP_ACTIVE, &[&self.names.slot]).await?;
-            }
-            Transport::Sql(session) => writer.take_sql(session, control, &self.names).await?,
-        }
-        writer.finish().await
+            writer.finish().await
+        };
+        reading
+            .await
+            .map_err(|fault| explain_large_row(self.plugin, fault))
     }
 
     /// Runs `work`, and meanwhile keeps the WAL sender from timing out. The follower leaves the
@@ -277,6 +277,19 @@ async fn enable_failover(
     }
 }
 
+/// Ends the chain if the slot can never deliver a row.
+fn explain_large_row(plugin: Plugin, fault: Fault) -> Fault {
+    if !plugin.cannot_print(&fault) {
+        return fault;
+    }
+    let message = format!(
+        "test_decoding cannot print a changed row: {}",
+        fault.message
+    );
+    Fault::new(ErrorCode::HistoryGone, message)
+        .hint("take a full backup with --publication: it starts a new chain")
+}
+
 fn several_servers() -> Fault {
     let message = "the member's address leads to more than one server";
     Fault::unavailable(message).hint("use an address of the primary alone")
@@ -301,135 +314,4 @@ async fn give_up(
         "the server's log ends at {flushed}, and the chain has it up to {collected}: the server was set back"
     );
     Fault::new(ErrorCode::HistoryGone, message).hint("take a full backup: it starts a new chain")
-}
-
-impl WindowWriter<'_> {
-    /// Reads the window from a WAL sender. Returns the first message after it, if that has arrived.
-    async fn take_stream(
-        &mut self,
-        stream: &mut LogStream,
-        mut ahead: Option<Bytes>,
-    ) -> Result<Option<Bytes>, Fault> {
-        let mut silence = Duration::ZERO;
-        loop {
-            let event = match ahead.take() {
-                Some(message) => StreamEvent::Message(message),
-                None => match tokio::time::timeout(PING_AFTER, stream.next()).await {
-                    Ok(event) => event?,
-                    Err(_) if silence >= SILENCE_LIMIT => {
-                        let message = format!("the server sent no changes for {SILENCE_LIMIT:?}");
-                        return Err(Fault::unavailable(message));
-                    }
-                    Err(_) => {
-                        // A second request would only queue behind the unanswered one.
-                        if silence.is_zero() {
-                            stream.ping().await?;
-                        }
-                        silence += PING_AFTER;
-                        continue;
-                    }
-                },
-            };
-            silence = Duration::ZERO;
-            match event {
-                StreamEvent::Progress(sent) | StreamEvent::Ping(sent) => {
-                    if matches!(event, StreamEvent::Ping(_)) {
-                        stream.keep_alive().await?;
-                    }
-                    if sent >= self.window.end && !self.is_in_transaction {
-                        return Ok(None);
-                    }
-                }
-                StreamEvent::Message(message) => {
-                    if !self.add(&message)? {
-                        return Ok(Some(message));
-                    }
-                    if self.is_batch_full() {
-                        self.flush().await?;
-                        // The server's own requests wait behind the changes.
-                        stream.ping().await?;
-                    }
-                }
-            }
-        }
-    }
-
-    /// Reads the window through SQL.
-    async fn take_sql(
-        &mut self,
-        session: &Session,
-        control: &Session,
-        names: &HoldNames,
-    ) -> Result<(), Fault> {
-        let request = WindowRequest {
-            slot: names.slot.clone(),
-            publications: vec![names.publication.clone()],
-            window: self.window.clone(),
-        };
-        let opening = SlotMessages::open_checked(session, control, &request);
-        let Some(mut messages) = opening.await? else {
-            // A new layer has moved the slot. The next attempt starts at that layer.
-            let message = "the replication slot has moved past the follower";
-            return Err(Fault::unavailable(message));
-        };
-        // Read to the end, so that the session can be used again.
-        let mut is_inside = true;
-        while let Some(message) = messages.next().await? {
-            is_inside = is_inside && self.add(&message)?;
-            if self.is_batch_full() {
-                self.flush().await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds a message. Returns `false` instead if it begins a transaction after the window.
-    fn add(&mut self, message: &Bytes) -> Result<bool, Fault> {
-        if let Some((time, place)) = self.begun.take() {
-            match message.first() {
-                Some(b'O') => erase_time(self.batch.get_mut(place..).unwrap_or_default()),
-                _ => self.summary.latest = self.summary.latest.max(time),
-            }
-        }
-        if let Some(begun) = begun_by(message)? {
-            if begun.commit >= self.window.end {
-                return Ok(false);
-            }
-            self.is_in_transaction = true;
-            if self.open.contains(&begun.xid) {
-                self.summary.open_committed.insert(begun.xid);
-            }
-            if begun.commit >= self.window.start {
-                self.summary.transactions += 1;
-                self.begun = begun.time.map(|time| (time, self.batch.len()));
-            }
-        }
-        self.last_changes.note(message, self.summary.latest);
-        if message.first() == Some(&b'C') {
-            self.is_in_transaction = false;
-        }
-        for passed in self.filter.pass(message.clone())?.into_iter().flatten() {
-            frame(&passed, &mut self.batch);
-        }
-        Ok(true)
-    }
-
-    fn is_batch_full(&self) -> bool {
-        self.batch.len() >= BATCH_BYTES && self.begun.is_none()
-    }
-
-    async fn flush(&mut self) -> Result<(), Fault> {
-        self.sink.write(self.batch.split().freeze()).await
-    }
-
-    async fn finish(mut self) -> Result<(), Fault> {
-        if self.is_in_transaction {
-            let message = "the change stream ends inside a transaction";
-            return Err(Fault::corrupted(message));
-        }
-        if !self.batch.is_empty() {
-            self.flush().await?;
-        }
-        Ok(())
-    }
 }

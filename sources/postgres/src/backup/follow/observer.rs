@@ -1,6 +1,7 @@
 //! Reads the description of a database in every round. It takes no lock that DDL waits for, except
 //! for a moment on each sequence, and never waits long for one.
 
+use crate::server::plugin::Plugin;
 use bytes::Bytes;
 use holdfast_types::{Fault, Globals as Scope, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +59,7 @@ pub(super) struct Observation {
 /// Describes one database again and again, and rereads only the parts that may have changed.
 pub(super) struct Observer {
     names: HoldNames,
+    plugin: Plugin,
     scope: Scope,
     description: Description,
     /// The stored form of the description.
@@ -84,6 +86,7 @@ impl Observer {
     pub(crate) fn new(base: &DatabaseCatalog, names: HoldNames, scope: Scope) -> Self {
         Self {
             names,
+            plugin: base.plugin(),
             scope,
             description: Description {
                 version: VERSION,
@@ -231,7 +234,7 @@ impl Observer {
         if digest == self.digest {
             return Ok(None);
         }
-        let (publication, slot) = (&self.names.publication, &self.names.slot);
+        let (publication, slot) = (self.names.publication_for(self.plugin), &self.names.slot);
         let mut stamps = stamps::read(session, publication, slot).await?;
         let mut relations = BTreeMap::new();
         for row in session.query(RELATIONS, &[]).await? {

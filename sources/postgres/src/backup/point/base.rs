@@ -13,8 +13,8 @@ use crate::layer::lineage::{LayerCatalog, broken};
 use crate::log::carry::{can_carry, read_added_values};
 use crate::log::changes::CarriedColumns;
 use crate::log::visibility::{Visibility, low_bits};
-use crate::schema::PG_CLASS;
 use crate::schema::definition_marks::{DefinitionState, ObjectKey};
+use crate::schema::{PG_CLASS, system_catalog};
 use crate::server::layout::{Layout, Oid};
 use crate::server::session::Session;
 
@@ -33,6 +33,8 @@ pub(super) struct PointBase {
     name: Option<Timestamp>,
     pub(super) layer: LayerCatalog,
     snapshot: Visibility,
+    /// The size up to which a table is cheap to scan, in bytes.
+    small_bytes: u64,
     /// The tables that the log did not cover at some point. It never does again.
     uncovered: BTreeSet<Oid>,
     /// The last stamps of the others. They have the types that the layer does not know.
@@ -63,6 +65,7 @@ impl PointBase {
             name: newest_name(layer_reader),
             snapshot: definitions.snapshot.parse()?,
             layer: LayerCatalog::new(0, base.catalog),
+            small_bytes: server.member.limits.small_relation,
             uncovered: BTreeSet::new(),
             stamps: BTreeMap::new(),
             unreadable: Vec::new(),
@@ -97,7 +100,7 @@ impl PointBase {
     ) -> Result<BTreeMap<Oid, Content>, Fault> {
         let catalog = &self.layer.catalog;
         let hold = catalog.hold.as_ref();
-        let is_published = hold.is_some_and(|hold| stamps.publication == Some(hold.publication));
+        let is_published = hold.is_some_and(|hold| stamps.publication == hold.publication);
         let altered = catalog
             .definitions
             .as_ref()
@@ -105,6 +108,8 @@ impl PointBase {
         let since = low_bits(self.snapshot.xmin).to_string();
         let new_keys = session.query(NEW_KEYS, &[&since]).await?;
         let new_keys = BTreeSet::from_iter(new_keys.iter().map(|row| Oid(row.get(0))));
+        let doubtful = self.find_doubtful(session, stamps).await?;
+        self.uncovered.extend(doubtful);
         let mut logged = BTreeMap::new();
         for layout in layouts.iter().filter(|layout| layout.handling.has_rows()) {
             let oid = layout.oid;
@@ -129,6 +134,35 @@ impl PointBase {
         }
         Ok(logged)
     }
+
+    /// Returns the small tables in which an update may have changed a key unnoticed. For the others, and
+    /// for truncated ones, a restore checks the [balance of rows](crate::layer::row_balance).
+    async fn find_doubtful(
+        &self,
+        session: &Session,
+        stamps: &DatabaseStamps,
+    ) -> Result<Vec<Oid>, Fault> {
+        let doubtful = stamps.relations.iter().filter(|(oid, now)| {
+            let then = self
+                .layer
+                .relation(**oid)
+                .filter(|_| !self.uncovered.contains(oid));
+            let is_same_file = |then: &RelationEntry| {
+                now.standing
+                    .named
+                    .is_some_and(|it| it.file == then.layout.file_node)
+            };
+            then.is_some_and(|then| {
+                is_same_file(then) && now.standing.may_hide_key_updates(&then.standing)
+            })
+        });
+        let sizes =
+            system_catalog::sizes(session, &Vec::from_iter(doubtful.map(|(oid, _)| *oid))).await?;
+        let small = sizes
+            .into_iter()
+            .filter(|(_, (_, bytes))| *bytes <= self.small_bytes);
+        Ok(small.map(|(oid, _)| oid).collect())
+    }
 }
 
 /// Returns how the log continues a table of the layer, whose oldest running transaction was `since`.
@@ -138,11 +172,12 @@ async fn continue_table(
     (layout, stamp): (&Layout, &RelationStamp),
     since: &str,
 ) -> Result<Option<Content>, Fault> {
-    if then.layout.is_published()
-        && layout.is_published()
+    if !stamp.continues(&then.standing, layout) {
+        return Ok(None);
+    }
+    if then.is_followed()
+        && then.layout.handling == layout.handling
         && then.layout.same_form(layout)
-        && then.standing.membership.is_some()
-        && stamp.membership == then.standing.membership
         && stamp.has_form_of(&then.standing)
     {
         return Ok(Some(Content::Continued));

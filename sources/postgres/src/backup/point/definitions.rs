@@ -79,13 +79,10 @@ impl Definitions {
     ) -> Result<Self, Fault> {
         let then = &base.layer.catalog;
         let name = then.facts.name.clone();
-        let mut relations = system_catalog::read_measuring(session, |_| false).await?;
+        let mut relations =
+            system_catalog::read_measuring(session, then.plugin(), |_| false).await?;
         let omitted = Box::pin(find_omitted(session, request, base, &relations)).await?;
-        let by_number = then
-            .relations
-            .iter()
-            .filter(|entry| !entry.is_only_a_partition);
-        let by_number = by_number.map(|entry| entry.layout.oid).collect();
+        let by_number = then.covered_by_number();
         let covered = covered_relations(&request.target, &name, &by_number, &relations);
         relations
             .retain(|facts| covered.contains(&facts.layout.oid) && !omitted.has(facts.layout.oid));
@@ -95,7 +92,12 @@ impl Definitions {
             .hold
             .as_ref()
             .ok_or_else(|| broken("a layer has no hold"))?;
-        let mut stamps = stamps::read(session, &hold.names.publication, &hold.names.slot).await?;
+        let mut stamps = stamps::read(
+            session,
+            hold.names.publication_for(then.plugin()),
+            &hold.names.slot,
+        )
+        .await?;
         let marks = DefinitionState {
             taken_at: Timestamp::default(),
             snapshot: String::new(),
@@ -216,6 +218,7 @@ fn entry_of(layout: &Layout, logged: &BTreeMap<Oid, Content>) -> RelationEntry {
         rows: None,
         sum: None,
         changes: None,
+        net_rows: None,
         is_only_a_partition: false,
     }
 }

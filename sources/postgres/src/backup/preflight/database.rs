@@ -1,11 +1,12 @@
 //! Checks a database: access, the privilege to publish, large objects and relations.
 
+use crate::server::plugin::Plugin;
 use holdfast_env::Env;
 use holdfast_types::{Fault, TableName, Target, TargetIndex};
 use std::collections::BTreeSet;
 
 use super::report::{DatabaseReport, Finding, Severity, about_database};
-use super::{Request, relation};
+use super::{Request, plugin, relation};
 use crate::log::hold::{PREFIX, try_publishing};
 use crate::schema::sequences;
 use crate::schema::system_catalog;
@@ -25,6 +26,7 @@ pub(super) async fn check_database(
 ) -> Result<DatabaseReport, Fault> {
     let mut report = DatabaseReport {
         name: database.name.clone(),
+        plugin: Plugin::TestDecoding,
         findings: Vec::new(),
         relations: Vec::new(),
     };
@@ -44,16 +46,6 @@ pub(super) async fn check_database(
                 .with_remedy(format!("GRANT CONNECT ON DATABASE {name} TO {role};")),
         );
         return Ok(report);
-    }
-    if !database.may_create {
-        report.findings.push(
-            Finding::new(
-                Severity::NoLog,
-                about.clone(),
-                "the role may not create a publication in it",
-            )
-            .with_remedy(format!("GRANT CREATE ON DATABASE {name} TO {role};")),
-        );
     }
     if database.encoding == "SQL_ASCII" {
         report.findings.push(Finding::new(
@@ -92,6 +84,25 @@ async fn inside(
     report: &mut DatabaseReport,
 ) -> Result<Session, Fault> {
     let session = Session::connect(env, dsn, Purpose::Control).await?;
+    match request.continued.get(&database.oid) {
+        Some(plugin) => report.plugin = *plugin,
+        None => {
+            let choosing =
+                plugin::choose(&session, request.publication.as_ref(), database.may_create);
+            let (plugin, finding) = choosing.await?;
+            report.plugin = plugin;
+            report.findings.extend(finding);
+        }
+    }
+    let is_published = report.plugin == Plugin::Pgoutput;
+    if is_published && !database.may_create {
+        let (name, role) = (quote(&database.name), quote(&dsn.user));
+        let what = "the role may not create a publication in it";
+        let finding = Finding::new(Severity::NoLog, about_database(&database.name), what);
+        report
+            .findings
+            .push(finding.with_remedy(format!("GRANT CREATE ON DATABASE {name} TO {role};")));
+    }
     session
         .execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
         .await?;
@@ -109,8 +120,7 @@ async fn inside(
             Severity::Note,
             "large objects",
             format!(
-                "{objects} are copied whole by every backup: logical decoding does not report \
-                 their changes"
+                "{objects} are read under one snapshot by every backup: logical decoding does not report their changes"
             ),
         ));
     }
@@ -130,16 +140,16 @@ async fn inside(
     report.findings.extend(publications(&session).await?);
     let locks = locks(&session, &report.name, request.has_exclusions).await?;
     report.findings.extend(locks);
-    let is_new = !request.continued.contains(&database.oid);
-    let is_copied = |layout: &Layout| is_new || !layout.is_published();
-    for facts in system_catalog::read_measuring(&session, is_copied).await? {
+    let is_new = !request.continued.contains_key(&database.oid);
+    let is_copied = |layout: &Layout| is_new || !layout.is_tracked();
+    for facts in system_catalog::read_measuring(&session, report.plugin, is_copied).await? {
         report
             .relations
-            .push(relation::check_relation(&session, facts));
+            .push(relation::check_relation(&session, report.plugin, facts));
     }
     sequences(&session, &request.target, report).await?;
     session.execute("COMMIT").await?;
-    if is_new && database.may_create && !session.info().in_recovery {
+    if is_new && is_published && database.may_create && !session.info().in_recovery {
         report
             .findings
             .extend(event_triggers(&session, &database.name).await?);
@@ -157,7 +167,7 @@ async fn event_triggers(session: &Session, database: &str) -> Result<Option<Find
     }))
 }
 
-/// Reports Holdfast publications that no slot reads.
+/// Reports Holdfast's publications, and those that no slot reads.
 async fn publications(session: &Session) -> Result<Vec<Finding>, Fault> {
     if session.info().in_recovery {
         // The slots are on the primary.
@@ -165,16 +175,18 @@ async fn publications(session: &Session) -> Result<Vec<Finding>, Fault> {
     }
     let rows = session
         .query(
-            "SELECT p.pubname::text FROM pg_catalog.pg_publication p
-             JOIN pg_catalog.pg_database d ON d.datname = pg_catalog.current_database()
-             WHERE pg_catalog.starts_with(p.pubname::text, $1)
-               AND NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots s WHERE s.slot_name::text = p.pubname || '_' || d.oid)
-             ORDER BY 1",
-            &[&PREFIX],
+            "SELECT p.pubname::text,
+                    EXISTS (SELECT FROM pg_catalog.pg_replication_slots s WHERE s.slot_name::text = p.pubname || '_' || d.oid)
+             FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_database d ON d.datname = pg_catalog.current_database()
+             WHERE pg_catalog.starts_with(p.pubname::text, $1) ORDER BY 1",&[&PREFIX],
         )
         .await?;
     let findings = rows.iter().map(|row| {
         let name: String = row.get(0);
+        if row.get(1) {
+            let what = format!("a chain reads it: {}", plugin::RISK);
+            return Finding::new(Severity::Note, format!("publication {name}"), what);
+        }
         let what = "it is orphaned: the replication slot that used it is gone";
         Finding::new(Severity::Note, format!("publication {name}"), what)
             .with_remedy(format!("DROP PUBLICATION {};", quote(&name)))

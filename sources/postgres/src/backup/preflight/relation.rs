@@ -4,6 +4,7 @@ use super::report::{Finding, RelationReport, Severity};
 use crate::schema::system_catalog::RelationFacts;
 use crate::server::identifier::{qualified, quote};
 use crate::server::layout::{DefinitionReason, Handling, WholeReason};
+use crate::server::plugin::Plugin;
 use crate::server::session::Session;
 
 /// The size in bytes from which a full copy causes a warning. Copying holds the final snapshot for
@@ -13,7 +14,11 @@ const LARGE_BYTES: u64 = 1 << 30;
 /// The size of a heap whose scan takes about the default budget of complete points, in bytes.
 const SCANNED_BYTES: u64 = 128 << 20;
 
-pub(super) fn check_relation(session: &Session, facts: RelationFacts) -> RelationReport {
+pub(super) fn check_relation(
+    session: &Session,
+    plugin: Plugin,
+    facts: RelationFacts,
+) -> RelationReport {
     let mut findings = Vec::new();
     let role = &session.info().user;
     findings.extend(rights(&facts, role));
@@ -31,7 +36,7 @@ pub(super) fn check_relation(session: &Session, facts: RelationFacts) -> Relatio
         ));
     }
     if let Handling::Whole(reason) = facts.layout.handling {
-        findings.push(whole(&facts, reason, &session.info().user));
+        findings.push(whole(&facts, reason, plugin, role));
     }
     if facts.has_children {
         findings.push(note(
@@ -143,7 +148,7 @@ fn columns(facts: &RelationFacts, findings: &mut Vec<Finding>) {
     }
 }
 
-fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
+fn whole(facts: &RelationFacts, reason: WholeReason, plugin: Plugin, role: &str) -> Finding {
     let price = match facts.total_bytes {
         LARGE_BYTES.. => Severity::Warning,
         _ => Severity::Note,
@@ -153,10 +158,18 @@ fn whole(facts: &RelationFacts, reason: WholeReason, role: &str) -> Finding {
         SCANNED_BYTES.. => "; checking it makes complete points rarer",
         _ => "",
     };
-    let message = format!(
-        "{why}: every backup copies it whole ({} MiB), and history does not include its changes{rarer}",
-        facts.total_bytes >> 20
-    );
+    let (layout, size) = (&facts.layout, facts.total_bytes >> 20);
+    let message = if plugin == Plugin::Pgoutput || !layout.is_multiset() {
+        format!(
+            "{why}: every backup copies it whole ({size} MiB), and history does not include its changes{rarer}"
+        )
+    } else if layout.logs_old_rows() {
+        format!("{why}: a full backup copies it whole ({size} MiB), under one snapshot")
+    } else {
+        format!(
+            "{why}: every backup copies it whole ({size} MiB), unless rows were only inserted{rarer}"
+        )
+    };
     Finding {
         remedy,
         ..Finding::new(price, facts.layout.display_name(), message)

@@ -1,5 +1,6 @@
 //! The report of a preflight check.
 
+use crate::server::plugin::Plugin;
 use holdfast_types::Target;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -115,6 +116,8 @@ pub struct RelationReport {
 pub struct DatabaseReport {
     /// The database's name.
     pub name: String,
+    /// The plugin through which its log is read.
+    pub plugin: Plugin,
     /// The findings about the database itself.
     pub findings: Vec<Finding>,
     /// The reports for the database's relations.
@@ -172,6 +175,12 @@ impl Report {
     pub(crate) fn obstacle(&self, database: &str) -> Option<&Finding> {
         let mut reports = self.databases.iter();
         reports.find(|report| report.name == database)?.obstacle()
+    }
+
+    /// Returns the plugin through which a database's log is read.
+    pub(crate) fn plugin(&self, database: &str) -> Plugin {
+        let own = self.databases.iter().find(|report| report.name == database);
+        own.map_or(Plugin::TestDecoding, |report| report.plugin)
     }
 
     /// All findings, the server's first.

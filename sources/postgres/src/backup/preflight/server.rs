@@ -59,7 +59,7 @@ pub(super) async fn check_server(
             Finding::new(
                 Severity::NoLog,
                 "server",
-                "it is a standby, where publications cannot be created",
+                "it is a standby, and chains are kept only on a primary",
             )
             .with_remedy("register the primary for incrementals and history"),
         );
@@ -285,8 +285,7 @@ async fn slot_hazards(session: &Session) -> Result<Vec<Finding>, Fault> {
     let mut findings = Vec::new();
     if has_patroni {
         let what = "it drops the replication slots that it does not know, which ends a chain";
-        let remedy =
-            "patronictl edit-config: add `ignore_slots: [{type: logical, plugin: pgoutput}]`";
+        let remedy = "patronictl edit-config: add `ignore_slots: [{type: logical}]`";
         findings.push(Finding::new(Severity::Note, "Patroni", what).with_remedy(remedy));
     }
     if session.info().in_recovery {

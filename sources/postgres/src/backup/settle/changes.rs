@@ -1,5 +1,6 @@
 //! Reads, folds and writes the changes of a window.
 
+use super::names::ChangedNames;
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_env::Env;
 use holdfast_source::{LayerWriter, Steps};
@@ -15,13 +16,13 @@ use crate::backup::plan::LogPlan;
 use crate::backup::settle::fixup::{SnapshotRelation, fix_up, replaced};
 use crate::layer::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog};
 use crate::layer::entry_writer::{EntryForm, EntryWriter};
-use crate::layer::scratch_dirs::ScratchDir;
 use crate::log::carry::{AddedValue, can_carry, read_added_values};
 use crate::log::changes::{
-    CHUNK, ChangeStream, Event, Transaction, UnplannedRelation, WindowRequest, wait_until_flushed,
+    ChangePosition, ChangeStream, Event, RowTally, Transaction, UnplannedRelation,
 };
 use crate::log::fold::{Fold, History, KeepVersions, NetChanges, Sorter};
-use crate::log::hold::HoldNames;
+use crate::log::scratch_dirs::ScratchDir;
+
 use crate::log::snapshot::{HeldSnapshot, import};
 use crate::schema::system_catalog;
 use crate::server::layout::{Layout, Oid, WalPosition};
@@ -30,10 +31,6 @@ use crate::server::session::Session;
 /// The maximum number of events in one batch for the fold. `BATCH_BYTES` limits their size.
 const BATCH_EVENTS: usize = 8192;
 const BATCH_BYTES: usize = 1 << 20;
-
-/// The maximum number of reads per window. Each decodes from the slot's restart position, and the
-/// server keeps its result in temporary files.
-const MAX_WINDOW_READS: u64 = 8;
 
 /// The number of commit times per object.
 const TIMES_PER_OBJECT: usize = 1 << 19;
@@ -45,7 +42,9 @@ pub(super) struct ChangeCollector {
     upto: WalPosition,
     steps: Steps,
     times: Option<Times>,
-    unplanned: BTreeMap<Oid, UnplannedRelation>,
+    /// By their OIDs and names.
+    unplanned: BTreeMap<(Oid, String, String), UnplannedRelation>,
+    tallies: BTreeMap<Oid, RowTally>,
     /// The reshaped relations whose changed keys are not all known.
     keyless: BTreeSet<Oid>,
     /// The latest commit time.
@@ -71,11 +70,18 @@ struct Times {
 pub(super) struct WindowHistory {
     pub(super) history: Option<History>,
     times: Vec<CommitTimes>,
-    unplanned: BTreeMap<Oid, UnplannedRelation>,
+    pub(super) unplanned: Vec<UnplannedRelation>,
+    pub(super) tallies: BTreeMap<Oid, RowTally>,
     /// The reshaped relations whose changed keys are not all known.
     keyless: BTreeSet<Oid>,
     /// The latest commit time.
     pub(super) latest: Timestamp,
+}
+
+impl WindowHistory {
+    pub(super) fn tally(&self, relation: Oid) -> RowTally {
+        self.tallies.get(&relation).copied().unwrap_or_default()
+    }
 }
 
 /// The changes of a window, with all rows complete.
@@ -116,38 +122,24 @@ impl ChangeCollector {
             steps,
             times: history.then(Times::default),
             unplanned: BTreeMap::new(),
+            tallies: BTreeMap::new(),
             keyless: BTreeSet::new(),
             latest: Timestamp::default(),
         })
     }
 
-    /// Collects the changes up to `upto`.
-    pub(super) async fn take_to(
+    /// Moves on to `upto`. The `lost` relations are copied in full.
+    pub(super) async fn skip_to(
         &mut self,
         env: &Env,
-        session: &Session,
-        names: &HoldNames,
-        layouts: &[Arc<Layout>],
         upto: WalPosition,
-        layer_writer: &mut dyn LayerWriter,
+        lost: impl Iterator<Item = Oid> + Clone,
     ) -> Result<(), Fault> {
-        wait_until_flushed(session, upto).await?;
-        let bytes = upto.since(self.upto);
-        self.steps.begin("reading the WAL", 0, bytes);
-        let step = CHUNK.max(upto.since(self.upto) / MAX_WINDOW_READS);
-        while self.upto < upto {
-            let window = self.upto..self.upto.plus(step).min(upto);
-            let request = WindowRequest {
-                slot: names.slot.clone(),
-                publications: vec![names.publication.clone()],
-                window: window.clone(),
-            };
-            let layouts = layouts.iter().map(Arc::clone);
-            let mut stream = ChangeStream::open(session, &request, layouts).await?;
-            self.take_window(env, &mut stream, window, layer_writer)
-                .await?;
-        }
-        Ok(())
+        let position = ChangePosition::start_of(self.upto);
+        self.upto = upto;
+        self.keyless.extend(lost.clone());
+        let events = lost.map(|relation| Event::Reshaped { relation, position });
+        self.push(env, events.collect()).await
     }
 
     /// Returns the exclusive end of the changes collected so far.
@@ -159,15 +151,22 @@ impl ChangeCollector {
     pub(super) async fn take_window(
         &mut self,
         env: &Env,
-        stream: &mut ChangeStream,
+        stream: &mut ChangeStream<'_>,
         window: Range<WalPosition>,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         stream.keep_keys();
         self.take(env, stream, &window, layer_writer).await?;
         self.keyless.extend(stream.keyless());
+        for (relation, tally) in stream.tallies() {
+            self.tallies.entry(*relation).or_default().add(*tally);
+        }
         for relation in stream.unplanned() {
-            let seen = self.unplanned.entry(relation.oid);
+            let seen = self.unplanned.entry((
+                relation.oid,
+                relation.schema.clone(),
+                relation.name.clone(),
+            ));
             seen.or_insert_with(|| relation.clone()).last = relation.last;
         }
         self.upto = window.end;
@@ -178,7 +177,7 @@ impl ChangeCollector {
     async fn take(
         &mut self,
         env: &Env,
-        stream: &mut ChangeStream,
+        stream: &mut ChangeStream<'_>,
         window: &Range<WalPosition>,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
@@ -253,7 +252,8 @@ pub(super) async fn end(
     let rest = WindowHistory {
         history,
         times,
-        unplanned: gathered.unplanned,
+        unplanned: gathered.unplanned.into_values().collect(),
+        tallies: gathered.tallies,
         keyless: gathered.keyless,
         latest,
     };
@@ -301,7 +301,7 @@ impl SettleContext<'_> {
     pub(super) async fn resolve(
         &self,
         log: &LogPlan,
-        (folded, rest): (NetChanges, WindowHistory),
+        (folded, mut rest): (NetChanges, WindowHistory),
         view: &DatabaseSnapshot,
         held: &HeldSnapshot,
     ) -> Result<WindowChanges, Fault> {
@@ -323,7 +323,7 @@ impl SettleContext<'_> {
                 Some((layout.oid, in_snapshot))
             })
             .collect();
-        let is_published = view.stamps.publication == Some(log.publication);
+        let is_published = view.stamps.publication == log.publication;
         let standing = |oid: &Oid| view.stamps.relations.get(oid).map(|seen| &seen.standing);
         // A read may have seen temporary columns that differ from the plan.
         let changed: BTreeSet<Oid> = self
@@ -343,10 +343,14 @@ impl SettleContext<'_> {
                 .filter(|(oid, planned)| {
                     !is_published
                         || standing(oid)
-                            .is_none_or(|now| now.membership != planned.standing.membership)
+                            .is_none_or(|now| !now.continues(&planned.standing, &planned.layout))
                 })
                 .map(|(oid, _)| *oid),
         );
+        view.identify(&mut rest.unplanned);
+        replaced.extend(self.find_doubtful(log, &rest, view).await?);
+        let (folded, outweighed) = self.find_outweighed(folded, &rest).await?;
+        replaced.extend(outweighed);
         let now: BTreeMap<Oid, Arc<Layout>> = in_snapshot
             .into_iter()
             .map(|(oid, in_snapshot)| (oid, in_snapshot.layout))
@@ -359,7 +363,7 @@ impl SettleContext<'_> {
             let mut altered = replaced.clone();
             altered
                 .retain(|oid| !rest.keyless.contains(oid) && !folded.truncated().contains_key(oid));
-            carried = self.find_carried(&session, view, &altered).await?;
+            carried = self.find_carried(&session, view, &rest, &altered).await?;
             replaced.retain(|oid| !carried.contains_key(oid));
         }
         let scratch = self.scratch.clone();
@@ -400,13 +404,43 @@ impl SettleContext<'_> {
         })
     }
 
+    /// Finds the tables without a key that are smaller than their changes, which never cancel out in a
+    /// layer. A history needs those changes anyway.
+    async fn find_outweighed(
+        &self,
+        folded: NetChanges,
+        rest: &WindowHistory,
+    ) -> Result<(NetChanges, Vec<Oid>), Fault> {
+        let logs_old_rows = |oid: &Oid| {
+            self.window
+                .planned
+                .get(oid)
+                .is_some_and(|it| it.layout.logs_old_rows())
+        };
+        let tables = Vec::from_iter(rest.tallies.keys().copied().filter(logs_old_rows));
+        if tables.is_empty() || rest.history.is_some() {
+            return Ok((folded, Vec::new()));
+        }
+        let sizes = system_catalog::sizes(&self.session, &tables).await?;
+        let comparing = move || {
+            let changes = folded.relations()?;
+            let smaller = sizes
+                .iter()
+                .filter(|(oid, (_, bytes))| changes.get(oid).is_some_and(|it| it.bytes > *bytes));
+            Ok((folded, smaller.map(|(oid, _)| *oid).collect()))
+        };
+        self.member.env.blocking(comparing).await
+    }
+
     /// Returns those of the `altered` relations that need no new copy. A small one still gets one.
     async fn find_carried(
         &self,
         session: &Session,
         view: &DatabaseSnapshot,
+        rest: &WindowHistory,
         altered: &BTreeSet<Oid>,
     ) -> Result<BTreeMap<Oid, Vec<AddedValue>>, Fault> {
+        let names = ChangedNames::of(&self.window, view, rest);
         let layouts = view
             .relations
             .iter()
@@ -414,7 +448,8 @@ impl SettleContext<'_> {
         let pairs = layouts.filter_map(|now| {
             let then = self.window.planned.get(&now.oid)?;
             let stamp = &view.stamps.relations.get(&now.oid)?.standing;
-            (stamp.can_carry_from(&then.standing) && can_carry(&then.layout, now))
+            let has_keys = stamp.is_in_log_since(&then.standing) || names.has_keys_of(then, stamp);
+            (has_keys && stamp.can_carry_from(&then.standing) && can_carry(&then.layout, now))
                 .then_some((&then.layout, now))
         });
         let pairs: Vec<_> = pairs.collect();
@@ -467,7 +502,7 @@ pub(super) async fn write(
             }
         }
         catalog.truncations = truncations.into_keys().collect();
-        catalog.unplanned = rest.unplanned.into_values().collect();
+        catalog.unplanned = rest.unplanned;
         let versions = EntryWriter::new(
             history.versions(),
             EntryForm::Version,

@@ -90,7 +90,7 @@ impl SettleContext<'_> {
     /// Ends the chain if an error shows that the log passes a time without the publication. The
     /// server can never decode that part, even if the publication is created again.
     pub(super) fn check_publication(&self, fault: &Fault) -> Result<(), Fault> {
-        let (publication, _) = self.hold_names();
+        let publication = self.hold_names().0.unwrap_or_default();
         let is_undefined = sql_state(fault) == Some(SqlState::UNDEFINED_OBJECT.code());
         if publication.is_empty() || !is_undefined || !fault.message.contains(publication) {
             return Ok(());

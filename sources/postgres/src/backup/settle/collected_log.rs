@@ -4,6 +4,7 @@
 //! running follower is asked to store the rest. Without one, the rest is read from the slot. A
 //! follower may start at any moment and advance the slot, so each such read is checked afterwards.
 
+use super::slot_log::next_read;
 use holdfast_source::{LayerWriter, LogReader};
 use holdfast_types::{ErrorCode, Fault, Timestamp};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use super::changes::ChangeCollector;
 use crate::backup::follow::waiting_backup::ask_for_segments;
 use crate::backup::plan::LogPlan;
 use crate::layer::catalog::relation_id;
-use crate::log::changes::{CHUNK, ChangeStream, SlotMessages, WindowRequest, wait_until_flushed};
+use crate::log::changes::{ChangeStream, SlotMessages, WindowRequest, wait_until_flushed};
 use crate::log::hold;
 use crate::server::layout::{Layout, Oid, WalPosition};
 
@@ -63,12 +64,15 @@ impl SettleContext<'_> {
             let slot = hold::state(&self.session, &log.names.slot).await?;
             let segments = collected.segments(database, timeline, start.0).await?;
             let end = segments.last().map_or(start, |last| WalPosition(last.end));
-            let mut window = start..end.min(limit);
-            let layouts = layouts.to_vec();
+            let window = start..end.min(limit);
             if !window.is_empty() {
                 let changes = collected.changes(database, segments);
-                let mut stream =
-                    ChangeStream::of_segments(changes, window.clone(), Timestamp::MAX, layouts);
+                let mut stream = ChangeStream::of_segments(
+                    changes,
+                    window.clone(),
+                    Timestamp::MAX,
+                    layouts.to_vec(),
+                );
                 let taking = gathered.take_window(env, &mut stream, window, layer_writer);
                 taking.await.map_err(|fault| self.unusable_log(fault))?;
                 waited = Duration::ZERO;
@@ -80,17 +84,13 @@ impl SettleContext<'_> {
                 return Err(self.unusable_log(Fault::not_found(message)));
             };
             if slot.active_pid.is_none() {
-                window.end = start.plus(CHUNK.max(bytes / 8)).min(upto);
-                let request = WindowRequest {
-                    slot: log.names.slot.clone(),
-                    publications: vec![log.names.publication.clone()],
-                    window: window.clone(),
-                };
+                let request =
+                    WindowRequest::of(&log.names, log.plugin(), next_read(start, upto, bytes));
                 let session = self.member.data(&self.plan.name).await?;
                 match SlotMessages::open_checked(&session, &self.session, &request).await {
                     Ok(Some(messages)) => {
-                        let mut stream = ChangeStream::of_slot(messages, window.clone(), layouts);
-                        (gathered.take_window(env, &mut stream, window, layer_writer)).await?;
+                        self.take_messages(messages, request, layouts, gathered, layer_writer)
+                            .await?;
                         self.member.idle.give_back(session);
                         continue;
                     }

@@ -1,5 +1,6 @@
 //! Reads everything except rows from a database's final snapshot.
 
+use crate::log::changes::UnplannedRelation;
 use bytes::Bytes;
 use futures::try_join;
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, TargetIndex, Timestamp};
@@ -33,6 +34,8 @@ use crate::server::session::{LockBackoff, Purpose, Session};
 pub(super) struct DatabaseSnapshot {
     /// The covered relations.
     pub(super) relations: Vec<Arc<Layout>>,
+    /// The OIDs of all relations, by their schemas and names.
+    oids: BTreeMap<(String, String), Oid>,
     /// Each relation's heap size and total size, in bytes. They are estimates, because relations
     /// may grow. A relation that the window tracks must be [measured](Self::measure) before it is
     /// copied.
@@ -76,8 +79,14 @@ impl DatabaseSnapshot {
                 None => Ok((schema, DatabaseStamps::default())),
             }
         };
-        let relations = system_catalog::read_measuring(&session, |it| !settling.window.tracks(it));
+        let relations = system_catalog::read_measuring(&session, settling.plugin(), |it| {
+            !settling.window.tracks(it)
+        });
         let (relations, (schema, stamps)) = try_join!(relations, others)?;
+        let all = relations.iter().map(|facts| &facts.layout);
+        let oids = all
+            .map(|it| ((it.schema.clone(), it.name.clone()), it.oid))
+            .collect();
         let mut sizes = BTreeMap::new();
         let covered = settling.covered(&relations);
         let detached = relations.iter().map(|facts| &facts.layout);
@@ -128,6 +137,7 @@ impl DatabaseSnapshot {
             // transaction.
             sequences: sequences.await?,
             relations,
+            oids,
             sizes,
             page_bytes: session.info().page_bytes,
             server_version: session.info().version,
@@ -155,6 +165,14 @@ pub(super) async fn read_stamps(
 }
 
 impl DatabaseSnapshot {
+    /// Gives the relations that the log only names the OIDs that their names have now.
+    pub(super) fn identify(&self, unplanned: &mut [UnplannedRelation]) {
+        for relation in unplanned.iter_mut().filter(|it| it.oid == Oid(0)) {
+            let name = (relation.schema.clone(), relation.name.clone());
+            relation.oid = self.oids.get(&name).copied().unwrap_or_default();
+        }
+    }
+
     /// Updates the sizes of relations.
     pub(super) async fn measure(
         &mut self,

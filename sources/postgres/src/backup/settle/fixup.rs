@@ -39,7 +39,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// the columns' catalog rows, and `is_altered` reports that these differ from the planned ones.
 /// `SET UNLOGGED` hides changes from the log and leaves those rows alone. But the server rejects it
 /// for a published table, and a table that was not published throughout is copied in full anyway.
-/// `CLUSTER` writes the same rows.
+/// Without a publication, the stamps show it. `CLUSTER` writes the same rows.
 #[must_use]
 pub fn must_be_read_whole(
     planned: &Layout,
@@ -132,7 +132,11 @@ pub async fn fix_up(
         let layout = layouts
             .get(&relation)
             .ok_or_else(|| Fault::internal(format!("relation {relation} was not planned")))?;
-        let keys: Vec<_> = batch.into_iter().map(|entry| entry.version.key).collect();
+        let keys = Vec::from_iter(
+            batch
+                .into_iter()
+                .map(|entry| (entry.version.key, entry.op != Op::Delete)),
+        );
         let is_new = read.insert(relation);
         if is_new {
             // An error in one relation must not abort the transaction. The rollback releases the
@@ -210,22 +214,28 @@ impl KeyQuery {
     }
 }
 
-/// Rereads the rows with these keys. All of them must exist.
+/// Rereads the rows with these keys. Each says whether its row must exist or be gone. If that is
+/// wrong, the changes may be those of another table with the same name.
 async fn reread(
     env: &Env,
     session: &Session,
     layout: &Layout,
     prepared: &KeyQuery,
-    keys: Vec<Key>,
+    keys: Vec<(Key, bool)>,
     fixes: &mut Option<Sorter>,
     f: WalPosition,
 ) -> Result<(), Fault> {
-    let parts: Vec<_> = keys.iter().flat_map(Key::parts).map(BinaryValue).collect();
+    let parts: Vec<_> = keys
+        .iter()
+        .flat_map(|(key, _)| key.parts())
+        .map(BinaryValue)
+        .collect();
     let query = session.client().query_raw(&prepared.statement, parts);
     let rows = session.within(STATEMENT_DEADLINE, query).await?;
     let rows = rows.map_err(|error| fault(&error));
     pin_mut!(rows);
-    let mut pending_keys: BTreeSet<_> = keys.iter().collect();
+    let mut pending_keys: BTreeMap<_, _> =
+        keys.iter().map(|(key, exists)| (key, *exists)).collect();
     let (mut batch, mut bytes) = (Vec::new(), 0);
     loop {
         let row = rows.next().await.transpose()?;
@@ -234,7 +244,12 @@ async fn reread(
             let row = values(&row, layout)?;
             let key = Key::of(&row, &layout.key)?;
             // A row whose key is equal but has different bytes belongs to another version.
-            if pending_keys.remove(&key) {
+            if let Some(exists) = pending_keys.remove(&key) {
+                if !exists {
+                    return Err(Fault::internal(
+                        "a row that was deleted before the snapshot is in it",
+                    ));
+                }
                 bytes += row.bytes().len();
                 batch.push((key, row));
             }
@@ -253,10 +268,10 @@ async fn reread(
             break;
         }
     }
-    if pending_keys.is_empty() {
+    let missing = pending_keys.values().filter(|exists| **exists).count();
+    if missing == 0 {
         return Ok(());
     }
-    let missing = pending_keys.len();
     Err(Fault::internal(format!(
         "{missing} rows that were changed before the snapshot are missing from it"
     )))

@@ -1,24 +1,25 @@
 //! Writes a database's globals, sequences and large objects.
 
-use bytes::{BufMut, BytesMut};
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt, TryStreamExt, pin_mut};
+use futures::{StreamExt, TryStreamExt};
 use holdfast_source::LayerWriter;
 use holdfast_types::Fault;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
 use crate::backup::unreadable_objects::of_relation;
-use crate::layer::catalog::{DatabaseCatalog, to_json};
+use crate::layer::catalog::{DatabaseCatalog, from_json, to_json};
+use crate::layer::large_object_chunks::{ChunkWriter, write_changed};
 use crate::log::snapshot::{HeldSnapshot, import};
-use crate::schema::large_objects;
-use crate::schema::large_objects::{LargeObject, LargeObjectChunk};
+use crate::log::visibility::{Visibility, low_bits};
+use crate::schema::definition_marks;
+use crate::schema::large_objects::{self, LargeObject, LargeObjectChunk};
 use crate::server::layout::Oid;
 use crate::server::session::{Purpose, Session};
 
-/// The size of one block of chunks, in bytes.
-const BLOCK: usize = 256 << 10;
+/// The number of large objects above which an incremental copies all, to bound its memory.
+const MAX_COMPARED: u64 = 10_000_000;
 
 /// Writes globals and sequences.
 pub(super) async fn globals(
@@ -47,19 +48,24 @@ pub(super) async fn large_objects(
     let each = |page: &[LargeObject]| -> Vec<Numbers> {
         page.iter().map(|object| (object.oid, object.oid)).collect()
     };
+    let mut changes = if by_pages {
+        ObjectChanges::start(settling, &session).await?
+    } else {
+        None
+    };
     let mut after = Oid(0);
     let mut bytes = 0;
     loop {
         let mut page = large_objects::list(&session, after, large_objects::LISTED_AT_ONCE).await?;
         let (Some(first), Some(last)) = (page.first(), page.last()) else {
-            return Ok(bytes);
-        };
-        let ranges = if by_pages {
-            vec![(first.oid, last.oid)]
-        } else {
-            each(&page)
+            break;
         };
         after = last.oid;
+        let ranges = match &mut changes {
+            Some(changes) => changes.find(&session, &page).await?,
+            None if by_pages => vec![(first.oid, last.oid)],
+            None => each(&page),
+        };
         let writing = write(&session, by_pages, &ranges, part_size, &mut *layer_writer);
         let (names, written) = match session.attempt(writing).await? {
             Ok(written) => written,
@@ -69,6 +75,9 @@ pub(super) async fn large_objects(
                 session.execute("SET LOCAL enable_seqscan = off").await?;
                 let failed = unreadable(&session, by_pages, &page).await?;
                 report_unreadable_objects(settling, &failed)?;
+                if let Some(changes) = &mut changes {
+                    changes.changed.extend(page.iter().map(|object| object.oid));
+                }
                 page.retain(|object| !failed.contains_key(&object.oid));
                 write(
                     &session,
@@ -90,6 +99,77 @@ pub(super) async fn large_objects(
         parts
             .descriptions
             .push(layer_writer.catalog(to_json(&page)?).await?);
+    }
+    let changed = changes.map(|mut changes| {
+        changes.changed.extend(changes.earlier);
+        changes.changed
+    });
+    catalog.large_objects.changed = write_changed(changed, layer_writer).await?;
+    Ok(bytes)
+}
+
+/// Finds the large objects that differ from the parent layer's.
+struct ObjectChanges {
+    /// The parent's objects that were not compared yet, in order.
+    earlier: VecDeque<Oid>,
+    /// The oldest transaction that the parent may lack.
+    since: u32,
+    /// Those that are new, written or removed.
+    changed: BTreeSet<Oid>,
+}
+
+impl ObjectChanges {
+    /// Returns `None` if all objects must be copied.
+    async fn start(settling: &SettleContext<'_>, session: &Session) -> Result<Option<Self>, Fault> {
+        let parent = settling.window.parent_objects.as_ref();
+        let parent = parent.filter(|(parts, _)| (1..=MAX_COMPARED).contains(&parts.count));
+        let Some(((parts, then), reader)) = parent.zip(settling.backup.parent_layer.as_ref())
+        else {
+            return Ok(None);
+        };
+        let now: Visibility = definition_marks::snapshot(session).await?.parse()?;
+        if !now.is_near(then.xmin) {
+            return Ok(None);
+        }
+        let mut earlier = VecDeque::new();
+        for name in &parts.descriptions {
+            let objects: Vec<LargeObject> = from_json(&reader.blob(0, name).await?)?;
+            earlier.extend(objects.iter().map(|object| object.oid));
+        }
+        Ok(Some(Self {
+            earlier,
+            since: low_bits(then.xmin),
+            changed: BTreeSet::new(),
+        }))
+    }
+
+    /// Compares the next objects, and returns the ranges to read.
+    async fn find(
+        &mut self,
+        session: &Session,
+        page: &[LargeObject],
+    ) -> Result<Vec<Numbers>, Fault> {
+        let bounds = |objects: &[LargeObject]| Some((objects.first()?.oid, objects.last()?.oid));
+        let (first, last) = bounds(page).unwrap_or_default();
+        let earlier = self.earlier.partition_point(|oid| *oid <= last);
+        let (then, now) = (
+            BTreeSet::from_iter(self.earlier.drain(..earlier)),
+            page.iter().map(|it| it.oid).collect(),
+        );
+        self.changed.extend(then.symmetric_difference(&now));
+        // If a page is damaged, reading the objects finds out which.
+        let written = session
+            .attempt(large_objects::list_written(
+                session, first, last, self.since,
+            ))
+            .await?;
+        self.changed.extend(written.unwrap_or(now));
+        let is_changed = |object: &LargeObject| self.changed.contains(&object.oid);
+        let runs = page.chunk_by(|one, next| is_changed(one) == is_changed(next));
+        Ok(runs
+            .filter(|run| is_changed(&run[0]))
+            .filter_map(bounds)
+            .collect())
     }
 }
 
@@ -119,29 +199,20 @@ async fn write(
     part_size: u64,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<(Vec<String>, u64), Fault> {
-    let mut names = Vec::new();
-    let mut writer = ChunkWriter {
-        layer_writer,
-        block: BytesMut::new(),
-        part_size,
-        part: 0,
-        total: 0,
-    };
-    writer.layer_writer.begin_tuples(3).await?;
+    let mut writer = ChunkWriter::begin(layer_writer, part_size).await?;
     for range in ranges {
-        let taken = match chunks_of(session, by_pages, *range).await {
-            Ok(chunks) => writer.take(chunks, &mut names).await,
-            Err(fault) => Err(fault),
+        let taken = async {
+            writer
+                .take(chunks_of(session, by_pages, *range).await?)
+                .await
         };
-        if let Err(fault) = taken {
+        if let Err(fault) = taken.await {
             // End the object, so that the caller can begin another.
-            writer.layer_writer.end_tuples().await?;
+            writer.finish().await?;
             return Err(fault);
         }
     }
-    writer.flush().await?;
-    names.extend(writer.layer_writer.end_tuples().await?);
-    Ok((names, writer.total))
+    writer.finish().await
 }
 
 /// Returns the large objects that cannot be read, each with the reason.
@@ -177,60 +248,4 @@ fn report_unreadable_objects(
         settling.backup.notes.problem(what, Some(remedy))?;
     }
     Ok(())
-}
-
-/// Writes chunks of large objects as rows.
-struct ChunkWriter<'a> {
-    layer_writer: &'a mut dyn LayerWriter,
-    block: BytesMut,
-    part_size: u64,
-    part: u64,
-    total: u64,
-}
-
-impl ChunkWriter<'_> {
-    async fn take(
-        &mut self,
-        chunks: impl Stream<Item = Result<LargeObjectChunk, Fault>>,
-        names: &mut Vec<String>,
-    ) -> Result<(), Fault> {
-        pin_mut!(chunks);
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk?;
-            self.push(&chunk);
-            if self.block.len() >= BLOCK {
-                self.flush().await?;
-            }
-            if self.part >= self.part_size {
-                self.flush().await?;
-                names.extend(self.layer_writer.end_tuples().await?);
-                self.layer_writer.begin_tuples(3).await?;
-                self.part = 0;
-            }
-        }
-        Ok(())
-    }
-
-    /// Appends a chunk as a `COPY … BINARY` row.
-    fn push(&mut self, chunk: &LargeObjectChunk) {
-        self.block.put_i16(3);
-        self.block.put_i32(4);
-        self.block.put_u32(chunk.oid.0);
-        self.block.put_i32(8);
-        self.block.put_u64(chunk.offset);
-        // A chunk is at most a few hundred KiB.
-        self.block
-            .put_i32(i32::try_from(chunk.bytes.len()).unwrap_or(i32::MAX));
-        self.block.put_slice(&chunk.bytes);
-        self.part += chunk.bytes.len() as u64;
-        self.total += chunk.bytes.len() as u64;
-    }
-
-    async fn flush(&mut self) -> Result<(), Fault> {
-        if self.block.is_empty() {
-            Ok(())
-        } else {
-            self.layer_writer.tuples(self.block.split().freeze()).await
-        }
-    }
 }

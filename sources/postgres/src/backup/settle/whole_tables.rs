@@ -76,7 +76,7 @@ pub(super) async fn copy_all(
     catalog: &mut DatabaseCatalog,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<u64, Fault> {
-    let pieces = pieces(catalog, view, &settling.bad_pages);
+    let pieces = pieces(catalog, view, &settling.bad_pages.lock());
     let count = pieces.len();
     let bytes = pieces.iter().map(|relation_part| relation_part.bytes).sum();
     (settling.backup.steps).begin("copying relations whole", count as u64, bytes);

@@ -8,7 +8,10 @@ use std::sync::Arc;
 
 use super::schema::ParentSchema;
 use crate::backup::plan::{DatabasePlan, relation_plan};
-use crate::layer::catalog::{DatabaseCatalog, RelationStamp, split_relation_id};
+use crate::layer::catalog::{
+    DatabaseCatalog, LargeObjectParts, NameStamp, RelationStamp, split_relation_id,
+};
+use crate::log::visibility::Visibility;
 use crate::server::layout::{Layout, Oid};
 
 /// A relation at the start of the window.
@@ -24,6 +27,8 @@ pub(super) struct Window {
     pub(super) planned: BTreeMap<Oid, PlannedRelation>,
     /// All relations in the parent layer or the plan.
     pub(super) known: BTreeSet<Oid>,
+    /// Their stamps, if the log has only names.
+    pub(super) names: BTreeMap<Oid, NameStamp>,
     /// The known relations that are covered by OID. Partitions that are only included through their
     /// parent are not, because they leave when they are detached.
     pub(super) by_number: BTreeSet<Oid>,
@@ -33,6 +38,8 @@ pub(super) struct Window {
     pub(super) bad_pages: BTreeMap<Oid, u32>,
     /// The parent layer's schema, if it has a digest.
     pub(super) parent_schema: Option<ParentSchema>,
+    /// The parent layer's large objects, and the snapshot under which it read them.
+    pub(super) parent_objects: Option<(LargeObjectParts, Visibility)>,
 }
 
 impl Window {
@@ -50,6 +57,12 @@ impl Window {
                     plan.name
                 ))
             })?;
+            let snapshot = parent
+                .definitions
+                .as_ref()
+                .and_then(|it| it.snapshot.parse().ok());
+            window.parent_objects =
+                snapshot.map(|it| (std::mem::take(&mut parent.large_objects), it));
             window.parent_schema = ParentSchema::take(&mut parent);
             for entry in parent.relations {
                 if !entry.is_only_a_partition {
@@ -79,15 +92,18 @@ impl Window {
 
     /// Whether a relation is backed up by its changes, unless they turn out to be incomplete.
     pub(super) fn tracks(&self, layout: &Layout) -> bool {
-        layout.is_published() && self.planned.contains_key(&layout.oid)
+        (self.planned.get(&layout.oid))
+            .is_some_and(|planned| planned.layout.handling == layout.handling)
     }
 
     fn add(&mut self, layout: Layout, standing: RelationStamp) {
         self.known.insert(layout.oid);
-        if !layout.is_published() {
+        self.names
+            .extend(standing.named.map(|stamp| (layout.oid, stamp)));
+        if !(layout.is_tracked() || layout.is_multiset() && standing.named.is_some()) {
             return;
         }
-        if standing.membership.is_none() {
+        if !standing.is_in_log() {
             self.has_unpublished = true;
             return;
         }

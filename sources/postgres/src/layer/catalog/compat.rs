@@ -71,7 +71,15 @@ fn catalog(version: u32) -> DatabaseCatalog {
         content,
         truncated: None,
         standing: RelationStamp {
-            membership: Some(Oid(5)),
+            membership: (version < 4).then_some(Oid(5)),
+            named: (version >= 4).then_some(NameStamp {
+                name_xid: 701,
+                schema_xid: 702,
+                class_xid: 703,
+                file: FileNode(20_001),
+                toast: Oid(20_002),
+                is_emptied: true,
+            }),
             columns: "c0ffee".to_owned(),
             key: if version >= 3 { "d 20044" } else { "" }.to_owned(),
             ..RelationStamp::default()
@@ -79,6 +87,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
         rows: Some(3),
         sum: None,
         changes: None,
+        net_rows: (version >= 4).then_some(-2),
         is_only_a_partition: false,
     };
     DatabaseCatalog {
@@ -88,7 +97,10 @@ fn catalog(version: u32) -> DatabaseCatalog {
         server_version: 150_010,
         database: Oid(16_384),
         facts: from_json(FACTS.as_bytes()).expect("facts"),
-        hold: None,
+        hold: (version >= 4).then(|| HoldState {
+            names: HoldNames::new("c1_h2", Oid(16_384)).expect("names"),
+            publication: None,
+        }),
         start: WalPosition(100),
         end: WalPosition(200),
         ended_at: Timestamp::from_micros(1_790_000_000_000_000),
@@ -106,7 +118,10 @@ fn catalog(version: u32) -> DatabaseCatalog {
         globals: "1-2-3-4.hfc".to_owned(),
         sequences: "1-2-3-5.hfc".to_owned(),
         matviews: Vec::new(),
-        large_objects: LargeObjectParts::default(),
+        large_objects: LargeObjectParts {
+            changed: (version >= 4).then(|| "1-2-3-6.hfc".to_owned()),
+            ..LargeObjectParts::default()
+        },
         partitions: Vec::new(),
         expressions: None,
         left_out: Omissions::default(),

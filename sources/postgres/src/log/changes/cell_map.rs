@@ -81,6 +81,23 @@ impl CellMap {
         (relation.identity == b'f' || flagged.next().is_none()).then_some(Self(sources))
     }
 
+    /// Finds the columns of a deleted row by their names. The log omits those that were null.
+    pub(super) fn of_old_row(layout: &Layout, relation: &Relation) -> Option<Self> {
+        let mut logged = relation.columns.iter().enumerate().peekable();
+        let sources = layout.columns.iter().map(|planned| {
+            let is_own = |(_, column): &(usize, &Column)| {
+                column.name == planned.name.as_bytes() && column.type_oid == planned.type_oid
+            };
+            logged
+                .next_if(is_own)
+                .map_or(CellSource::Fixed(Cell::Null), |(place, _)| {
+                    CellSource::At(place)
+                })
+        });
+        let sources = sources.collect();
+        logged.peek().is_none().then_some(Self(sources))
+    }
+
     /// Finds all columns, which must be [distinct](CarriedColumns::are_distinct). Added ones come
     /// last and in order. So without dropped ones their places tell, and otherwise their names.
     pub(super) fn of_all(

@@ -70,7 +70,7 @@ pub struct Truncation {
 /// A relation that has changes in a window, but no planned layout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnplannedRelation {
-    /// The relation.
+    /// The relation, or zero if only its name is known.
     pub oid: Oid,
     /// The schema's name at the first change.
     pub schema: String,
@@ -80,6 +80,33 @@ pub struct UnplannedRelation {
     pub first: WalPosition,
     /// The commit of the last change.
     pub last: WalPosition,
+    /// If the log has only its name, the columns of its first change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub columns: Option<Vec<String>>,
+}
+
+/// What the changes of a window add up to for one relation, since its last truncation.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RowTally {
+    /// The insertions, less the deletions.
+    pub net_rows: i64,
+    /// Whether an update came without an old key. It kept its key, unless the table had no replica
+    /// identity then.
+    pub has_plain_updates: bool,
+    /// Whether the relation was truncated.
+    pub is_truncated: bool,
+}
+
+impl RowTally {
+    /// Adds the tally of the next window.
+    pub(crate) fn add(&mut self, next: Self) {
+        if next.is_truncated {
+            *self = next;
+        } else {
+            self.net_rows += next.net_rows;
+            self.has_plain_updates |= next.has_plain_updates;
+        }
+    }
 }
 
 /// One event of the change log.

@@ -1,14 +1,17 @@
 //! Reads a window of the change log.
 
+use crate::log::hold::HoldNames;
+use crate::server::plugin::{Plugin, TEST_DECODING_OPTIONS};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use holdfast_types::{ErrorCode, Fault, Timestamp};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::stored_messages::CollectedMessages;
-use super::{CarriedColumns, Event, TimeCut, Translator, UnplannedRelation};
+use super::{CarriedColumns, Event, RowTally, TextDecoder, TimeCut, Translator, UnplannedRelation};
 use crate::log::hold;
 use crate::log::snapshot::parse_lsn;
 use crate::log::visibility::Visibility;
@@ -45,10 +48,22 @@ const COLUMNS: usize = 3;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WindowRequest {
     pub slot: String,
-    /// The publications, which must have existed since the start of the window.
+    /// The publications, which must have existed since the start of the window. A slot of
+    /// `test_decoding` has none.
     pub publications: Vec<String>,
     /// The half-open range of commit LSNs.
     pub window: Range<WalPosition>,
+}
+
+impl WindowRequest {
+    /// Selects a window of a hold.
+    pub(crate) fn of(names: &HoldNames, plugin: Plugin, window: Range<WalPosition>) -> Self {
+        Self {
+            slot: names.slot.clone(),
+            publications: Vec::from_iter(names.publication_for(plugin).map(str::to_owned)),
+            window,
+        }
+    }
 }
 
 /// Splits a window into chunks of at most [`CHUNK`] bytes of WAL. Reading in chunks only pays off
@@ -69,12 +84,21 @@ pub fn chunks(window: &Range<WalPosition>) -> Vec<Range<WalPosition>> {
 #[must_use]
 pub fn peek_statement(request: &WindowRequest) -> String {
     let publications = identifier_list(request.publications.iter().map(String::as_str));
+    let options = if publications.is_empty() {
+        TEST_DECODING_OPTIONS
+            .map(|(name, value)| format!("'{name}', '{value}'"))
+            .join(", ")
+    } else {
+        format!(
+            "'proto_version', '1', 'publication_names', {}, 'binary', 'true'",
+            literal(&publications)
+        )
+    };
     format!(
         "COPY (SELECT lsn, xid, data FROM pg_catalog.pg_logical_slot_peek_binary_changes({}, {}, NULL, \
-         'proto_version', '1', 'publication_names', {}, 'binary', 'true')) TO STDOUT (FORMAT binary)",
+         {options})) TO STDOUT (FORMAT binary)",
         literal(&request.slot),
         literal(&request.window.end.to_string()),
-        literal(&publications),
     )
 }
 
@@ -140,12 +164,14 @@ async fn flushed(session: &Session) -> Result<WalPosition, Fault> {
 
 /// The messages of a window, read from the slot without advancing it.
 #[derive(Debug)]
-pub struct SlotMessages {
+pub struct SlotMessages<'a> {
     rows: CopyRows,
     ahead: Option<Tuple>,
+    /// For a slot of `test_decoding`, the decoder and its control session.
+    decoding: Option<(&'a mut TextDecoder, &'a Session)>,
 }
 
-impl SlotMessages {
+impl<'a> SlotMessages<'a> {
     /// Starts reading, as [`ChangeStream::open`] does.
     ///
     /// # Errors
@@ -159,6 +185,7 @@ impl SlotMessages {
         Ok(Self {
             rows: CopyRows::new(stream, COLUMNS),
             ahead: None,
+            decoding: None,
         })
     }
 
@@ -182,38 +209,76 @@ impl SlotMessages {
         Ok(is_complete.then_some(messages))
     }
 
-    /// Returns the next message, or `None` at the end. Cancel-safe.
+    /// Passes the lines of `test_decoding` through a decoder, if there is one.
+    pub(crate) fn decoded_by(
+        mut self,
+        decoder: Option<&'a mut TextDecoder>,
+        control: &'a Session,
+    ) -> Self {
+        self.decoding = decoder.map(|decoder| (decoder, control));
+        self
+    }
+
+    /// Returns the next message, or `None` at the end.
     ///
     /// # Errors
     /// As [`ChangeStream::next`].
     pub async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
-        let row = match self.ahead.take() {
-            Some(row) => Some(row),
-            None => self.rows.next().await?,
-        };
-        let Some(row) = row else { return Ok(None) };
-        let Some(Field::Value(data)) = row.fields().nth(COLUMNS - 1) else {
-            return Err(Fault::corrupted("the change stream has an empty message"));
-        };
-        Ok(Some(row.bytes().slice_ref(data)))
+        loop {
+            if let Some((decoder, _)) = &mut self.decoding
+                && let Some(message) = decoder.pop().await?
+            {
+                return Ok(Some(message));
+            }
+            let row = match self.ahead.take() {
+                Some(row) => Some(row),
+                None => self.rows.next().await?,
+            };
+            match (row.as_ref().map(split_row).transpose()?, &mut self.decoding) {
+                (output, None) => return Ok(output.map(|(_, message)| message)),
+                (Some((position, line)), Some((decoder, control))) => {
+                    if decoder.push(position, line) {
+                        Box::pin(decoder.convert(control)).await?;
+                    }
+                }
+                (None, Some((decoder, control))) => {
+                    Box::pin(decoder.convert(control)).await?;
+                    return decoder.pop().await;
+                }
+            }
+        }
     }
+}
+
+/// Returns the position and the output in a row of the result.
+fn split_row(row: &Tuple) -> Result<(WalPosition, Bytes), Fault> {
+    let mut fields = row.fields();
+    if let (Some(Field::Value(position)), Some(Field::Value(data))) = (fields.next(), fields.last())
+        && let Ok(position) = position.try_into()
+    {
+        return Ok((
+            WalPosition(u64::from_be_bytes(position)),
+            row.bytes().slice_ref(data),
+        ));
+    }
+    Err(Fault::corrupted("the change stream has an empty message"))
 }
 
 /// The origin of a stream's messages.
 #[derive(Debug)]
-enum MessageSource {
-    Slot(SlotMessages),
+enum MessageSource<'a> {
+    Slot(SlotMessages<'a>),
     Collection(CollectedMessages),
 }
 
 /// A stream of a window's events. It holds one message in memory.
 #[derive(Debug)]
-pub struct ChangeStream {
-    source: MessageSource,
+pub struct ChangeStream<'a> {
+    source: MessageSource<'a>,
     translator: Translator,
 }
 
-impl ChangeStream {
+impl<'a> ChangeStream<'a> {
     /// Starts reading a window without advancing the slot. `session` must be a data session and
     /// outlive the stream. The end of the window must be flushed ([`wait_until_flushed`]).
     ///
@@ -230,7 +295,7 @@ impl ChangeStream {
 
     /// Translates the messages of a window that is being read from the slot.
     pub fn of_slot(
-        messages: SlotMessages,
+        messages: SlotMessages<'a>,
         window: Range<WalPosition>,
         layouts: impl IntoIterator<Item = Arc<Layout>>,
     ) -> Self {
@@ -298,6 +363,11 @@ impl ChangeStream {
         self.translator.unplanned()
     }
 
+    /// See [`Translator::tallies`].
+    pub(crate) fn tallies(&self) -> &BTreeMap<Oid, RowTally> {
+        self.translator.tallies()
+    }
+
     async fn message(&mut self) -> Result<Option<Bytes>, Fault> {
         match &mut self.source {
             MessageSource::Slot(messages) => messages.next().await,
@@ -306,7 +376,7 @@ impl ChangeStream {
     }
 
     /// Returns the next event, or `None` at the end of the window. After an error, the events so
-    /// far are correct but incomplete, so read the window again. Cancel-safe.
+    /// far are correct but incomplete, so read the window again.
     ///
     /// # Errors
     /// A server error, [`ErrorCode::Unavailable`] if the connection is lost, or

@@ -43,6 +43,15 @@ pub fn frame(message: &[u8], out: &mut BytesMut) {
     out.put_slice(message);
 }
 
+/// Takes the first message from stored ones, if all of it is there.
+pub(super) fn unframe(stored: &mut BytesMut) -> Option<Bytes> {
+    let length = u32::from_be_bytes(*stored.first_chunk::<LENGTH>()?) as usize;
+    (stored.len() - LENGTH >= length).then(|| {
+        stored.advance(LENGTH);
+        stored.split_to(length).freeze()
+    })
+}
+
 /// Sets the time of a stored `Begin` message, which `stored` starts with, to zero.
 pub fn erase_time(stored: &mut [u8]) {
     // The message's kind and the commit's LSN come first.
@@ -99,7 +108,9 @@ impl MessageFilter {
             self.next = self.next.max(begun.commit.plus(1));
         }
         let relation = || {
-            let oid = message.get(1..).and_then(<[u8]>::first_chunk::<4>);
+            // A truncation starts with a count and flags. A table that has only a name is alone in one.
+            let start = if message.first() == Some(&b'T') { 6 } else { 1 };
+            let oid = message.get(start..).and_then(<[u8]>::first_chunk::<4>);
             oid.map(|oid| u32::from_be_bytes(*oid)).ok_or_else(cut_off)
         };
         let description = match message.first() {
@@ -112,7 +123,7 @@ impl MessageFilter {
             // Types, origins and logical messages are never used.
             Some(b'Y' | b'O' | b'M') => return Ok([None, None]),
             _ if !self.is_wanted => return Ok([None, None]),
-            Some(b'I' | b'U' | b'D') => match self.relations.get_mut(&relation()?) {
+            Some(b'I' | b'U' | b'D' | b'T') => match self.relations.get_mut(&relation()?) {
                 Some((description, is_passed)) if !*is_passed => {
                     *is_passed = true;
                     Some(description.clone())
@@ -191,11 +202,8 @@ impl CollectedMessages {
 
     async fn stored(&mut self) -> Result<Option<Bytes>, Fault> {
         loop {
-            let length = self.buffer.first_chunk::<LENGTH>();
-            let length = length.map(|bytes| u32::from_be_bytes(*bytes) as usize);
-            if let Some(length) = length.filter(|it| self.buffer.len() - LENGTH >= *it) {
-                self.buffer.advance(LENGTH);
-                return Ok(Some(self.buffer.split_to(length).freeze()));
+            if let Some(message) = unframe(&mut self.buffer) {
+                return Ok(Some(message));
             }
             match self.source.try_next().await? {
                 Some(bytes) => self.buffer.extend_from_slice(&bytes),

@@ -1,15 +1,16 @@
 //! Translates change log messages into events for the planned layouts.
 
+use crate::server::test_decoding::Action;
 use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::cell_map::{CarriedColumns, CellMap};
-use super::event::{ChangePosition, Event, RowChange, Transaction, Truncation, UnplannedRelation};
-use crate::log::key::Key;
+use super::event::{ChangePosition, Event, RowTally, Transaction, Truncation, UnplannedRelation};
+
+use super::row_changes::{multiset_change, out_of_order_error, row_change};
 use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::pgoutput::{Cell, Message, OldRow, Relation};
-use crate::server::tuple::{Field, Tuple};
 
 /// PostgreSQL's epoch, 2000-01-01, in microseconds since 1970-01-01.
 const POSTGRES_EPOCH: i64 = 946_684_800_000_000;
@@ -21,10 +22,19 @@ enum LayoutMatch {
     /// They have other columns, among which the planned ones are found.
     Mapped(Arc<Layout>, CellMap),
     Reshaped,
-    Unplanned {
-        schema: String,
-        name: String,
-    },
+    /// They lack values, or have only a name and no key. Each is reported.
+    Unusable,
+    /// With the index of the relation among the unplanned ones.
+    Unplanned(usize),
+}
+
+/// How the changes after a description are read.
+#[derive(Debug)]
+struct Shape {
+    /// The planned relation that it describes.
+    relation: Option<Oid>,
+    is_named: bool,
+    layout: LayoutMatch,
 }
 
 /// The stream's current transaction.
@@ -42,8 +52,14 @@ struct OpenTransaction {
 pub struct Translator {
     window: std::ops::Range<WalPosition>,
     layouts: BTreeMap<Oid, Arc<Layout>>,
-    shapes: BTreeMap<Oid, LayoutMatch>,
-    unplanned: BTreeMap<Oid, UnplannedRelation>,
+    /// The same layouts, by their schemas and names.
+    by_name: BTreeMap<(String, String), Arc<Layout>>,
+    shapes: BTreeMap<Oid, Shape>,
+    /// Those without changes so far have no `last` commit.
+    unplanned: Vec<UnplannedRelation>,
+    /// Their indexes, by their OIDs or else their names.
+    unplanned_places: BTreeMap<Result<Oid, (String, String)>, usize>,
+    tallies: BTreeMap<Oid, RowTally>,
     /// If it is given, reshaped relations yield the keys of their changes, except for these.
     keyless: Option<BTreeSet<Oid>>,
     /// The relations whose layouts are those after DDL in the window.
@@ -60,14 +76,19 @@ impl Translator {
         window: std::ops::Range<WalPosition>,
         layouts: impl IntoIterator<Item = Arc<Layout>>,
     ) -> Self {
+        let layouts = BTreeMap::from_iter(layouts.into_iter().map(|layout| (layout.oid, layout)));
+        let name = |layout: &Layout| (layout.schema.clone(), layout.name.clone());
         Self {
             window,
-            layouts: layouts
-                .into_iter()
-                .map(|layout| (layout.oid, layout))
+            by_name: layouts
+                .values()
+                .map(|it| (name(it), Arc::clone(it)))
                 .collect(),
+            layouts,
             shapes: BTreeMap::new(),
-            unplanned: BTreeMap::new(),
+            unplanned: Vec::new(),
+            unplanned_places: BTreeMap::new(),
+            tallies: BTreeMap::new(),
             keyless: None,
             carried: BTreeMap::new(),
             open: None,
@@ -99,10 +120,16 @@ impl Translator {
         match message {
             Message::Begin { commit, time, xid } => self.begin(commit, time, xid),
             Message::Commit { commit, .. } => self.commit(commit),
-            Message::Relation(relation) => Ok(self.relation(&relation)),
-            Message::Insert { relation, new } => self.row(relation, None, Some(&new)),
-            Message::Update { relation, old, new } => self.row(relation, old.as_ref(), Some(&new)),
-            Message::Delete { relation, old } => self.row(relation, Some(&old), None),
+            Message::Relation(relation) => Ok(self.relation(relation)),
+            Message::Insert { relation, new } => {
+                self.row(Action::Insert, relation, None, Some(&new))
+            }
+            Message::Update { relation, old, new } => {
+                self.row(Action::Update, relation, old.as_ref(), Some(&new))
+            }
+            Message::Delete { relation, old } => {
+                self.row(Action::Delete, relation, Some(&old), None)
+            }
             Message::Truncate {
                 relations,
                 restart_identity,
@@ -127,7 +154,14 @@ impl Translator {
 
     /// Returns the relations without a layout that had changes in the window so far.
     pub fn unplanned(&self) -> impl Iterator<Item = &UnplannedRelation> {
-        self.unplanned.values()
+        self.unplanned
+            .iter()
+            .filter(|it| it.last != WalPosition::ZERO)
+    }
+
+    /// Returns the tallies of the planned relations that had changes in the window so far.
+    pub(crate) fn tallies(&self) -> &BTreeMap<Oid, RowTally> {
+        &self.tallies
     }
 
     fn begin(&mut self, commit: WalPosition, time: i64, xid: u32) -> Result<Option<Event>, Fault> {
@@ -162,12 +196,28 @@ impl Translator {
     }
 
     /// Returns how to read a relation's next changes, and whether values are lost that way.
-    fn match_layout(&mut self, relation: &Relation) -> (LayoutMatch, bool) {
-        let Some(layout) = self.layouts.get(&relation.oid).map(Arc::clone) else {
-            let schema = String::from_utf8_lossy(&relation.schema).into_owned();
-            let name = String::from_utf8_lossy(&relation.name).into_owned();
-            return (LayoutMatch::Unplanned { schema, name }, false);
-        };
+    fn match_layout(&mut self, layout: Arc<Layout>, mut relation: Relation) -> (LayoutMatch, bool) {
+        match relation.identity {
+            Relation::NAMED_EMPTY => return (LayoutMatch::Unusable, false),
+            Relation::NAMED | Relation::NAMED_KEY if layout.is_multiset() => {
+                let is_whole = relation.identity == Relation::NAMED_KEY
+                    || relation.columns.len() == layout.columns.len();
+                return match CellMap::of_old_row(&layout, &relation).filter(|_| is_whole) {
+                    Some(map) => (LayoutMatch::Mapped(layout, map), false),
+                    None => (LayoutMatch::Unusable, false),
+                };
+            }
+            Relation::NAMED_KEY => {
+                complete_named(&mut relation, &layout);
+                return match CellMap::of_key(&layout, &relation) {
+                    Some(map) => (LayoutMatch::Mapped(layout, map), false),
+                    None => (LayoutMatch::Unusable, false),
+                };
+            }
+            Relation::NAMED => complete_named(&mut relation, &layout),
+            _ => {}
+        }
+        let relation = &relation;
         if let Some(carried) = self.carried.get(&relation.oid) {
             return match CellMap::of_all(&layout, carried, relation) {
                 Some(map) => (LayoutMatch::Mapped(layout, map), false),
@@ -186,18 +236,61 @@ impl Translator {
         (LayoutMatch::Reshaped, true)
     }
 
-    fn relation(&mut self, relation: &Relation) -> Option<Event> {
-        let (shape, is_reshaped) = self.match_layout(relation);
-        self.shapes.insert(relation.oid, shape);
+    fn relation(&mut self, relation: Relation) -> Option<Event> {
+        let (number, is_named) = (relation.oid, relation.is_named());
+        let name = (lossy(&relation.schema), lossy(&relation.name));
+        let planned = if is_named {
+            self.by_name.get(&name)
+        } else {
+            self.layouts.get(&number)
+        };
+        let oid = planned.map(|layout| layout.oid);
+        let (layout, is_reshaped) = match planned.cloned() {
+            Some(layout) => self.match_layout(layout, relation),
+            None => (
+                LayoutMatch::Unplanned(self.add_unplanned(&relation, name)),
+                false,
+            ),
+        };
+        self.shapes.insert(
+            number,
+            Shape {
+                relation: oid,
+                is_named,
+                layout,
+            },
+        );
         let open = self.open.as_ref()?;
         // Report this even for a transaction outside the window. The message is sent only once, and
         // an unnecessary full copy is harmless.
         is_reshaped.then_some(Event::Reshaped {
-            relation: relation.oid,
+            relation: oid?,
             position: ChangePosition {
                 commit: open.transaction.commit,
                 ordinal: open.next,
             },
+        })
+    }
+
+    /// Returns the index of a relation among the unplanned ones.
+    fn add_unplanned(&mut self, relation: &Relation, name: (String, String)) -> usize {
+        let is_named = relation.is_named();
+        let key = if is_named {
+            Err(name.clone())
+        } else {
+            Ok(relation.oid)
+        };
+        *self.unplanned_places.entry(key).or_insert_with(|| {
+            let columns = relation.columns.iter().map(|column| lossy(&column.name));
+            self.unplanned.push(UnplannedRelation {
+                oid: if is_named { Oid(0) } else { relation.oid },
+                schema: name.0,
+                name: name.1,
+                first: WalPosition::ZERO,
+                last: WalPosition::ZERO,
+                columns: is_named.then(|| columns.collect()),
+            });
+            self.unplanned.len() - 1
         })
     }
 
@@ -217,38 +310,51 @@ impl Translator {
 
     fn row(
         &mut self,
+        kind: Action,
         relation: Oid,
         old: Option<&OldRow>,
         new: Option<&[Cell]>,
     ) -> Result<Option<Event>, Fault> {
         let (position, _, is_wanted) = self.advance()?;
-        let layout = match self.shapes.get(&relation) {
-            None => {
-                return Err(out_of_order_error(
-                    "a change arrived before its relation's description",
-                ));
-            }
-            Some(LayoutMatch::Planned(layout)) if is_wanted => layout,
-            Some(LayoutMatch::Mapped(layout, map)) if is_wanted => {
+        let shape = self.shapes.get(&relation).ok_or_else(|| {
+            out_of_order_error("a change arrived before its relation's description")
+        })?;
+        let change = match &shape.layout {
+            _ if !is_wanted => return Ok(None),
+            LayoutMatch::Planned(layout) => row_change(layout, position, old, new),
+            LayoutMatch::Mapped(layout, map) => {
                 let old = old.map(|old| map.map_old(old)).transpose()?;
                 let new = new.map(|cells| map.map_cells(cells)).transpose()?;
-                return row_change(layout, position, old.as_ref(), new.as_deref()).map(Some);
+                if layout.is_multiset() {
+                    multiset_change(layout, kind, position, old.as_ref(), new.as_deref())
+                } else {
+                    row_change(layout, position, old.as_ref(), new.as_deref())
+                }
             }
-            Some(LayoutMatch::Unplanned { schema, name }) if is_wanted => {
-                let seen = self.unplanned.entry(relation);
-                let seen = seen.or_insert_with(|| UnplannedRelation {
-                    oid: relation,
-                    schema: schema.clone(),
-                    name: name.clone(),
-                    first: position.commit,
-                    last: position.commit,
-                });
-                seen.last = position.commit;
+            LayoutMatch::Unusable => Err(out_of_order_error("a change has no values")),
+            LayoutMatch::Reshaped => return Ok(None),
+            LayoutMatch::Unplanned(place) => {
+                note_change(&mut self.unplanned[*place], position);
                 return Ok(None);
             }
-            Some(_) => return Ok(None),
         };
-        row_change(layout, position, old, new).map(Some)
+        let relation = shape.relation.unwrap_or_default();
+        let tally = self.tallies.entry(relation).or_default();
+        match (kind, old) {
+            (Action::Insert, _) => tally.net_rows += 1,
+            (Action::Delete, _) => tally.net_rows -= 1,
+            (Action::Update, old) => tally.has_plain_updates |= old.is_none(),
+        }
+        match change {
+            // Only the missing key shows that the table had another replica identity.
+            Err(_) if shape.is_named => {
+                if let Some(keyless) = &mut self.keyless {
+                    keyless.insert(relation);
+                }
+                Ok(Some(Event::Reshaped { relation, position }))
+            }
+            change => change.map(Some),
+        }
     }
 
     fn truncate(
@@ -257,9 +363,26 @@ impl Translator {
         restart_identity: bool,
     ) -> Result<Option<Event>, Fault> {
         let (position, transaction, is_wanted) = self.advance()?;
+        if !is_wanted {
+            return Ok(None);
+        }
+        for relation in &mut relations {
+            let Some(shape) = self.shapes.get(relation).filter(|shape| shape.is_named) else {
+                continue;
+            };
+            *relation = shape.relation.unwrap_or_default();
+            if let LayoutMatch::Unplanned(place) = shape.layout {
+                note_change(&mut self.unplanned[place], position);
+            }
+        }
         relations.retain(|relation| self.layouts.contains_key(relation));
+        let emptied = RowTally {
+            is_truncated: true,
+            ..RowTally::default()
+        };
+        (self.tallies).extend(relations.iter().map(|relation| (*relation, emptied)));
         Ok(
-            (is_wanted && !relations.is_empty()).then_some(Event::Truncate(Truncation {
+            (!relations.is_empty()).then_some(Event::Truncate(Truncation {
                 relations,
                 position,
                 xid: transaction.xid,
@@ -269,37 +392,29 @@ impl Translator {
     }
 }
 
-fn row_change(
-    layout: &Layout,
-    position: ChangePosition,
-    old: Option<&OldRow>,
-    new: Option<&[Cell]>,
-) -> Result<Event, Fault> {
-    let named = |fault: Fault| fault.context(layout.display_name());
-    let old_key = old
-        .map(|old| tuple(layout, old.cells(), None).and_then(|row| Key::of(&row, &layout.key)))
-        .transpose()
-        .map_err(named)?;
-    let (key, old_key, new) = match new {
-        None => (
-            old_key.ok_or_else(|| out_of_order_error("a deletion has no key"))?,
-            None,
-            None,
-        ),
-        Some(cells) => {
-            let row = tuple(layout, cells, old).map_err(named)?;
-            let key = Key::of(&row, &layout.key).map_err(named)?;
-            let old_key = old_key.filter(|old| *old != key);
-            (key, old_key, Some(row))
-        }
-    };
-    Ok(Event::Row(RowChange {
-        relation: layout.oid,
-        position,
-        key,
-        old_key,
-        new,
-    }))
+fn lossy(name: &[u8]) -> String {
+    String::from_utf8_lossy(name).into_owned()
+}
+
+fn note_change(relation: &mut UnplannedRelation, position: ChangePosition) {
+    if relation.last == WalPosition::ZERO {
+        relation.first = position.commit;
+    }
+    relation.last = position.commit;
+}
+
+/// Gives a description from `test_decoding` what it lacks. The table's stamp must show that its key
+/// had these names throughout, and whether a modifier has changed.
+fn complete_named(relation: &mut Relation, layout: &Layout) {
+    (relation.oid, relation.identity) = (layout.oid, b'i');
+    for (column, planned) in relation.columns.iter_mut().zip(&layout.columns) {
+        column.typmod = planned.typmod;
+    }
+    for column in &mut relation.columns {
+        column.is_key = layout
+            .key_columns()
+            .any(|key| key.name.as_bytes() == column.name);
+    }
 }
 
 /// Converts the fields of a `Begin` message. A time of zero means that there is none.
@@ -335,331 +450,5 @@ fn fits(layout: &Layout, relation: &Relation) -> bool {
             })
 }
 
-/// Converts a row to its stored form. Unchanged values are taken from the old row, if it has them.
-/// A value in an unplanned format, such as a `regclass` sent as a number, is marked as unchanged so
-/// that it is reread.
-fn tuple(layout: &Layout, cells: &[Cell], old: Option<&OldRow>) -> Result<Tuple, Fault> {
-    if cells.len() != layout.columns.len() {
-        return Err(out_of_order_error("a row has the wrong number of columns"));
-    }
-    let fields = layout
-        .columns
-        .iter()
-        .zip(cells)
-        .enumerate()
-        .map(|(index, (column, cell))| {
-            let cell = match (cell, old) {
-                (Cell::Unchanged, Some(OldRow::Row(before))) => before.get(index).unwrap_or(cell),
-                (Cell::Unchanged, Some(OldRow::Key(before))) if layout.key.contains(&index) => {
-                    before.get(index).unwrap_or(cell)
-                }
-                _ => cell,
-            };
-            match cell {
-                Cell::Null => Field::Null,
-                Cell::Text(value) if column.as_text => Field::Value(value),
-                Cell::Binary(value) if !column.as_text => Field::Value(value),
-                Cell::Unchanged | Cell::Text(_) | Cell::Binary(_) => Field::Unchanged,
-            }
-        });
-    Tuple::build(fields.collect::<Vec<_>>().into_iter())
-}
-
-fn out_of_order_error(why: &str) -> Fault {
-    Fault::corrupted(format!("the change stream is out of order: {why}"))
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::server::layout::{Column, FileNode, Handling};
-    use crate::server::pgoutput;
-    use bytes::Bytes;
-    use holdfast_types::ErrorCode;
-
-    const TABLE: Oid = Oid(7);
-    const INT: Oid = Oid(23);
-
-    /// A table (id int primary key, a int, r regclass).
-    fn layout() -> Arc<Layout> {
-        let column = |attnum: i16, name: &str, as_text| Column {
-            attnum,
-            name: name.to_owned(),
-            type_oid: INT,
-            typmod: -1,
-            type_name: "integer".to_owned(),
-            collation: None,
-            not_null: false,
-            as_text,
-        };
-        Arc::new(Layout {
-            oid: TABLE,
-            schema: "public".to_owned(),
-            name: "t".to_owned(),
-            file_node: FileNode(7),
-            columns: vec![
-                column(1, "id", false),
-                column(2, "a", false),
-                column(4, "r", true),
-            ],
-            key: vec![0],
-            generated: Vec::new(),
-            filter: None,
-            handling: Handling::Keyed,
-        })
-    }
-
-    fn relation(identity: u8, keys: [bool; 3], names: [&'static str; 3]) -> Message {
-        let columns = names
-            .iter()
-            .zip(keys)
-            .map(|(name, is_key)| pgoutput::Column {
-                is_key,
-                name: Bytes::from_static(name.as_bytes()),
-                type_oid: INT,
-                typmod: -1,
-            });
-        Message::Relation(Relation {
-            oid: TABLE,
-            schema: Bytes::from_static(b"public"),
-            name: Bytes::from_static(b"t"),
-            identity,
-            columns: columns.collect(),
-        })
-    }
-
-    fn as_planned() -> Message {
-        relation(b'd', [true, false, false], ["id", "a", "r"])
-    }
-
-    fn begin(commit: u64) -> Message {
-        Message::Begin {
-            commit: WalPosition(commit),
-            time: 1_000_000,
-            xid: 3,
-        }
-    }
-
-    fn commit(commit: u64) -> Message {
-        Message::Commit {
-            commit: WalPosition(commit),
-            end: WalPosition(commit + 8),
-            time: 1_000_000,
-        }
-    }
-
-    fn cell(text: &'static str) -> Cell {
-        Cell::Binary(Bytes::from_static(text.as_bytes()))
-    }
-
-    fn update(old: Option<OldRow>, new: [Cell; 3]) -> Message {
-        Message::Update {
-            relation: TABLE,
-            old,
-            new: new.to_vec(),
-        }
-    }
-
-    fn key(text: &str) -> Key {
-        Key::join(&[Some(text.as_bytes())]).expect("a key")
-    }
-
-    fn events(messages: Vec<Message>) -> Result<Vec<Event>, Fault> {
-        let mut translator = Translator::new(WalPosition(10)..WalPosition(20), [layout()]);
-        let mut events = Vec::new();
-        for message in messages {
-            events.extend(translator.translate(message)?);
-        }
-        Ok(events)
-    }
-
-    /// Translates `messages` in one transaction inside the window, and returns the single row
-    /// change.
-    fn change(messages: Vec<Message>) -> RowChange {
-        let mut all = vec![begin(10), as_planned()];
-        all.extend(messages);
-        let found = events(all)
-            .expect("in order")
-            .into_iter()
-            .find_map(|event| match event {
-                Event::Row(change) => Some(change),
-                _ => None,
-            });
-        found.expect("a change")
-    }
-
-    #[test]
-    fn only_transactions_of_the_window_count_and_each_change_has_its_place() {
-        let row = || update(None, [cell("1"), Cell::Null, Cell::Null]);
-        let mut messages = Vec::new();
-        for at in [9, 10, 19, 20] {
-            messages.extend([begin(at), as_planned(), row(), row(), commit(at)]);
-        }
-        let events = events(messages).expect("in order");
-        let positions: Vec<_> = events
-            .iter()
-            .filter_map(|event| match event {
-                Event::Row(change) => Some((change.position.commit.0, change.position.ordinal)),
-                _ => None,
-            })
-            .collect();
-        assert_eq!(positions, [(10, 0), (10, 1), (19, 0), (19, 1)]);
-        let Some(Event::Begin(first)) = events.first() else {
-            panic!("it begins with a transaction");
-        };
-        assert_eq!(
-            first.time,
-            Some(Timestamp::from_micros(946_684_801_000_000))
-        );
-        assert_eq!(events.len(), 2 * 4);
-    }
-
-    #[test]
-    fn a_relation_without_a_layout_is_recorded_with_its_commits_in_the_window() {
-        let mut translator = Translator::new(WalPosition(10)..WalPosition(20), []);
-        for at in [9, 10, 19, 20] {
-            let row = update(None, [cell("1"), Cell::Null, Cell::Null]);
-            for message in [begin(at), as_planned(), row, commit(at)] {
-                let event = translator.translate(message).expect("in order");
-                assert!(!matches!(event, Some(Event::Row(_))));
-            }
-        }
-        let expected = UnplannedRelation {
-            oid: TABLE,
-            schema: "public".to_owned(),
-            name: "t".to_owned(),
-            first: WalPosition(10),
-            last: WalPosition(19),
-        };
-        assert_eq!(translator.unplanned().collect::<Vec<_>>(), [&expected]);
-    }
-
-    #[test]
-    fn an_update_names_its_old_key_only_if_it_changed() {
-        let old = |key| Some(OldRow::Key(vec![cell(key), Cell::Null, Cell::Null]));
-        let new = || [cell("2"), Cell::Unchanged, Cell::Null];
-        let moved = change(vec![update(old("1"), new())]);
-        assert_eq!((moved.key, moved.old_key), (key("2"), Some(key("1"))));
-        assert!(!moved.new.expect("a row").is_whole());
-        assert_eq!(change(vec![update(old("2"), new())]).old_key, None);
-    }
-
-    #[test]
-    fn unchanged_values_come_from_the_old_row_where_it_has_them() {
-        let old = OldRow::Row(vec![cell("1"), cell("big"), Cell::Null]);
-        let full = relation(b'f', [true; 3], ["id", "a", "r"]);
-        let new = [cell("1"), Cell::Unchanged, Cell::Null];
-        let row = change(vec![full, update(Some(old), new)])
-            .new
-            .expect("a row");
-        assert!(row.is_whole());
-        // A TOASTed key is logged as the old key, and as unchanged in the new row.
-        let old = OldRow::Key(vec![cell("long"), Cell::Null, Cell::Null]);
-        let new = [Cell::Unchanged, Cell::Unchanged, Cell::Null];
-        let kept = change(vec![update(Some(old), new)]);
-        assert_eq!((kept.key, kept.old_key), (key("long"), None));
-        let fields: Vec<_> = kept.new.as_ref().expect("a row").fields().collect();
-        assert_eq!(
-            fields,
-            [Field::Value(b"long"), Field::Unchanged, Field::Null]
-        );
-    }
-
-    #[test]
-    fn a_value_in_another_form_than_planned_is_read_again() {
-        let text = || Cell::Text(Bytes::from_static(b"pg_class"));
-        let fields = |new: [Cell; 3]| {
-            let row = change(vec![update(None, new)]).new.expect("a row");
-            row.fields()
-                .map(|field| field == Field::Unchanged)
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(
-            fields([cell("1"), cell("2"), text()]),
-            [false, false, false]
-        );
-        assert_eq!(
-            fields([cell("1"), cell("2"), cell("\0\0\x04\x05")]),
-            [false, false, true]
-        );
-        assert_eq!(
-            fields([cell("1"), text(), Cell::Null]),
-            [false, true, false]
-        );
-    }
-
-    #[test]
-    fn another_form_key_or_identity_is_said_and_its_changes_are_left_out() {
-        let row = || update(None, [cell("1"), Cell::Null, Cell::Null]);
-        for reshaped in [
-            relation(b'd', [true, false, false], ["id", "b", "r"]),
-            relation(b'd', [false, true, false], ["id", "a", "r"]),
-            relation(b'i', [true, true, false], ["id", "a", "r"]),
-            relation(b'n', [false, false, false], ["id", "a", "r"]),
-        ] {
-            let messages = vec![
-                begin(10),
-                as_planned(),
-                row(),
-                reshaped,
-                row(),
-                as_planned(),
-                row(),
-            ];
-            let events = events(messages).expect("in order");
-            let rows = events.iter().filter(|event| matches!(event, Event::Row(_)));
-            assert_eq!(rows.count(), 2);
-            let said = Event::Reshaped {
-                relation: TABLE,
-                position: ChangePosition {
-                    commit: WalPosition(10),
-                    ordinal: 1,
-                },
-            };
-            assert!(events.contains(&said), "{events:?}");
-        }
-    }
-
-    #[test]
-    fn truncations_name_the_relations_of_the_backup() {
-        let truncate = |relations| Message::Truncate {
-            relations,
-            cascade: true,
-            restart_identity: true,
-        };
-        let messages = vec![
-            begin(10),
-            truncate(vec![Oid(1), TABLE]),
-            truncate(vec![Oid(1)]),
-        ];
-        let events = events(messages).expect("in order");
-        let [_, Event::Truncate(truncation)] = events.as_slice() else {
-            panic!("one truncation: {events:?}");
-        };
-        assert_eq!(
-            (truncation.relations.as_slice(), truncation.xid),
-            (&[TABLE][..], 3)
-        );
-    }
-
-    #[test]
-    fn a_stream_in_disorder_is_an_error() {
-        let row = || update(None, [cell("1"), Cell::Null, Cell::Null]);
-        for messages in [
-            vec![row()],
-            vec![begin(10), row()],
-            vec![begin(10), begin(11)],
-            vec![commit(10)],
-            vec![begin(10), commit(11)],
-            vec![begin(11), commit(11), begin(11)],
-            vec![
-                begin(10),
-                as_planned(),
-                update(None, [Cell::Unchanged, Cell::Null, Cell::Null]),
-            ],
-        ] {
-            let error = events(messages.clone()).expect_err("in disorder");
-            assert_eq!(error.code, ErrorCode::Corrupted, "{messages:?}");
-        }
-    }
-}
+mod tests;

@@ -77,6 +77,12 @@ impl ChangedKeys {
         }
     }
 
+    /// Whether no key has changed.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.run.entries() == 0
+    }
+
     /// Whether a row of an older layer is obsolete, because its key changed or its relation was
     /// truncated. Blocking.
     ///

@@ -70,6 +70,15 @@ impl NetChanges {
         FoldedRows::new(Arc::clone(&self.run))
     }
 
+    /// Returns the range of all rows.
+    pub(crate) fn range(&self) -> RelationRange {
+        RelationRange {
+            offset: 0,
+            rows: self.run.entries(),
+            bytes: self.run.length(),
+        }
+    }
+
     /// Finds the rows of each relation that has any. This blocks while it reads the file once.
     ///
     /// # Errors
@@ -89,6 +98,18 @@ impl NetChanges {
             range.bytes = offset - range.offset;
         }
         Ok(found)
+    }
+
+    /// Counts the rows of each relation that are not deleted. This blocks while it reads the file once.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn count_live_rows(&self) -> Result<BTreeMap<Oid, i64>, Fault> {
+        let (mut rows, mut counts) = (self.rows(), BTreeMap::new());
+        while let Some(entry) = rows.next_entry()? {
+            *counts.entry(entry.version.relation).or_default() += i64::from(entry.op != Op::Delete);
+        }
+        Ok(counts)
     }
 
     /// Returns the rows from the start of a relation's range on. Other relations follow it.
@@ -175,7 +196,7 @@ impl FoldedRows {
         }
     }
 
-    /// Returns the next row that is incomplete or of a `carried` relation, unless its relation is
+    /// Returns the next entry that is incomplete or of a `carried` relation, unless its relation is
     /// `replaced`. With `only`, stops at the first entry of another relation without consuming it.
     /// Blocking.
     ///
@@ -193,10 +214,8 @@ impl FoldedRows {
                 self.ahead = Some(entry);
                 return Ok(None);
             }
-            if let Op::Put { row, .. } = &entry.op
-                && (!row.is_whole() || carried.contains(&relation))
-                && !replaced.contains(&relation)
-            {
+            let is_incomplete = matches!(&entry.op, Op::Put { row, .. } if !row.is_whole());
+            if (is_incomplete || carried.contains(&relation)) && !replaced.contains(&relation) {
                 return Ok(Some(entry));
             }
         }

@@ -1,6 +1,7 @@
-//! Places a hold: creates the publication and the slot, and waits for logged commits to become
+//! Places a hold: creates the slot and any publication, and waits for logged commits to become
 //! visible.
 
+use crate::server::plugin::Plugin;
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
@@ -42,7 +43,8 @@ pub enum HoldWait {
 /// Places a hold on a database. Waits for all transactions that are currently writing, in any
 /// database of the server.
 ///
-/// Periodically reports the blocking transactions to `show`.
+/// With `published` relations, the slot is for `pgoutput`. Periodically reports the blocking
+/// transactions to `show`.
 ///
 /// # Errors
 /// * `DeadlineExceeded`, naming the blocking transactions. Only the publication is left behind.
@@ -53,17 +55,28 @@ pub async fn place(
     env: &Env,
     dsn: &Dsn,
     names: &HoldNames,
-    layouts: &[Layout],
+    published: Option<&[Layout]>,
     deadline: Duration,
     show: &(dyn Fn(&HoldWait) + Send + Sync),
 ) -> Result<PlacedHold, Fault> {
     let session = Session::connect(env, dsn, Purpose::Control).await?;
-    publication::publish(&session, &names.publication, layouts).await?;
+    let plugin = Plugin::of_publication(published);
+    if let Some(layouts) = published {
+        publication::publish(&session, &names.publication, layouts).await?;
+    }
     let mut slots = ReplicationSession::connect(env, dsn).await?;
     let identity = slots.identify().await?;
     let began = env.clock.monotonic();
     let ready = async {
-        let slot = create(&session, &mut slots, &names.slot, false, deadline, show).await?;
+        let slot = create(
+            &session,
+            &mut slots,
+            (&names.slot, plugin),
+            false,
+            deadline,
+            show,
+        )
+        .await?;
         let left = deadline.saturating_sub(env.clock.monotonic().saturating_sub(began));
         wait_until_visible(env, dsn, &session, &slot, left, show).await?;
         Ok::<_, Fault>(slot)
@@ -93,13 +106,13 @@ pub async fn place(
 pub(crate) async fn create(
     session: &Session,
     slots: &mut ReplicationSession,
-    name: &str,
+    (name, plugin): (&str, Plugin),
     temporary: bool,
     deadline: Duration,
     show: &(dyn Fn(&HoldWait) + Send + Sync),
 ) -> Result<CreatedSlot, Fault> {
     let waiter = slots.pid();
-    let creation = slots.create_slot(name, temporary, deadline);
+    let creation = slots.create_slot(name, plugin, temporary, deadline);
     tokio::pin!(creation);
     let mut blockers = Vec::new();
     let result = loop {

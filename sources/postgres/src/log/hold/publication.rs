@@ -167,7 +167,7 @@ pub async fn publish(
     let present = published(session, publication).await?;
     let mut to_publish: BTreeSet<Oid> = layouts
         .iter()
-        .filter(|layout| layout.is_published())
+        .filter(|layout| layout.is_tracked())
         .map(|layout| layout.oid)
         .collect();
     to_publish.extend(publishable_parents(session, layouts, &to_publish).await?);
@@ -240,7 +240,7 @@ async fn drop_tables(
 ///
 /// # Errors
 /// `Unavailable` if the relation stays locked or keeps being renamed. Any other server error.
-pub(crate) async fn unpublish(
+pub(super) async fn unpublish(
     session: &Session,
     publication: &str,
     relation: Oid,
@@ -274,7 +274,7 @@ pub(crate) async fn is_member(session: &Session, membership: Oid) -> Result<bool
 
 /// Records a relation's unreadable page in the publication's comment, for the next reader. See
 /// [`take_bad_pages`]. A failure, or a race between two workers, only costs time.
-pub(crate) async fn note_bad_page(session: &Session, publication: &str, relation: Oid, page: u32) {
+pub(super) async fn note_bad_page(session: &Session, publication: &str, relation: Oid, page: u32) {
     let noting = async {
         let mut pages = bad_pages(session, publication).await?;
         pages.insert(relation, page);

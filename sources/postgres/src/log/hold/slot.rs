@@ -1,5 +1,6 @@
 //! The slot of a hold.
 
+use crate::server::plugin::Plugin;
 use holdfast_types::{ErrorCode, Fault};
 use tokio_postgres::types::ToSql;
 
@@ -147,7 +148,9 @@ pub fn verify(
                 .to_owned(),
         );
     }
-    if slot.plugin.as_deref() != Some("pgoutput") || slot.database.as_deref() != Some(database) {
+    if slot.plugin.as_deref().and_then(Plugin::named).is_none()
+        || slot.database.as_deref() != Some(database)
+    {
         return broken("another replication slot has the hold's name".to_owned());
     }
     if slot.confirmed > from {

@@ -1,7 +1,7 @@
 //! Restores large objects, or only reads them for verification. Each list of descriptions has its
 //! own transaction and mark.
 
-use futures::stream::BoxStream;
+use crate::layer::large_object_chunks::{COLUMNS, Chunks, chunk, merge};
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, RestoreOptions};
@@ -15,20 +15,15 @@ use crate::restore::Marks;
 use crate::restore::Restorer;
 use crate::restore::select::SelectedDatabase;
 use crate::restore::select::point::{RestoredPoint, RowOrder};
-use crate::restore::select::relation_changes::{new_fold, parse};
+use crate::restore::select::relation_changes::new_fold;
 use crate::schema::globals::of_roles;
 use crate::schema::large_objects::{LargeObject, LargeObjectChunk, offset};
 use crate::server::layout::Oid;
 use crate::server::session::Session;
-use crate::server::tuple::{Field, Tuple, take};
-
-/// The number of columns in a chunk: OID, offset and bytes.
-const COLUMNS: usize = 3;
+use crate::server::tuple::take;
 
 /// The number of pages that are read from disk at once.
 const PAGES_AT_ONCE: usize = 512;
-
-type Chunks<'a> = BoxStream<'a, Result<LargeObjectChunk, Fault>>;
 
 /// An ordered stream of chunks with one chunk of lookahead.
 struct PeekedChunks<'a> {
@@ -61,9 +56,10 @@ impl Restorer {
         let newest = database.newest()?;
         let parts = &newest.catalog.large_objects;
         let layer = newest.layer;
-        let chunks = match database.point().filter(|_| parts.count > 0) {
+        let chunks = match database.point() {
+            _ if parts.count == 0 => return Ok(()),
             Some(point) => self.read_scanned_chunks(point, layer_reader).await?,
-            None => read_stored_chunks(layer, &parts.chunks, layer_reader),
+            None => merge(&database.layers, layer_reader).await?.0,
         };
         let mut ahead = PeekedChunks { chunks, next: None };
         for (number, name) in parts.descriptions.iter().enumerate() {
@@ -102,7 +98,7 @@ impl Restorer {
         let fold = env
             .blocking(move || new_fold(&own, KeepVersions::Last, "pages"))
             .await?;
-        let table = (PG_LARGEOBJECT, COLUMNS, RowOrder::Columns(&[0, 1]));
+        let table = (PG_LARGEOBJECT, COLUMNS.into(), RowOrder::Columns(&[0, 1]));
         let fold = point.fold_rows(&env, table, fold, layer_reader).await?;
         let sorted = env.blocking(move || fold.finish()).await?;
         let (page_bytes, rows) = (point.contents.page_bytes, sorted.rows());
@@ -119,21 +115,6 @@ impl Restorer {
         });
         Ok(batches.try_flatten().boxed())
     }
-}
-
-fn read_stored_chunks<'a>(
-    layer: usize,
-    names: &'a [String],
-    layer_reader: &'a dyn LayerReader,
-) -> Chunks<'a> {
-    let blocks = stream::iter(names).flat_map(move |name| layer_reader.tuples(layer, name));
-    let chunks = blocks.map_ok(|block| {
-        let read_offset = |mut bytes: &[u8]| take::<8>(&mut bytes).map(u64::from_be_bytes);
-        let rows = block.rows.iter();
-        let rows = rows.map(|range| chunk(&parse(&block.bytes, range, COLUMNS)?, read_offset));
-        stream::iter(Vec::from_iter(rows))
-    });
-    chunks.try_flatten().boxed()
 }
 
 /// Reads the next rows of `pg_largeobject`. Blocking.
@@ -192,24 +173,4 @@ fn for_roles(
         // If the original owner does not become the owner, it does not get its owner privileges.
         given.retain(|it| options.owners || it.grantee.as_ref() != Some(&object.owner));
     }
-}
-
-fn chunk(
-    row: &Tuple,
-    read_offset: impl Fn(&[u8]) -> Option<u64>,
-) -> Result<LargeObjectChunk, Fault> {
-    let malformed = || Fault::corrupted("a chunk of a large object is malformed");
-    let mut fields = row.fields();
-    let (Some(Field::Value(mut oid)), Some(Field::Value(offset)), Some(Field::Value(bytes))) =
-        (fields.next(), fields.next(), fields.next())
-    else {
-        return Err(malformed());
-    };
-    let oid = take::<4>(&mut oid).ok_or_else(malformed)?;
-
-    Ok(LargeObjectChunk {
-        oid: Oid(u32::from_be_bytes(oid)),
-        offset: read_offset(offset).ok_or_else(malformed)?,
-        bytes: bytes::Bytes::copy_from_slice(bytes),
-    })
 }

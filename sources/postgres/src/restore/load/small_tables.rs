@@ -21,7 +21,7 @@ use crate::layer::catalog::{relation_id, to_json};
 use crate::layer::fingerprint::RowForms;
 use crate::layer::rows::relation_range;
 use crate::restore::load_together;
-use crate::restore::select::relation_changes::{RelationChanges, unchanged};
+use crate::restore::select::relation_changes::{PartSum, RelationChanges, unchanged};
 use crate::restore::select::{
     Base, BaseObject, SelectedDatabase, SelectedRelation, Selection, broken,
 };
@@ -326,7 +326,7 @@ impl GroupLoader<'_> {
             let base = bases.remove(&relation.layout.oid).unwrap_or_default();
             loaded.read += base.iter().map(|it| it.bytes.len() as u64).sum::<u64>();
             let (blocks, sum) = self.rows_of(relation, base, forms).await?;
-            loaded.sum.merge(&sum);
+            loaded.sum.merge(&sum.rows);
             let note = String::from_utf8(to_json(&sum)?.into());
             let note = note.map_err(|_| broken("a checksum is not valid text"))?;
             notes.push((format!("{}/together", relation.layout.oid), note));
@@ -407,7 +407,7 @@ impl GroupLoader<'_> {
         relation: &SelectedRelation,
         base: Vec<TupleBlock>,
         forms: RowForms,
-    ) -> Result<(Vec<RowBlock>, RowSum), Fault> {
+    ) -> Result<(Vec<RowBlock>, PartSum), Fault> {
         let (job, layer_reader) = (self.restore.job, self.layer_reader);
         let changed = self
             .restorer
@@ -415,18 +415,19 @@ impl GroupLoader<'_> {
         let changed: Option<Arc<RelationChanges>> = changed.await?;
         let columns = relation.layout.columns.len();
         let work = move || {
-            let (mut blocks, mut sum) = (Vec::new(), RowSum::default());
+            let (mut blocks, mut sum) = (Vec::new(), PartSum::default());
             for TupleBlock { bytes, rows } in &base {
                 blocks.push(match &changed {
                     Some(changed) => changed.filter(bytes, rows, &forms, &mut sum)?,
-                    None => unchanged(bytes, rows, columns, &forms, &mut sum)?,
+                    None => unchanged(bytes, rows, columns, &forms, &mut sum.rows)?,
                 });
             }
             if let Some(changed) = changed {
+                sum.surplus += changed.surplus;
                 let mut parts = changed.parts(u64::MAX);
                 while parts.begin() {
                     loop {
-                        let block = parts.next_rows(&forms, &mut sum)?;
+                        let block = parts.next_rows(&forms, &mut sum.rows)?;
                         if block.rows == 0 {
                             break;
                         }

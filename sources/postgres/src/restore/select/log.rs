@@ -4,6 +4,7 @@
 //! newest layer's schema. That is exact for the objects without a gap. With a gap, the database
 //! gets an [earlier state](super::earlier_state), or is refused.
 
+use crate::server::plugin::Plugin;
 use holdfast_source::{LayerReader, LogReader, LoggedRestore};
 use holdfast_types::{Fault, Hlc, Position, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +18,8 @@ use super::unknown_objects::UnknownObjects;
 use super::{LayerCatalog, SelectedDatabase};
 use crate::layer::catalog::{Content, DatabaseCatalog, end_after};
 use crate::layer::gaps::ALTERED;
-use crate::layer::scratch_dirs::ScratchDirs;
 use crate::log::changes::{ChangeStream, TimeCut};
+use crate::log::scratch_dirs::ScratchDirs;
 use crate::server::layout::{Layout, Oid, WalPosition};
 
 /// What a restore adds to a database's layers.
@@ -366,13 +367,11 @@ impl LogRestore<'_> {
         let mut stream = ChangeStream::of_segments(stored, base.end..upto, until, layouts);
         self.restore.steps.begin("reading the collected log", 0, 0);
         let versions = LoggedVersions::read(self.scratch_dirs.take().await?, &mut stream).await?;
-        let upto = match stream.time_cut() {
-            Some(cut) => self
-                .find_dated_end(base, &segments, cut, until)
-                .await?
-                .unwrap_or(upto),
-            None => upto,
+        let dated_end = match stream.time_cut() {
+            Some(cut) => self.find_dated_end(base, &segments, cut, until).await?,
+            None => None,
         };
+        let upto = dated_end.unwrap_or(upto);
         let changes = versions.fold_until(upto).await?;
         self.restore.steps.clear();
         let changed = stream.unplanned().cloned().collect();
@@ -408,7 +407,10 @@ impl LogRestore<'_> {
         for entry in relations.filter(|entry| entry.content != Content::Definition) {
             entry.content = Content::Continued;
         }
-        changes.record_in(&mut catalog);
+        changes.record_in(
+            &mut catalog,
+            base.plugin() == Plugin::TestDecoding && dated_end.is_none(),
+        );
         // The catalog still names the objects of the newest layer, so it keeps that layer's index.
         let layer = LayerCatalog::new(newest.layer, catalog);
         selected.layers.push(layer);

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use super::log_gaps::SegmentState;
 use super::point::RestoredPoint;
 use crate::layer::catalog::DatabaseCatalog;
-use crate::layer::scratch_dirs::ScratchDir;
-use crate::log::changes::ChangeStream;
+use crate::log::changes::{ChangeStream, RowTally};
 use crate::log::fold::{DEFAULT_MEMORY, Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
+use crate::log::scratch_dirs::ScratchDir;
 use crate::server::layout::{Oid, WalPosition};
 
 /// The state at the restore point, as changes to the newest layer.
@@ -37,31 +37,41 @@ impl LoggedState {
 /// Every version of the rows that a stream changes. A later one may lack an unchanged TOAST value.
 pub(super) struct LoggedVersions {
     versions: Fold,
+    tallies: BTreeMap<Oid, RowTally>,
     scratch: ScratchDir,
 }
 
 impl LoggedVersions {
     pub(super) async fn read(
         scratch: ScratchDir,
-        stream: &mut ChangeStream,
+        stream: &mut ChangeStream<'_>,
     ) -> Result<Self, Fault> {
         let (env, own) = (scratch.env(), scratch.clone());
         let directory = env.blocking(move || own.part("log")).await?;
         let disk = Arc::clone(&env.disk);
         let fold = Fold::new(KeepVersions::All, disk, &directory, DEFAULT_MEMORY);
         let versions = fold.take(env, stream).await?;
-        Ok(Self { versions, scratch })
+        Ok(Self {
+            versions,
+            tallies: stream.tallies().clone(),
+            scratch,
+        })
     }
 
     /// Computes the state after the changes that committed before `upto`.
     pub(super) async fn fold_until(self, upto: WalPosition) -> Result<LoggedChanges, Fault> {
-        let Self { versions, scratch } = self;
+        let Self {
+            versions,
+            tallies,
+            scratch,
+        } = self;
         let env = scratch.env().clone();
         let computing = move || {
             let history = versions.finish_history()?;
             let rows = history.as_of(upto, &scratch.part("state")?, DEFAULT_MEMORY)?;
             Ok(LoggedChanges {
                 ranges: rows.relations()?,
+                tallies,
                 rows,
                 _scratch: scratch,
             })
@@ -75,6 +85,8 @@ impl LoggedVersions {
 pub(super) struct LoggedChanges {
     rows: NetChanges,
     ranges: BTreeMap<Oid, RelationRange>,
+    /// Those of the whole stream.
+    tallies: BTreeMap<Oid, RowTally>,
     /// Dropped after the files.
     _scratch: ScratchDir,
 }
@@ -89,8 +101,9 @@ impl LoggedChanges {
         self.rows.reshaped().keys().copied()
     }
 
-    /// Records these changes in the catalog of their layer.
-    pub(super) fn record_in(&self, catalog: &mut DatabaseCatalog) {
+    /// Records these changes in the catalog of their layer. `is_counted` says whether the layer needs a
+    /// balance of rows, and has all changes of the stream.
+    pub(super) fn record_in(&self, catalog: &mut DatabaseCatalog, is_counted: bool) {
         let truncated = self.rows.truncated();
         catalog.history = true;
         catalog.truncations = (truncated.iter())
@@ -101,6 +114,9 @@ impl LoggedChanges {
             let range = self.range_of(entry.layout.oid);
             entry.truncated = truncated.get(&entry.layout.oid).map(|last| last.position);
             (entry.rows, entry.sum) = (None, None);
+            let tally = self.tallies.get(&entry.layout.oid);
+            entry.net_rows = (is_counted && entry.layout.is_tracked())
+                .then(|| tally.map_or(0, |tally| tally.net_rows));
             entry.changes = Some(HeldRows {
                 rows: range.rows,
                 bytes: range.bytes,

@@ -3,6 +3,7 @@
 //! The point's catalog becomes the last layer. It continues the tables that the log covers, with
 //! the transactions that its snapshot sees. All other tables have only the rows that it scanned.
 
+use crate::server::plugin::Plugin;
 use bytes::Bytes;
 use holdfast_source::{LayerReader, POINT_LAYER};
 use holdfast_types::{CompletePoint, ErrorCode, Fault, RowSum, SegmentId, Timestamp};
@@ -159,6 +160,7 @@ impl LogRestore<'_> {
         let window = details.base_end..point.end;
         let mut stream = ChangeStream::of_snapshot(stored, window, details.snapshot, layouts);
         let base = before(&selected.layers)?;
+        let is_counted = base.catalog.plugin() == Plugin::TestDecoding;
         for RelationEntry {
             layout, content, ..
         } in logged
@@ -184,7 +186,7 @@ impl LogRestore<'_> {
             );
         }
         if let Some(LayerCatalog { catalog, .. }) = selected.layers.last_mut() {
-            changes.record_in(catalog);
+            changes.record_in(catalog, is_counted);
             catalog.end = point.end;
             catalog.large_objects = contents.large_objects.clone();
         }

@@ -7,11 +7,13 @@
 //! Each such base row is visited exactly once while the base is loaded, and the completed row is
 //! loaded in its place.
 
-use futures::TryStreamExt;
+use crate::log::multiset;
+use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_env::Env;
 use holdfast_source::{LayerReader, Row};
 use holdfast_types::{Fault, RowSum};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -19,13 +21,14 @@ use super::point::RowOrder;
 use super::{Base, SelectedDatabase, SelectedRelation};
 use crate::layer::fingerprint::RowForms;
 use crate::layer::lineage::StoredLayout;
+use crate::layer::row_balance::{CountedChanges, RowBalance, sum_net_rows};
 use crate::layer::rows::{read_version_row, relation_range};
-use crate::layer::scratch_dirs::ScratchDir;
 use crate::log::changes::{Event, Truncation};
 use crate::log::fold::{
     ChangedKeys, Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op, Version,
 };
 use crate::log::key::Key;
+use crate::log::scratch_dirs::ScratchDir;
 use crate::restore::RowBlock;
 use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::tuple;
@@ -47,6 +50,23 @@ pub(crate) fn new_fold(
     Ok(Fold::new(keep, disk, &scratch.part(part)?, SORT_MEMORY))
 }
 
+/// What the rows of a loaded part add up to.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct PartSum {
+    #[serde(flatten)]
+    pub(crate) rows: RowSum,
+    /// See [`crate::layer::row_balance`].
+    #[serde(default)]
+    pub(crate) surplus: i64,
+}
+
+impl PartSum {
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.rows.merge(&other.rows);
+        self.surplus += other.surplus;
+    }
+}
+
 /// The changed rows of a relation. Dropping this removes its files.
 #[derive(Debug)]
 pub(crate) struct RelationChanges {
@@ -56,8 +76,11 @@ pub(crate) struct RelationChanges {
     touched: Mutex<ChangedKeys>,
     /// The incomplete rows, keyed by the base row that has their missing values.
     origins: Option<ChangedKeys>,
+    balance: Option<RowBalance>,
+    /// The surplus of the changes.
+    pub(crate) surplus: i64,
     /// Dropped after the files.
-    _scratch: ScratchDir,
+    scratch: ScratchDir,
 }
 
 impl RelationChanges {
@@ -83,8 +106,20 @@ impl RelationChanges {
                 .fold_rows(scratch.env(), table, older, layer_reader)
                 .await?;
         }
-        let mut history = None;
-        let mut logged = None;
+        let (mut history, mut logged, mut first) = (None, None, None);
+        // A history does not count its changes up to each commit.
+        let is_counted = |place: &usize| {
+            selected.history_of(*place).is_none()
+                || selected.log.is_some()
+                    && sum_net_rows(&selected.layers, oid, &Base::Nothing, &[*place]).is_some()
+        };
+        let counted = Vec::from_iter(relation.changes.iter().copied().filter(is_counted));
+        let net_rows = sum_net_rows(&selected.layers, oid, &relation.base, &counted).filter(|_| {
+            counted
+                .iter()
+                .any(|place| relation.base != Base::Spans(*place))
+        });
+        let counts_log = counted.len() == relation.changes.len();
         for place in &relation.changes {
             let layer = selected
                 .layers
@@ -102,6 +137,17 @@ impl RelationChanges {
                     };
                     let read = move |row: &Row| stored.read_change(row).map(Some);
                     older = source.into_fold(scratch.env(), older, read).await?;
+                    if net_rows.is_some() && relation.base == Base::Spans(*place) {
+                        (older, first) = blocking(scratch, move |scratch| {
+                            let changes = older.finish()?;
+                            let first = Some(CountedChanges::of(&changes)?);
+                            Ok((
+                                Fold::resume(changes, &scratch.part("later")?, SORT_MEMORY)?,
+                                first,
+                            ))
+                        })
+                        .await?;
+                    }
                 }
                 Some(_) if selected.log.is_some() => {
                     logged = selected.log.as_ref().map(|log| log.rows_of(oid));
@@ -139,22 +185,62 @@ impl RelationChanges {
         }
         let has_base = relation.base != Base::Nothing;
         let layout = relation.layout.clone();
-        blocking(scratch, move |scratch| {
+        let changes = blocking(scratch, move |scratch| {
             let older = older.finish()?;
+            let count = |changes: &NetChanges, is_last: bool| {
+                net_rows
+                    .filter(|_| is_last == counts_log)
+                    .map(|_| CountedChanges::of(changes))
+                    .transpose()
+            };
+            let before_log = count(&older, false)?;
             let rows = match (history, logged) {
                 (Some((fold, upto)), _) => as_of(&scratch, older, fold, upto, has_base)?,
                 (None, Some(rows)) => complete(&scratch, older, rows, has_base)?,
                 (None, None) => older,
             };
+            let balance = before_log
+                .or(count(&rows, true)?)
+                .map(|all| RowBalance { first, all });
+            let surplus = balance
+                .as_ref()
+                .zip(net_rows)
+                .map(|(it, net_rows)| it.weigh_changes(oid, net_rows));
             Ok(Self {
+                balance,
+                surplus: surplus.unwrap_or_default(),
                 touched: Mutex::new(rows.touched()?),
                 origins: origins(&scratch, &rows)?,
                 rows,
                 layout,
-                _scratch: scratch,
+                scratch,
             })
         })
-        .await
+        .await?;
+        if relation.layout.is_multiset() && !relation.changes.is_empty() {
+            return Box::pin(changes.merge_multiset(selected, relation, layer_reader)).await;
+        }
+        Ok(changes)
+    }
+
+    /// Lets the changes of a table without a key cancel out, among themselves and with base rows.
+    async fn merge_multiset(
+        self,
+        selected: &SelectedDatabase,
+        relation: &SelectedRelation,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Self, Fault> {
+        let (layer, objects) = selected.base_objects(relation, layer_reader).await?;
+        let base = stream::iter(objects)
+            .flat_map(|object| object.blocks(layer_reader, layer, relation.layout.oid));
+        let changes = (&self.rows, self.rows.range());
+        let merged = multiset::merge(&self.scratch, &self.layout, changes, base.boxed()).await?;
+        Ok(Self {
+            rows: merged.rows,
+            touched: Mutex::new(merged.replaced),
+            surplus: merged.surplus,
+            ..self
+        })
     }
 
     /// Filters a block of base rows. Keeps the unchanged rows, and adds the changed rows that they
@@ -167,9 +253,9 @@ impl RelationChanges {
         bytes: &Bytes,
         rows: &[Range<usize>],
         forms: &RowForms,
-        sum: &mut RowSum,
+        PartSum { rows: sum, surplus }: &mut PartSum,
     ) -> Result<RowBlock, Fault> {
-        if self.rows.entries() == 0 {
+        if self.touched.lock().is_empty() {
             return unchanged(bytes, rows, self.layout.columns.len(), forms, sum);
         }
         let columns = self.layout.columns.len();
@@ -177,24 +263,23 @@ impl RelationChanges {
         let mut touched = self.touched.lock();
         for range in rows {
             let row = parse(bytes, range, columns)?;
-            let key = Key::of(&row, &self.layout.key)?;
-            let incomplete = match &self.origins {
-                Some(origins) => origins.find(self.layout.oid, &key)?,
-                None => None,
-            };
-            match incomplete {
-                Some(Op::Put {
+            let key = Key::of_base_row(&row, &self.layout)?;
+            if !touched.contains(self.layout.oid, &key)? {
+                forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
+                kept.keep(range.clone());
+                continue;
+            }
+            if let Some(balance) = &self.balance {
+                *surplus += balance.weigh_base_row(self.layout.oid, &key)?;
+            }
+            if let Some(origins) = &self.origins
+                && let Some(Op::Put {
                     row: incomplete, ..
-                }) => {
-                    let row = incomplete.filled_from(&row)?;
-                    forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
-                    kept.put(row.bytes());
-                }
-                _ if touched.contains(self.layout.oid, &key)? => {}
-                _ => {
-                    forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
-                    kept.keep(range.clone());
-                }
+                }) = origins.find(self.layout.oid, &key)?
+            {
+                let row = incomplete.filled_from(&row)?;
+                forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
+                kept.put(row.bytes());
             }
         }
         Ok(kept.into_block())

@@ -1,18 +1,18 @@
 //! Finds tables that were partitions only between two known states of a database.
 //!
 //! No backup has them as partitions, so their parent cannot be restored as of a point at which it
-//! had their rows. The change log shows them if their parent is published and they were written
-//! to, but it does not say which table the parent is.
+//! had their rows. The change log shows them if they were written to, unless their parent is missing
+//! from the publication. But it does not say which table the parent is.
 
 use holdfast_source::LogReader;
 use holdfast_types::{Fault, SegmentId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::SelectedDatabase;
 use super::instant::before;
 use super::log_gaps::SegmentState;
 use super::unknown_objects::UnknownObjects;
-use crate::layer::catalog::DatabaseCatalog;
+use crate::layer::catalog::{DatabaseCatalog, Partitions};
 use crate::layer::description::PartitionState;
 use crate::layer::name_list::list;
 use crate::log::changes::UnplannedRelation;
@@ -40,7 +40,7 @@ pub(super) fn check_layer(
     let changed = changed.filter(|it| selected.upto.is_none_or(|upto| it.first < upto));
     add_unrecorded(
         selected,
-        named(changed),
+        name_candidates(changed, before),
         before,
         newest.partitions.as_slice(),
         unknown,
@@ -65,7 +65,12 @@ pub(super) async fn check_log(
     let recent = changed.iter().filter(|it| it.last.0 >= since);
     // A later backup publishes new tables, so a change does not make one a partition.
     let now = &state.description.schema;
-    let mut seen = named(recent.filter(|it| !now.relations.contains_key(&it.oid)));
+    let names = BTreeSet::from_iter(now.relations.values().map(|it| (&it.schema, &it.name)));
+    let exists = |it: &UnplannedRelation| match it.oid {
+        Oid(0) => names.contains(&(&it.schema, &it.name)),
+        oid => now.relations.contains_key(&oid),
+    };
+    let mut seen = name_candidates(recent.filter(|it| !exists(it)), base);
     let (mut watched, mut marks) = (vec![state.details.partitions], None);
     for segment in newest_first().skip(1).take(RECENT_SEGMENTS) {
         let earlier = SegmentState::read(log, base.relation_id(Oid(0)), *segment).await?;
@@ -110,9 +115,45 @@ pub(super) async fn check_log(
     Ok(findings)
 }
 
-fn named<'a>(changed: impl Iterator<Item = &'a UnplannedRelation>) -> SeenPartitions {
-    let named = changed.map(|it| (it.oid, (it.schema.clone(), it.name.clone())));
-    named.collect()
+/// Returns those of the changed tables that may have been partitions. A publication has no others. A
+/// log with only names has all, so there their columns decide. One that is gone gets an unused OID.
+fn name_candidates<'a>(
+    changed: impl Iterator<Item = &'a UnplannedRelation>,
+    earlier: &DatabaseCatalog,
+) -> SeenPartitions {
+    let layouts = || earlier.relations.iter().map(|entry| &entry.layout);
+    let known = BTreeSet::from_iter(layouts().map(|it| (&it.schema, &it.name)));
+    let partitions = Partitions::new(earlier);
+    let partitioned =
+        layouts().filter(|it| it.handling == Handling::Definition(DefinitionReason::Partitioned));
+    // Only a partition shows the columns of its table.
+    let examples = partitioned.map(|table| {
+        partitions
+            .of(table.oid)
+            .into_iter()
+            .find(|it| it.layout.handling.has_rows())
+    });
+    let examples = Vec::from_iter(examples.map(|example| example.map(|it| &it.layout)));
+    let has = |layout: &Layout, name: &String| {
+        layout.generated.contains(name) || layout.columns.iter().any(|it| it.name == *name)
+    };
+    let candidates = changed.filter(|it| {
+        it.columns.as_ref().is_none_or(|columns| {
+            let fits = |example: &Option<&Layout>| {
+                example.is_none_or(|layout| columns.iter().all(|name| has(layout, name)))
+            };
+            !known.contains(&(&it.schema, &it.name)) && examples.iter().any(fits)
+        })
+    });
+    let numbered = candidates.zip((0..=u32::MAX).rev()).map(|(it, unused)| {
+        let oid = if it.oid == Oid(0) {
+            Oid(unused)
+        } else {
+            it.oid
+        };
+        (oid, (it.schema.clone(), it.name.clone()))
+    });
+    numbered.collect()
 }
 
 /// Adds the tables that are neither in the earlier layer nor among the later `partitions`, if a
@@ -205,7 +246,7 @@ fn find_hidden_changes(
             .is_some_and(|(now, then)| now.has_new_file(*then))
     })?;
     let how = format!(
-        "a privilege or setting that was changed and changed back {when} goes unnoticed after TRUNCATE, REINDEX or REFRESH"
+        "a privilege or setting, such as UNLOGGED, that was changed and changed back {when} goes unnoticed after TRUNCATE, REINDEX or REFRESH"
     );
     Ok((!tables.is_empty())
         .then(|| Finding::changed(format!("properties of {}", list(&tables)), how)))

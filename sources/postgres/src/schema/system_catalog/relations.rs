@@ -1,5 +1,6 @@
 //! The relations of a database.
 
+use crate::server::plugin::Plugin;
 use holdfast_types::Fault;
 use tokio_postgres::Row;
 
@@ -81,23 +82,25 @@ WHERE c.relkind IN ('r', 'p', 'f', 'm') AND c.relpersistence <> 't'
 ORDER BY c.oid";
 
 /// Returns all relations that can hold rows, sorted by OID: tables, partitioned tables, foreign
-/// tables and materialised views. System and temporary relations are excluded.
+/// tables and materialised views. System and temporary relations are excluded. Their handling
+/// is that under `plugin`.
 ///
 /// Call this in a repeatable-read transaction, because it runs several queries.
 ///
 /// # Errors
 /// A query fails.
-pub async fn read(session: &Session) -> Result<Vec<RelationFacts>, Fault> {
-    select(session, None, |_| true).await
+pub async fn read(session: &Session, plugin: Plugin) -> Result<Vec<RelationFacts>, Fault> {
+    select(session, plugin, None, |_| true).await
 }
 
 /// Like [`read`], but measures only the relations that pass the filter, which is much faster. The
 /// others get their size from the last `VACUUM`.
 pub(crate) async fn read_measuring(
     session: &Session,
+    plugin: Plugin,
     is_measured: impl Fn(&Layout) -> bool,
 ) -> Result<Vec<RelationFacts>, Fault> {
-    select(session, None, is_measured).await
+    select(session, plugin, None, is_measured).await
 }
 
 /// Reads one relation. Returns `None` if it no longer exists.
@@ -105,11 +108,14 @@ pub(crate) async fn read_measuring(
 /// # Errors
 /// As [`read`].
 pub async fn read_one(session: &Session, oid: Oid) -> Result<Option<RelationFacts>, Fault> {
-    Ok(select(session, Some(oid), |_| true).await?.pop())
+    Ok(select(session, Plugin::TestDecoding, Some(oid), |_| true)
+        .await?
+        .pop())
 }
 
 async fn select(
     session: &Session,
+    plugin: Plugin,
     only: Option<Oid>,
     is_measured: impl Fn(&Layout) -> bool,
 ) -> Result<Vec<RelationFacts>, Fault> {
@@ -118,7 +124,7 @@ async fn select(
     let mut relations = Vec::with_capacity(rows.len());
     for row in rows {
         let columns = columns.remove(&row.get(0)).unwrap_or_default();
-        relations.push(facts(&row, columns, session.info().in_recovery)?);
+        relations.push(facts(&row, columns, plugin, session.info().in_recovery)?);
     }
     let measured = relations
         .iter_mut()
@@ -131,7 +137,12 @@ async fn select(
 /// The OID of the type `oid`.
 const OID_TYPE: Oid = Oid(26);
 
-fn facts(row: &Row, columns: Columns, in_recovery: bool) -> Result<RelationFacts, Fault> {
+fn facts(
+    row: &Row,
+    columns: Columns,
+    plugin: Plugin,
+    in_recovery: bool,
+) -> Result<RelationFacts, Fault> {
     let letter = |index: usize| u8::try_from(row.get::<_, i8>(index)).unwrap_or(0);
     let estimate = u64::try_from(row.get::<_, i64>(20)).unwrap_or(0);
     let in_extension: bool = row.get(15);
@@ -153,7 +164,7 @@ fn facts(row: &Row, columns: Columns, in_recovery: bool) -> Result<RelationFacts
         columns: &columns.stored,
         copy_only: !columns.copy_only.is_empty(),
         has_generated: !columns.generated.is_empty(),
-        is_owner: access.owner,
+        may_follow: access.owner || plugin == Plugin::TestDecoding,
         in_recovery,
     });
     let layout = Layout {

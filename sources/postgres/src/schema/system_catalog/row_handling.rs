@@ -23,8 +23,8 @@ pub(super) struct Traits<'a> {
     pub(super) copy_only: bool,
     /// Whether any column is generated.
     pub(super) has_generated: bool,
-    /// Whether the role has the owner's privileges.
-    pub(super) is_owner: bool,
+    /// Whether the role may read the relation's changes. To publish them, it must be the owner.
+    pub(super) may_follow: bool,
     /// Whether the server is a standby.
     pub(super) in_recovery: bool,
 }
@@ -86,7 +86,7 @@ pub(super) fn classify(traits: &Traits<'_>) -> (Handling, Vec<usize>) {
     if traits.copy_only || text_in_key {
         return whole(WholeReason::ColumnForm);
     }
-    if !traits.is_owner {
+    if !traits.may_follow {
         return whole(WholeReason::NotOwner);
     }
     (Handling::Keyed, key)

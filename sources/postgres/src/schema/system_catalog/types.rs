@@ -38,11 +38,11 @@ pub(super) struct Types {
 
 /// The maximum nesting depth of types. Deeper ones are copied as text. PostgreSQL does not allow
 /// cycles among types.
-const MAX_TYPE_DEPTH: usize = 64;
+pub(super) const MAX_TYPE_DEPTH: usize = 64;
 
-/// Lists the types in `$1` and their components. Every table has its own composite and array type,
-/// so listing all types would take far longer.
-const USED: &str = "
+/// Defines `used`: the types in `$1` and their components. Every table has its own composite and
+/// array type, so listing all types would take far longer.
+pub(super) const USED_TYPES: &str = "
 WITH RECURSIVE used(oid, whole) AS (
     SELECT pg_catalog.unnest($1::oid[]), 0::oid
     UNION
@@ -58,7 +58,10 @@ WITH RECURSIVE used(oid, whole) AS (
         SELECT a.atttypid FROM pg_catalog.pg_attribute a
         WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped
     ) AS part(oid)
-)
+)";
+
+/// Selects from [`USED_TYPES`].
+const TYPE_NODES: &str = "
 SELECT t.oid, t.typsend <> 0,
        t.typnamespace = 'pg_catalog'::pg_catalog.regnamespace AND t.typtype = 'b' AND t.typname ~ '^reg'
          AND t.typcategory = 'N' AND t.typlen = 4,
@@ -70,7 +73,8 @@ WHERE t.oid IN (SELECT oid FROM used)";
 impl Types {
     /// Reads the types with these OIDs, and their components.
     pub(super) async fn read(session: &Session, oids: BTreeSet<u32>) -> Result<Self, Fault> {
-        let rows = session.query(USED, &[&Vec::from_iter(oids)]).await?;
+        let sql = format!("{USED_TYPES} {TYPE_NODES}");
+        let rows = session.query(&sql, &[&Vec::from_iter(oids)]).await?;
         let nodes = rows.iter().map(|row| {
             let node = TypeNode {
                 sends: row.get(1),

@@ -1,5 +1,6 @@
 //! Streams the changes of a logical slot.
 
+use crate::server::plugin::TEST_DECODING_OPTIONS;
 use bytes::{Buf, BufMut, Bytes};
 use holdfast_types::{ErrorCode, Fault};
 use postgres_protocol::message::backend::Message;
@@ -19,8 +20,8 @@ const STATUS_LENGTH: u32 = 38;
 /// One item of a stream.
 #[derive(Debug)]
 pub enum StreamEvent {
-    /// A `pgoutput` message.
-    Message(Bytes),
+    /// The plugin's output, and the position of the change or of the end of the commit.
+    Message(WalPosition, Bytes),
     /// The server has sent every transaction that committed before this position.
     Progress(WalPosition),
     /// Like `Progress`, and the server ends the stream unless it soon hears from the client.
@@ -40,7 +41,7 @@ pub struct LogStream {
 impl LogStream {
     /// Starts streaming the transactions that commit at or after `start`. Their values have the
     /// same form as in a data session. If the slot has passed `start`, the server silently starts
-    /// later, so the caller must check the slot afterwards.
+    /// later, so the caller must check the slot afterwards. Only `pgoutput` has a publication.
     ///
     /// # Errors
     /// A server error, such as `Unavailable` while the slot is in use.
@@ -48,7 +49,7 @@ impl LogStream {
         mut session: ReplicationSession,
         server: &ServerInfo,
         slot: &str,
-        publication: &str,
+        publication: Option<&str>,
         start: WalPosition,
     ) -> Result<Self, Fault> {
         let sql = format!(
@@ -57,10 +58,18 @@ impl LogStream {
         );
         let row = session.command(COMMAND_DEADLINE, &sql).await?;
         let pid = row.first().and_then(|pid| pid.as_deref()?.parse().ok());
+        let options = match publication {
+            Some(name) => format!(
+                "proto_version '1', publication_names {}, binary 'true'",
+                literal(&quote(name))
+            ),
+            None => TEST_DECODING_OPTIONS
+                .map(|(name, value)| format!("\"{name}\" '{value}'"))
+                .join(", "),
+        };
         let sql = format!(
-            "START_REPLICATION SLOT {} LOGICAL {start} (proto_version '1', publication_names {}, binary 'true')",
-            quote(slot),
-            literal(&quote(publication)),
+            "START_REPLICATION SLOT {} LOGICAL {start} ({options})",
+            quote(slot)
         );
         let starting = tokio::time::timeout(COMMAND_DEADLINE, session.wire.start_stream(&sql));
         starting.await.map_err(|_| silent())??;
@@ -89,7 +98,8 @@ impl LogStream {
         let mut data = body.into_bytes();
         match data.try_get_u8() {
             Ok(b'w') if data.len() > DATA_HEADER => {
-                Ok(StreamEvent::Message(data.slice(DATA_HEADER..)))
+                let output = data.split_off(DATA_HEADER);
+                Ok(StreamEvent::Message(WalPosition(data.get_u64()), output))
             }
             // A position, a time, and whether to reply.
             Ok(b'k') if data.get(16) == Some(&1) => {

@@ -144,10 +144,7 @@ async fn layers_under_load_are_exact_at_their_ends() {
     assert_eq!(content(&catalogs[1], "t"), Content::Continued);
     assert_eq!(content(&catalogs[2], "parted_1"), Content::Continued);
     assert_eq!(content(&catalogs[2], "parted"), Content::Definition);
-    assert!(matches!(
-        content(&catalogs[2], "loose"),
-        Content::Whole { .. }
-    ));
+    assert_eq!(content(&catalogs[2], "loose"), Content::Continued);
     assert!(
         catalogs
             .windows(2)
@@ -349,7 +346,7 @@ async fn a_plan_that_is_younger_than_its_hold() {
         &database,
         "CREATE TABLE calm (id int PRIMARY KEY); INSERT INTO calm VALUES (1)",
     );
-    let mut job = Job::new(server, &database, 5);
+    let mut job = Job::new(server, &database, 5).publishing();
     job.member.begin(&job.backup(false)).await.expect("begun");
     server.psql(&database, "UPDATE t SET v = 5 WHERE id = 1");
     server.psql(&database, "ALTER TABLE t ALTER v TYPE int USING v + 1");

@@ -94,7 +94,7 @@ async fn a_strict_backup_fails_at_a_damaged_table() {
     let database = server.create_database("strict");
     server.psql(&database, TABLES);
     server.overwrite_page(&database, "'bad'", 0, BROKEN);
-    let mut job = Job::new(server, &database, 172);
+    let mut job = Job::new(server, &database, 172).publishing();
     job.notes = Notes::strict();
     let backup = job.backup(false);
     let relations = job.member.begin(&backup).await.expect("begun");

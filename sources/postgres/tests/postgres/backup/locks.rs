@@ -1,5 +1,6 @@
 //! Servers with a small lock table.
 
+use holdfast_postgres::server::plugin::Plugin;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::LoggedSource;
 use holdfast_types::ErrorCode;
@@ -23,7 +24,7 @@ async fn more_tables_than_locks_are_told_of_and_leave_nothing() {
             &format!("DO $$ BEGIN FOR i IN {first}..{last} LOOP EXECUTE format('CREATE TABLE t%s (id int PRIMARY KEY)', i); END LOOP; END $$"),
         );
     }
-    let job = Job::over(server, &server.dsn("postgres"), &database, 63, limits());
+    let job = Job::over(server, &server.dsn("postgres"), &database, 63, limits()).publishing();
     let fault = job.member.begin(&job.backup(false)).await;
     let fault = fault.expect_err("no room for locks");
     assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
@@ -43,7 +44,7 @@ async fn more_tables_than_locks_are_told_of_and_leave_nothing() {
         holdfast_postgres::server::layout::Oid(1),
     );
     let names = names.expect("names");
-    let relations = holdfast_postgres::schema::system_catalog::read(&session)
+    let relations = holdfast_postgres::schema::system_catalog::read(&session, Plugin::Pgoutput)
         .await
         .expect("relations");
     let layouts: Vec<_> = relations.into_iter().map(|facts| facts.layout).collect();

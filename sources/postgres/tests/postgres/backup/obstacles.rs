@@ -282,14 +282,8 @@ async fn a_slot_that_is_being_streamed_is_left_to_its_follower() {
     let control = control.expect("a session");
     let sender = ReplicationSession::connect(&env, &dsn).await;
     let sender = sender.expect("a WAL sender");
-    let stream = LogStream::start(
-        sender,
-        control.info(),
-        &names.slot,
-        &names.publication,
-        WalPosition::ZERO,
-    )
-    .await;
+    let stream =
+        LogStream::start(sender, control.info(), &names.slot, None, WalPosition::ZERO).await;
     let _stream = stream.expect("a stream");
 
     server.psql(&database, "INSERT INTO t VALUES (1000, 1)");

@@ -272,7 +272,7 @@ async fn a_publication_of_anothers_making_is_not_used() {
     sql(
         "CREATE PUBLICATION holdfast_test_86 FOR ALL TABLES; CREATE PUBLICATION theirs FOR TABLE t WHERE (id > 50)",
     );
-    let mut job = Job::new(server, &database, 86);
+    let mut job = Job::new(server, &database, 86).publishing();
     let fault = job.run(false).await.expect_err("it is not ours");
     assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
     job.member.release(job.hold).await.expect("released");

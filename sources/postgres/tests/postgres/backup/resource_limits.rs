@@ -124,7 +124,7 @@ async fn a_table_that_lost_its_key_can_be_updated_between_backups() {
     let server = Server::of_test();
     let database = server.create_database("keyless");
     server.psql(&database, TABLE);
-    let mut job = Job::new(server, &database, 54);
+    let mut job = Job::new(server, &database, 54).publishing();
     job.run(false).await.expect("a full");
     server.psql(&database, "ALTER TABLE t DROP CONSTRAINT t_pkey");
     let update = "UPDATE t SET v = v || '!' WHERE id < 9";

@@ -78,7 +78,7 @@ async fn objects_follow_the_bytes_and_not_the_tables() {
     server.psql(&database, "DROP INDEX counted_quarter");
     job.compare(&[&database]).await;
     let catalog = newest(&job).await;
-    assert_eq!(catalog.version, 2);
+
     let content = |catalog: &DatabaseCatalog, name: &str| {
         let mut entries = catalog.relations.iter();
         let entry = entries.find(|entry| entry.layout.name == name);

@@ -11,6 +11,7 @@ use holdfast_postgres::log::pages::copy_statement;
 use holdfast_postgres::server::copy::CopyReader;
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::layout::Layout;
+use holdfast_postgres::server::plugin::Plugin;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::Server;
@@ -91,6 +92,12 @@ impl Job {
             random: StdRng::seed_from_u64(hold),
             _directory: directory,
         }
+    }
+
+    /// Makes its chain read the log through a publication.
+    pub(crate) fn publishing(mut self) -> Self {
+        self.options.publication = true;
+        self
     }
 
     pub(crate) fn backup(&self, history: bool) -> LoggedBackup {
@@ -304,10 +311,27 @@ impl Job {
                 rows.extend(block.rows.iter().map(|row| block.bytes.slice(row.clone())));
             }
         }
-        if entry.layout.key.is_empty() {
+        let layout = &start.layout;
+        if layout.key.is_empty() {
+            for layer in first + 1..catalogs.len() {
+                let mut batches =
+                    self.chain
+                        .rows(layer, &of_layer(layer).0.rows, relation_range(oid));
+                while let Some(batch) = batches.next().await {
+                    // `restore/unpublished.rs` has the tables from which rows are removed.
+                    rows.extend(
+                        batch
+                            .expect("rows")
+                            .into_iter()
+                            .map(|row| match row.change {
+                                Change::Put(value) => value,
+                                Change::Delete => panic!("a deletion without a key"),
+                            }),
+                    );
+                }
+            }
             return rows;
         }
-        let layout = &start.layout;
         let mut by_key: BTreeMap<Key, Vec<Bytes>> = BTreeMap::new();
         for row in rows {
             let tuple = Tuple::parse(row.clone(), layout.columns.len()).expect("a row");
@@ -355,7 +379,7 @@ impl Job {
             .await
             .expect("a session");
         let mut state = State::new();
-        for facts in holdfast_postgres::schema::system_catalog::read(&control)
+        for facts in holdfast_postgres::schema::system_catalog::read(&control, Plugin::Pgoutput)
             .await
             .expect("relations")
         {

@@ -23,6 +23,7 @@ use holdfast_postgres::schema::{Archive, DumpOptions, DumpTool, Plan, PlanOption
 use holdfast_postgres::server::copy::CopyRows;
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::layout::{Layout, Oid};
+use holdfast_postgres::server::plugin::Plugin;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres::server::tuple::Tuple;
 use holdfast_postgres_testing::Server;
@@ -146,7 +147,10 @@ impl Backup {
 /// Returns all relations that store rows, with their rows.
 async fn tables(session: &Session, data: &Session, facts: &DatabaseFacts) -> Vec<Table> {
     let mut list = Vec::new();
-    for relation in system_catalog::read(session).await.expect("the catalog") {
+    for relation in system_catalog::read(session, Plugin::Pgoutput)
+        .await
+        .expect("the catalog")
+    {
         let layout = relation.layout;
         if !layout.handling.has_rows() {
             continue;

@@ -38,7 +38,7 @@ pub(crate) struct Chain {
 
 /// A change stream and its session.
 pub(crate) struct Changes {
-    pub(crate) stream: ChangeStream,
+    pub(crate) stream: ChangeStream<'static>,
     _session: Session,
 }
 

@@ -2,6 +2,7 @@
 
 use holdfast_env::Env;
 use holdfast_postgres::server::layout::WalPosition;
+use holdfast_postgres::server::plugin::Plugin;
 use holdfast_postgres::server::replication::ReplicationSession;
 use holdfast_postgres_testing::Server;
 use std::time::Duration;
@@ -24,7 +25,9 @@ impl Slot {
         let session = ReplicationSession::connect(&Env::system(), &dsn).await;
         let mut session = session.expect("connected");
         let is_temporary = life == Life::Temporary;
-        let slot = session.create_slot(name, is_temporary, DEADLINE).await;
+        let slot = session
+            .create_slot(name, Plugin::Pgoutput, is_temporary, DEADLINE)
+            .await;
         let slot = slot.expect("a slot");
         Self {
             position: slot.consistent_point,

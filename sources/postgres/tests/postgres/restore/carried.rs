@@ -72,12 +72,25 @@ fn change_rows(server: &Server, database: &str, number: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_carried_across_added_dropped_and_renamed_columns() {
+    carry_rows(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_are_carried_with_a_publication_too() {
+    carry_rows(true).await;
+}
+
+async fn carry_rows(is_published: bool) {
     let server = Server::of_test();
     let database = server.create_database("carried");
     server.psql(&database, SCHEMA);
     let (source, mut store) = (member(server, "carried"), Chain::default());
     let target = || Target::Databases(vec![database.clone()]);
-    store.backup(&source, 1, target(), false, |_| {}).await;
+    if is_published {
+        store.start_publishing(&source, 1, target()).await;
+    } else {
+        store.backup(&source, 1, target(), false, |_| {}).await;
+    }
     let mut truths = vec![contents(server, &database)];
     for (number, (ddl, is_carried)) in WINDOWS.into_iter().enumerate() {
         change_rows(server, &database, 2 * number);
@@ -103,7 +116,12 @@ async fn rows_are_carried_across_added_dropped_and_renamed_columns() {
     chains.push((upto(7).merge(&source, 5..=7).await, 7));
     for (number, (chain, layer)) in chains.into_iter().enumerate() {
         let name = format!("{database}_{number}");
-        let restore = renamed(900 + number as u64, &database, &name, None);
+        let restore = renamed(
+            900 + u64::from(is_published) * 10 + number as u64,
+            &database,
+            &name,
+            None,
+        );
         let restored = chain.restore(&restorer(server), &restore).await;
         restored.expect("restored");
         assert_eq!(contents(server, &name), truths[layer], "chain {number}");

@@ -11,8 +11,8 @@ use holdfast_source::{
     LoggedRestore, LoggedSource,
 };
 use holdfast_types::{
-    ByteCount, ErrorCode, Fault, HoldId, JobId, Position, Relation, RowCount, RowSum, TableName,
-    Target,
+    ByteCount, ErrorCode, Fault, HoldId, JobId, JobOptions, Position, Relation, RowCount, RowSum,
+    TableName, Target,
 };
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -28,6 +28,34 @@ impl Chain {
         hold: u64,
         target: Target,
         history: bool,
+        during: impl FnMut(usize),
+    ) {
+        let options = (history, JobOptions::default());
+        self.backup_with(member, hold, target, options, during)
+            .await;
+    }
+
+    /// Starts a chain that reads its log through a publication.
+    pub(crate) async fn start_publishing(
+        &mut self,
+        member: &PostgresMember,
+        hold: u64,
+        target: Target,
+    ) {
+        let options = JobOptions {
+            publication: true,
+            ..JobOptions::default()
+        };
+        self.backup_with(member, hold, target, (false, options), |_| {})
+            .await;
+    }
+
+    async fn backup_with(
+        &mut self,
+        member: &PostgresMember,
+        hold: u64,
+        target: Target,
+        (history, job_options): (bool, JobOptions),
         mut during: impl FnMut(usize),
     ) {
         let backup = LoggedBackup {
@@ -42,7 +70,7 @@ impl Chain {
                 .map(|layer| Arc::new(Self(vec![layer.clone()])) as Arc<dyn LayerReader>),
             history,
             part_size: PART,
-            job_options: Default::default(),
+            job_options,
             notes: holdfast_source::Notes::default(),
             steps: holdfast_source::Steps::default(),
         };

@@ -2,7 +2,7 @@
 
 use holdfast_env::Env;
 use holdfast_postgres::backup::Limits;
-use holdfast_postgres::backup::preflight::{Mode, Request, check};
+use holdfast_postgres::backup::preflight::{Mode, PublicationReason, Request, check};
 use holdfast_postgres_testing::{Options, Server, Version, client_tools_18};
 use holdfast_source::LoggedSource;
 use holdfast_types::{HoldId, Target};
@@ -40,9 +40,7 @@ async fn a_chain_fires_no_event_trigger() {
             ..Limits::default()
         };
         let (source, mut store) = (member_with(&server, "audited", limits), Chain::default());
-        store
-            .backup(&source, 1, target.clone(), false, |_| {})
-            .await;
+        store.start_publishing(&source, 1, target.clone()).await;
         server.psql(&database, "CREATE TABLE later (id int PRIMARY KEY)");
         store.backup(&source, 1, target, false, |_| {}).await;
         assert_eq!(
@@ -68,7 +66,10 @@ async fn a_trigger_that_cannot_be_stopped_leads_to_snapshot_mode() {
             &Env::system(),
             &dsn,
             Some(&[&database]),
-            &Request::default(),
+            &Request {
+                publication: Some(PublicationReason::Requested),
+                ..Request::default()
+            },
         )
         .await;
         report.expect("a report")
@@ -86,7 +87,7 @@ async fn a_trigger_that_cannot_be_stopped_leads_to_snapshot_mode() {
 
     let source = member(&server, "always");
     Chain::default()
-        .backup(&source, 1, target.clone(), false, |_| {})
+        .start_publishing(&source, 1, target.clone())
         .await;
     server.psql(&database, &format!("CREATE TABLE later (); {ALWAYS}"));
     source
@@ -96,7 +97,7 @@ async fn a_trigger_that_cannot_be_stopped_leads_to_snapshot_mode() {
     assert_eq!(server.psql(&database, LEFT), "0|1");
 
     let mut store = Chain::default();
-    store.backup(&source, 2, target, false, |_| {}).await;
+    store.start_publishing(&source, 2, target).await;
     assert_eq!(server.psql(&database, LEFT), "0|1");
     let request = renamed(1, &database, "again", None);
     store

@@ -89,7 +89,7 @@ async fn what_a_history_has_only_at_its_end_is_named() {
     store.backup(&source, 4, target(), false, |_| {}).await;
     server.psql(&database, "INSERT INTO keyed VALUES (1)");
     let at = log_end(server);
-    server.psql(&database, "INSERT INTO keyed VALUES (2); DROP TABLE gone");
+    server.psql(&database, "INSERT INTO keyed VALUES (2); DROP TABLE gone; INSERT INTO keyless VALUES (1); DELETE FROM keyless");
     store.backup(&source, 4, target(), true, |_| {}).await;
     source.release(HoldId(4)).await.expect("released");
     let restore = renamed(560, &database, &format!("{database}_no"), Some(at));

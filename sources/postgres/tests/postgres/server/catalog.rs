@@ -2,6 +2,7 @@ use holdfast_postgres::schema::system_catalog::{databases, read};
 use holdfast_postgres::server::layout::DefinitionReason as Only;
 use holdfast_postgres::server::layout::Handling::{Definition, Keyed, Whole};
 use holdfast_postgres::server::layout::{Handling, WholeReason as Why};
+use holdfast_postgres::server::plugin::Plugin;
 use holdfast_postgres_testing::{Options, Server, Version};
 use std::collections::BTreeMap;
 
@@ -294,7 +295,9 @@ async fn a_relation_that_is_gone_is_read_under_an_older_snapshot() {
         .await
         .expect("takes the snapshot");
     server.psql(&database, "DROP SCHEMA s CASCADE; DROP ROLE vanishing");
-    let relations = read(&session).await.expect("no error, and no panic");
+    let relations = read(&session, Plugin::Pgoutput)
+        .await
+        .expect("no error, and no panic");
     assert_eq!(
         relations
             .iter()

@@ -3,6 +3,7 @@ use holdfast_postgres::log::hold::{
     unpublish_unidentified, verify,
 };
 use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres::server::plugin::Plugin;
 use holdfast_postgres::server::replication::ReplicationSession;
 use holdfast_postgres_testing::{Options, Server, Version, connect};
 use holdfast_types::ErrorCode;
@@ -54,7 +55,7 @@ async fn a_hold_is_placed_moved_on_and_released() {
         &env(),
         &dsn,
         &names,
-        &layouts(server, &database).await,
+        Some(&layouts(server, &database).await),
         PATIENCE,
         &silent,
     )
@@ -93,7 +94,7 @@ async fn a_hold_is_placed_moved_on_and_released() {
         &env(),
         &dsn,
         &names,
-        &layouts(server, &database).await,
+        Some(&layouts(server, &database).await),
         PATIENCE,
         &silent,
     )
@@ -258,7 +259,7 @@ async fn who_holds_a_hold_up_is_named() {
     let (dsn, names) = (dsn(&server, "postgres"), names("waits"));
     let layouts = layouts(&server, "postgres").await;
     let short = Duration::from_millis(1500);
-    let fault = place(&env(), &dsn, &names, &layouts, short, &show)
+    let fault = place(&env(), &dsn, &names, Some(&layouts), short, &show)
         .await
         .expect_err("too long");
     assert_eq!(fault.code, ErrorCode::DeadlineExceeded);
@@ -280,7 +281,7 @@ async fn who_holds_a_hold_up_is_named() {
     // The same holds if the attempt is abandoned part way.
     let given_up = tokio::time::timeout(
         short,
-        place(&env(), &dsn, &names, &layouts, PATIENCE, &show),
+        place(&env(), &dsn, &names, Some(&layouts), PATIENCE, &show),
     )
     .await;
     given_up.expect_err("it waits");
@@ -298,12 +299,12 @@ async fn who_holds_a_hold_up_is_named() {
         .batch_execute("PREPARE TRANSACTION 'forgotten'")
         .await
         .expect("prepares");
-    let fault = place(&env(), &dsn, &names, &layouts, short, &show)
+    let fault = place(&env(), &dsn, &names, Some(&layouts), short, &show)
         .await
         .expect_err("too long");
     assert!(fault.message.contains("forgotten"), "{fault}");
     server.psql("other", "COMMIT PREPARED 'forgotten'");
-    place(&env(), &dsn, &names, &layouts, PATIENCE, &show)
+    place(&env(), &dsn, &names, Some(&layouts), PATIENCE, &show)
         .await
         .expect("a hold");
 }
@@ -351,7 +352,7 @@ async fn a_commit_between_its_record_and_its_visibility_is_waited_for() {
     let (first, first_xid) = writing(&server).await;
     let placing = tokio::spawn({
         let (dsn, names) = (dsn.clone(), names.clone());
-        async move { place(&env(), &dsn, &names, &layouts, PATIENCE, &show).await }
+        async move { place(&env(), &dsn, &names, Some(&layouts), PATIENCE, &show).await }
     });
     slot_waits_for(&server, &first_xid).await;
     let (second, second_xid) = writing(&server).await;
@@ -479,7 +480,9 @@ async fn a_slot_can_become_a_failover_slot() {
     let server = Server::start_alike(Options::of(Version::V17));
     let session = ReplicationSession::connect(&env(), &dsn(&server, "postgres")).await;
     let mut session = session.expect("a session");
-    let created = session.create_slot("kept", false, PATIENCE).await;
+    let created = session
+        .create_slot("kept", Plugin::Pgoutput, false, PATIENCE)
+        .await;
     created.expect("a slot");
     let failover = || server.psql("postgres", "SELECT failover FROM pg_replication_slots");
     assert_eq!(failover(), "f");

@@ -1,4 +1,6 @@
-use holdfast_postgres::backup::preflight::{Finding, Mode, Report, Request, Severity, check};
+use holdfast_postgres::backup::preflight::{
+    Finding, Mode, PublicationReason, Report, Request, Severity, check,
+};
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::layout::{Handling, WholeReason};
 use holdfast_postgres_testing::{Options, Server, connect};
@@ -65,13 +67,7 @@ async fn a_role_without_rights_is_told_what_it_lacks() {
             .any(|reason| reason.contains("replication slots")),
         "{report}"
     );
-    assert!(
-        report
-            .reasons
-            .iter()
-            .any(|reason| reason.contains("publication")),
-        "{report}"
-    );
+
     let blocking: Vec<&str> = report
         .blocking()
         .map(|finding| finding.about.as_str())
@@ -93,26 +89,28 @@ async fn a_role_without_rights_is_told_what_it_lacks() {
     let report = check_only(&escaped, &database).await.expect("a report");
     assert_eq!(report.mode, Mode::Log, "{report}");
     assert_eq!(report.blocking().count(), 0, "{report}");
-    let database_report = report.databases.first().expect("one database");
-    let handling = |name: &str| {
-        let found = database_report
-            .relations
-            .iter()
-            .find(|relation| relation.layout.name == name);
-        found.expect("it is there").layout.handling
+    // Only a publication needs the owner's rights.
+    let handling = async |publication| {
+        let request = Request {
+            publication,
+            ..Request::default()
+        };
+        let report = check(&env(), &escaped, Some(&[&database]), &request)
+            .await
+            .expect("a report");
+        manual_sql(server, &database, &report);
+        let mut relations = report.databases[0].relations.iter();
+        let open = relations.find(|relation| relation.layout.name == "open");
+        open.expect("it is there").layout.handling
     };
-    assert_eq!(handling("open"), Handling::Whole(WholeReason::NotOwner));
-    server.psql(&database, "GRANT owner TO \"poor role\"");
-    let report = check_only(&escaped, &database).await.expect("a report");
-    let open = report.databases[0]
-        .relations
-        .iter()
-        .find(|relation| relation.layout.name == "open");
+    let requested = || Some(PublicationReason::Requested);
+    assert_eq!(handling(None).await, Handling::Keyed);
     assert_eq!(
-        open.expect("it is there").layout.handling,
-        Handling::Keyed,
-        "{report}"
+        handling(requested()).await,
+        Handling::Whole(WholeReason::NotOwner)
     );
+    server.psql(&database, "GRANT owner TO \"poor role\"");
+    assert_eq!(handling(requested()).await, Handling::Keyed);
     drop(session);
 }
 

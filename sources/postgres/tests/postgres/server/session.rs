@@ -1,6 +1,7 @@
 use holdfast_postgres::log::pages::{OpenOutcome, PageRange, copy_statement, open_range};
 use holdfast_postgres::log::snapshot::import;
 use holdfast_postgres::server::dsn::Dsn;
+use holdfast_postgres::server::plugin::Plugin;
 use holdfast_postgres::server::replication::ReplicationSession;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres_testing::{Options, Server, Version, connect};
@@ -285,7 +286,10 @@ async fn a_limit_on_transactions_does_not_end_an_exported_snapshot() {
         writer.batch_execute("COMMIT").await.expect("committed");
     };
     let minute = Duration::from_secs(60);
-    let (slot, ()) = tokio::join!(slots.create_slot("hasty", true, minute), ends);
+    let (slot, ()) = tokio::join!(
+        slots.create_slot("hasty", Plugin::Pgoutput, true, minute),
+        ends
+    );
     let slot = slot.expect("it waits for the writer");
     tokio::time::sleep(Duration::from_millis(1500)).await;
     let session = Session::connect(&env(), &dsn, Purpose::Control)

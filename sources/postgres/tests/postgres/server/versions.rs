@@ -44,7 +44,7 @@ async fn every_version_goes_the_whole_way() {
             .map(|facts| facts.layout)
             .collect();
         let names = HoldNames::new("versions", Oid(5)).expect("names");
-        let placed = place(&env, &dsn, &names, &layouts, PATIENCE, &|_| {})
+        let placed = place(&env, &dsn, &names, Some(&layouts), PATIENCE, &|_| {})
             .await
             .expect("a hold");
         for layout in layouts

@@ -51,7 +51,7 @@ impl ScratchDirs {
                         empty(disk.as_ref(), &directory, MAX_CLEANUP_DEPTH)
                     })
                     .await;
-                emptied.map_err(|error| fault(&self.directory, &error))
+                emptied.map_err(|error| disk_fault(&self.directory, &error))
             })
             .await?;
         let mut taken = self.taken.lock();
@@ -84,7 +84,7 @@ fn empty(disk: &dyn Disk, directory: &str, depth: u32) -> std::io::Result<()> {
     Ok(())
 }
 
-fn fault(path: &str, error: &std::io::Error) -> Fault {
+pub(crate) fn disk_fault(path: &str, error: &std::io::Error) -> Fault {
     let code = match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ErrorCode::StorageFull,
         _ => ErrorCode::Unavailable,
@@ -126,7 +126,7 @@ impl ScratchDir {
     pub(crate) fn part(&self, name: &str) -> Result<String, Fault> {
         let path = format!("{}/{name}", self.directory);
         let made = self.env().disk.create_dir_all(&path);
-        made.map_err(|error| fault(&path, &error))?;
+        made.map_err(|error| disk_fault(&path, &error))?;
         Ok(path)
     }
 }

@@ -1,0 +1,90 @@
+//! Checks that a table ends with as many rows as its base had, plus insertions, less deletions.
+//!
+//! An update of a key needs the old key. `test_decoding` does not show that a table had no replica
+//! identity for a while, and such an update then leaves the old row behind. Only the rows before it
+//! can prove that, so whoever merges them with the changes keeps this balance. Each base row and the
+//! changes have a *surplus*, and all of those must add up to zero.
+
+use holdfast_types::Fault;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+
+use super::lineage::{Base, LayerCatalog};
+use crate::log::fold::{ChangedKeys, NetChanges};
+use crate::log::key::Key;
+use crate::server::layout::{Layout, Oid};
+
+/// The keys and the number of rows in some changes, which may be of several tables.
+#[derive(Debug)]
+pub(crate) struct CountedChanges {
+    keys: Mutex<ChangedKeys>,
+    rows: BTreeMap<Oid, i64>,
+}
+
+impl CountedChanges {
+    /// Reads the changes twice. Blocking.
+    pub(crate) fn of(changes: &NetChanges) -> Result<Self, Fault> {
+        Ok(Self {
+            keys: Mutex::new(changes.touched()?),
+            rows: changes.count_live_rows()?,
+        })
+    }
+}
+
+/// Compares the state at the end of the base's layer with a later one.
+#[derive(Debug)]
+pub(crate) struct RowBalance {
+    /// The changes that make page ranges exact.
+    pub(crate) first: Option<CountedChanges>,
+    /// Those and all later ones.
+    pub(crate) all: CountedChanges,
+}
+
+impl RowBalance {
+    /// Returns the surplus of a base row that the changes replace. Others have none. Blocking.
+    pub(crate) fn weigh_base_row(&self, table: Oid, key: &Key) -> Result<i64, Fault> {
+        let has =
+            |changes: &CountedChanges| changes.keys.lock().contains(table, key).map(i64::from);
+        Ok(self.first.as_ref().map_or(Ok(0), has)? - has(&self.all)?)
+    }
+
+    /// Returns the surplus of the changes, which should add `net_rows`.
+    pub(crate) fn weigh_changes(&self, table: Oid, net_rows: i64) -> i64 {
+        let rows = |changes: &CountedChanges| changes.rows.get(&table).copied().unwrap_or_default();
+        rows(&self.all) - self.first.as_ref().map_or(0, rows) - net_rows
+    }
+}
+
+/// Returns the rows that the layers at `places` add to a table's base, if all of them have counted.
+pub(crate) fn sum_net_rows(
+    layers: &[LayerCatalog],
+    table: Oid,
+    base: &Base,
+    places: &[usize],
+) -> Option<i64> {
+    let later = places.iter().filter(|place| *base != Base::Spans(**place));
+    later
+        .map(|place| layers.get(*place)?.relation(table)?.net_rows)
+        .sum()
+}
+
+/// Returns an error unless a table's surplus is zero.
+pub(crate) fn check_surplus(layout: &Layout, surplus: i64) -> Result<(), Fault> {
+    let table = layout.display_name();
+    let what = match surplus {
+        0 => return Ok(()),
+        1.. if layout.is_multiset() => {
+            "more rows than it had: they were updated or deleted, but the log has them in another binary form"
+        }
+        1.. => {
+            "more rows than it had: keys were updated while it had no replica identity, and those rows are there under their old keys too"
+        }
+        _ => "fewer rows than its changes add up to",
+    };
+    let message = format!(
+        "table {} has {} {what}",
+        table.escape_debug(),
+        surplus.abs()
+    );
+    Err(Fault::precondition(message).hint("take a full backup: it starts a new chain"))
+}

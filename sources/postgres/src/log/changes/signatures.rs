@@ -1,0 +1,170 @@
+//! Describes the changes that `test_decoding` prints, by their table and the names and types of their
+//! columns.
+//!
+//! The catalogs are read later than the changes were made, so they only advise: they say which values
+//! are worth keeping, and how to convert them. Whoever reads the description compares it with a
+//! layout, so wrong advice costs a new copy of the table, and never gives a wrong row.
+
+use bytes::Bytes;
+use holdfast_types::Fault;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::schema::system_catalog::read_value_types;
+use crate::server::layout::{Layout, Oid};
+use crate::server::pgoutput::{Column, Relation};
+use crate::server::session::Session;
+use crate::server::test_decoding::{Field, TableName, unquote};
+use crate::server::text_form::ValueType;
+
+/// The number of signatures after which all are forgotten. Deletions under `REPLICA IDENTITY FULL`
+/// have one for each combination of nulls.
+const MAX_SIGNATURES: usize = 20_000;
+
+const TYPE_NAMED: &str =
+    "SELECT oid FROM pg_catalog.pg_type WHERE pg_catalog.format_type(oid, NULL) = $1";
+
+/// A table with the columns that some of its changes have.
+#[derive(Debug)]
+pub(super) struct Signature {
+    pub(super) relation: Relation,
+    /// For each of the relation's columns, its place among the printed ones, and its type if that is
+    /// known. Generated columns are left out.
+    pub(super) sources: Vec<(usize, Option<Arc<ValueType>>)>,
+}
+
+/// The signatures that were seen so far, and the tables whose values are kept.
+#[derive(Debug, Default)]
+pub(super) struct Signatures {
+    /// By their schemas and names.
+    tables: BTreeMap<(String, String), Arc<Layout>>,
+    /// By their names and OIDs. A type also stays under its former names.
+    types: BTreeMap<(String, Oid), Arc<ValueType>>,
+    /// By their printed form.
+    known: BTreeMap<Vec<u8>, Arc<Signature>>,
+    printed: Vec<u8>,
+}
+
+impl Signatures {
+    /// Keeps the values of these tables from now on. Of two with one name, the later counts.
+    pub(super) async fn keep_tables(
+        &mut self,
+        session: &Session,
+        layouts: &[Arc<Layout>],
+    ) -> Result<(), Fault> {
+        let columns = layouts.iter().flat_map(|layout| &layout.columns);
+        let types = columns.map(|column| column.type_oid).collect();
+        self.read_types(session, &types).await?;
+        let name = |layout: &Layout| (layout.schema.clone(), layout.name.clone());
+        self.tables = (layouts.iter())
+            .map(|layout| (name(layout), Arc::clone(layout)))
+            .collect();
+        self.known.clear();
+        Ok(())
+    }
+
+    /// Returns the signature of a change, and whether it is new. Its number may have been another's.
+    /// A partial change has only some of the columns.
+    pub(super) async fn find(
+        &mut self,
+        session: &Session,
+        table: TableName<'_>,
+        fields: &[Field<'_>],
+        is_partial: bool,
+    ) -> Result<(Arc<Signature>, bool), Fault> {
+        self.printed.clear();
+        self.printed.push(u8::from(is_partial));
+        let names = fields.iter().flat_map(|it| [it.name, it.type_name]);
+        for name in [table.schema, table.name].into_iter().chain(names) {
+            self.printed.extend_from_slice(name);
+            self.printed.push(0);
+        }
+        if let Some(known) = self.known.get(&self.printed) {
+            return Ok((Arc::clone(known), false));
+        }
+        if self.known.len() == MAX_SIGNATURES {
+            self.known.clear();
+        }
+        let new = Box::pin(self.describe(session, table, fields, is_partial));
+        let new = Arc::new(new.await?);
+        self.known.insert(self.printed.clone(), Arc::clone(&new));
+        Ok((new, true))
+    }
+
+    async fn describe(
+        &mut self,
+        session: &Session,
+        table: TableName<'_>,
+        fields: &[Field<'_>],
+        is_partial: bool,
+    ) -> Result<Signature, Fault> {
+        let schema = to_utf8(session, &unquote(table.schema)).await?;
+        let name = (schema, to_utf8(session, &unquote(table.name)).await?);
+        let layout = self.tables.get(&name).cloned();
+        let (mut columns, mut sources) = (Vec::new(), Vec::new());
+        for (place, field) in fields.iter().enumerate() {
+            let name = to_utf8(session, &unquote(field.name)).await?;
+            let value_type = match &layout {
+                Some(layout) if layout.generated.contains(&name) => continue,
+                Some(layout) => {
+                    let planned = layout.columns.iter().find(|column| column.name == name);
+                    let type_name = to_utf8(session, field.type_name).await?;
+                    let planned = planned.map(|column| column.type_oid);
+                    self.find_type(session, type_name, planned).await?
+                }
+                None => None,
+            };
+            columns.push(Column {
+                is_key: false,
+                name: name.into(),
+                type_oid: value_type.as_ref().map_or(Oid(0), |it| it.oid),
+                typmod: -1,
+            });
+            sources.push((place, value_type));
+        }
+        let relation = Relation {
+            oid: Oid(u32::try_from(self.known.len() + 1).unwrap_or_default()),
+            schema: Bytes::from(name.0),
+            name: Bytes::from(name.1),
+            identity: match (layout, is_partial) {
+                (None, _) => Relation::NAMED_EMPTY,
+                (Some(_), true) => Relation::NAMED_KEY,
+                (Some(_), false) => Relation::NAMED,
+            },
+            columns,
+        };
+        Ok(Signature { relation, sources })
+    }
+
+    /// Finds a type by its name. If several have had it, the `planned` one is meant.
+    async fn find_type(
+        &mut self,
+        session: &Session,
+        name: String,
+        planned: Option<Oid>,
+    ) -> Result<Option<Arc<ValueType>>, Fault> {
+        let mut key = (name, planned.unwrap_or_default());
+        if !self.types.contains_key(&key) {
+            let rows = session.query(TYPE_NAMED, &[&key.0]).await?;
+            key.1 = rows.first().map_or(Oid(0), |row| Oid(row.get(0)));
+            self.read_types(session, &[key.1].into()).await?;
+        }
+        Ok(self.types.get(&key).cloned())
+    }
+
+    async fn read_types(&mut self, session: &Session, oids: &BTreeSet<Oid>) -> Result<(), Fault> {
+        let types = read_value_types(session, oids).await?.into_iter();
+        (self.types).extend(types.map(|(name, it)| ((name, it.oid), it)));
+        Ok(())
+    }
+}
+
+/// Converts a name from the database's encoding.
+async fn to_utf8(session: &Session, name: &[u8]) -> Result<String, Fault> {
+    let encoding = session.info().server_encoding.as_str();
+    if name.is_ascii() || ["UTF8", "SQL_ASCII"].contains(&encoding) {
+        return Ok(String::from_utf8_lossy(name).into_owned());
+    }
+    let sql = "SELECT pg_catalog.convert_from($1, pg_catalog.getdatabaseencoding())";
+    Ok(session.query_one(sql, &[&name]).await?.get(0))
+}

@@ -1,0 +1,158 @@
+//! Follows a table without a key as a multiset, in which equal rows cannot be told apart.
+//!
+//! An insertion adds a row. Under `REPLICA IDENTITY FULL`, a deletion removes one equal row, and an
+//! update does both. Each change gets a key of its own: the digest of its row, then whether it adds
+//! that, and its position. So folds and layers keep all of them, like the changes of any table. Only
+//! whoever merges them with the base lets them cancel out.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
+use holdfast_source::TupleBlock;
+use holdfast_types::Fault;
+use std::sync::Arc;
+
+use super::changes::ChangePosition;
+use super::fold::{ChangedKeys, Entry, Fold, KeepVersions, NetChanges, Op, RelationRange, Version};
+use super::key::Key;
+use crate::log::scratch_dirs::ScratchDir;
+use crate::server::layout::{Layout, Oid, WalPosition};
+use crate::server::tuple::Tuple;
+
+/// The number of parts in the key of a change.
+pub(crate) const KEY_PARTS: usize = 2;
+
+/// The bytes that are sorted in memory before they spill to disk.
+const SORT_MEMORY: usize = 16 << 20;
+
+/// Returns the key of a change. Those of equal rows are adjacent, with the removals first.
+pub(crate) fn change_key(row: &Tuple, adds: bool, position: ChangePosition) -> Result<Key, Fault> {
+    let (commit, ordinal) = (
+        position.commit.0.to_be_bytes(),
+        position.ordinal.to_be_bytes(),
+    );
+    let own = [&[u8::from(adds)][..], &commit, &ordinal].concat();
+    Key::join(&[Some(digest(&SHA256, row.bytes()).as_ref()), Some(&own)])
+}
+
+/// Returns the key under which [`MergedMultiset::replaced`] has a row.
+pub(crate) fn content_key(row: &Tuple) -> Result<Key, Fault> {
+    Key::join(&[Some(digest(&SHA256, row.bytes()).as_ref())])
+}
+
+fn content_of(change: &Key) -> Result<Key, Fault> {
+    Key::join(&[change.parts().next()])
+}
+
+/// A multiset's changes, merged with its base.
+pub(crate) struct MergedMultiset {
+    /// The contents of the base rows to leave out, because a change has removed an equal row.
+    pub(crate) replaced: ChangedKeys,
+    /// The rows to add instead.
+    pub(crate) rows: NetChanges,
+    /// The number of removals that found no row.
+    pub(crate) surplus: i64,
+}
+
+/// Merges a table's range of `changes` with its base, which it reads only if they remove rows.
+///
+/// # Errors
+/// A failing disk, or an error from `base`.
+pub(crate) async fn merge(
+    scratch: &ScratchDir,
+    layout: &Layout,
+    (changes, range): (&NetChanges, RelationRange),
+    mut base: BoxStream<'_, Result<TupleBlock, Fault>>,
+) -> Result<MergedMultiset, Fault> {
+    let (env, relation, columns) = (scratch.env(), layout.oid, layout.columns.len());
+    let (own, mut entries) = (scratch.clone(), changes.rows_from(range));
+    let splitting = move || {
+        let (mut all, mut removed) = (new_fold(&own, "all")?, new_fold(&own, "removed")?);
+        for _ in 0..range.rows {
+            let Some(entry) = entries.next_entry()? else {
+                break;
+            };
+            if entry.op == Op::Delete {
+                removed.put(make_entry(
+                    relation,
+                    content_of(&entry.version.key)?,
+                    Op::Delete,
+                ))?;
+            }
+            all.put(entry)?;
+        }
+        let removed = removed.finish()?;
+        Ok::<_, Fault>((all, removed.touched()?, removed.entries() > 0))
+    };
+    let (mut all, mut replaced, has_removals) = env.blocking(splitting).await?;
+    let mut count = 0;
+    while has_removals && let Some(block) = base.try_next().await? {
+        let adding = move || {
+            for range in &block.rows {
+                let row = Tuple::parse(block.bytes.slice(range.clone()), columns)?;
+                if replaced.contains(relation, &content_key(&row)?)? {
+                    count += 1;
+                    // No change has this commit. A copy of the row does not keep its block in memory.
+                    let position = ChangePosition {
+                        commit: WalPosition::ZERO,
+                        ordinal: count,
+                    };
+                    let row = Tuple::parse(row.bytes().to_vec().into(), columns)?;
+                    let key = change_key(&row, true, position)?;
+                    all.put(make_entry(relation, key, Op::Put { row, origin: None }))?;
+                }
+            }
+            Ok::<_, Fault>((all, replaced, count))
+        };
+        (all, replaced, count) = env.blocking(adding).await?;
+    }
+    let own = scratch.clone();
+    let cancelling = move || cancel_out(&all.finish()?, new_fold(&own, "remaining")?);
+    let (rows, surplus) = env.blocking(cancelling).await?;
+    Ok(MergedMultiset {
+        replaced,
+        rows,
+        surplus,
+    })
+}
+
+/// Lets each removal take one equal row. Returns the rows that remain, and the number of removals
+/// that do. Blocking.
+fn cancel_out(all: &NetChanges, mut remaining: Fold) -> Result<(NetChanges, i64), Fault> {
+    let (mut entries, mut content) = (all.rows(), None);
+    let (mut removals, mut surplus) = (0, 0);
+    while let Some(entry) = entries.next_entry()? {
+        let own = Some(content_of(&entry.version.key)?);
+        if own != content {
+            (content, surplus) = (own, surplus + std::mem::take(&mut removals));
+        }
+        match entry.op {
+            Op::Delete => removals += 1,
+            Op::Put { .. } if removals > 0 => removals -= 1,
+            Op::Put { .. } => remaining.put(entry)?,
+        }
+    }
+    Ok((remaining.finish()?, surplus + removals))
+}
+
+fn new_fold(scratch: &ScratchDir, part: &str) -> Result<Fold, Fault> {
+    let disk = Arc::clone(&scratch.env().disk);
+    Ok(Fold::new(
+        KeepVersions::Last,
+        disk,
+        &scratch.part(part)?,
+        SORT_MEMORY,
+    ))
+}
+
+fn make_entry(relation: Oid, key: Key, op: Op) -> Entry {
+    let position = ChangePosition::default();
+    Entry {
+        version: Version {
+            relation,
+            key,
+            position,
+        },
+        op,
+    }
+}

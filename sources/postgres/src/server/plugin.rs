@@ -1,0 +1,57 @@
+//! The output plugins through which a slot's changes are read.
+
+use holdfast_types::Fault;
+use serde::Serialize;
+
+use super::session::sql_state;
+
+/// The options of `test_decoding`.
+pub(crate) const TEST_DECODING_OPTIONS: [(&str, &str); 2] =
+    [("include-timestamp", "on"), ("skip-empty-xacts", "on")];
+
+/// An output plugin of logical decoding. A chain keeps the one that it starts with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Plugin {
+    /// Prints the changes of all tables as text, under their names. It needs nothing in the database.
+    TestDecoding,
+    /// Sends the changes of a publication's tables in binary, under their OIDs.
+    Pgoutput,
+}
+
+impl Plugin {
+    /// Returns the name by which the server knows it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::TestDecoding => "test_decoding",
+            Self::Pgoutput => "pgoutput",
+        }
+    }
+
+    /// Returns the plugin with a name, if Holdfast can read it.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        let mut all = [Self::TestDecoding, Self::Pgoutput].into_iter();
+        all.find(|plugin| plugin.name() == name)
+    }
+
+    /// Returns the plugin of a hold that has this publication, or none.
+    pub(crate) fn of_publication<T>(publication: Option<T>) -> Self {
+        publication.map_or(Self::TestDecoding, |_| Self::Pgoutput)
+    }
+
+    /// Whether an error from creating a slot says that the server lacks or forbids `test_decoding`.
+    pub(crate) fn is_refused(fault: &Fault) -> bool {
+        sql_state(fault).is_some() && fault.message.contains(Self::TestDecoding.name())
+    }
+
+    /// Whether an error from reading a slot says that a row's text exceeds the server's limit of
+    /// 1 GiB. The slot can never deliver that row.
+    pub(crate) fn cannot_print(self, fault: &Fault) -> bool {
+        let is_too_large = match sql_state(fault) {
+            Some("XX000") => fault.message.contains("invalid memory alloc request size"),
+            state => state == Some("54000"),
+        };
+        self == Self::TestDecoding && is_too_large
+    }
+}

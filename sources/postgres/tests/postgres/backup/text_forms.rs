@@ -1,0 +1,167 @@
+//! The values that `test_decoding` prints become exactly the bytes that the server sends.
+
+use holdfast_postgres::layer::catalog::Content;
+use holdfast_postgres_testing::Server;
+
+use super::support::Job;
+
+const TYPES: &str = r#"
+    CREATE TYPE mood AS ENUM ('sad', 'it''s', 'NULL', 'é "x"'); CREATE DOMAIN flag AS bool; CREATE DOMAIN list AS int[];
+    CREATE FUNCTION is_for_application() RETURNS bool LANGUAGE sql AS $$ SELECT current_setting('application_name') NOT LIKE '%holdfast%' $$;
+    CREATE DOMAIN guarded AS inet CHECK (public.is_for_application());
+    CREATE TYPE "a ]: pair" AS (a text, gone int, b guarded, c mood[]); ALTER TYPE "a ]: pair" DROP ATTRIBUTE gone;
+    CREATE TYPE words AS RANGE (subtype = text, collation = "C"); CREATE EXTENSION citext; CREATE EXTENSION hstore;
+    CREATE FUNCTION pick(VARIADIC text[]) RETURNS text LANGUAGE sql AS 'SELECT $1[1 + floor(random() * cardinality($1))]';
+    CREATE FUNCTION word() RETURNS text LANGUAGE sql AS $$
+      SELECT coalesce(string_agg(pick(chr(39), '"', '\', ',', '{', '}', '(', ')', ']', ' ', E'\n', 'NULL', 'null', 'é', 'x'), ''), '')
+      FROM generate_series(1, (random() * 4)::int) $$;
+    CREATE FUNCTION maybe(anyelement) RETURNS anyelement LANGUAGE sql AS 'SELECT CASE WHEN random() < 0.8 THEN $1 END';
+    CREATE FUNCTION signed() RETURNS float8 LANGUAGE sql AS 'SELECT random() * 2 - 1';
+    CREATE FUNCTION decimals() RETURNS numeric LANGUAGE sql AS
+      'SELECT round(signed()::numeric * 10::numeric ^ (signed() * 20)::int, (signed() * 20)::int)'"#;
+
+/// Each type, a random value, and its odd values.
+const VALUES: [(&str, &str, &[&str]); 37] = [
+    ("bool", "random() < 0.5", &[]),
+    ("flag", "random() < 0.5", &[]),
+    ("int2", "signed() * 32767", &["-32768"]),
+    ("int4", "signed() * 2e9", &["-2147483648"]),
+    ("int8", "signed() * 9e18", &["-9223372036854775808"]),
+    (
+        "float4",
+        "signed() * 10 ^ (signed() * 30)",
+        &["NaN", "-Infinity", "-0", "1e-45"],
+    ),
+    (
+        "float8",
+        "signed() * 10 ^ (signed() * 300)",
+        &["NaN", "Infinity", "-0", "5e-324"],
+    ),
+    (
+        "numeric",
+        "decimals()",
+        &["NaN", "-Infinity", "0", "0.000", "10000", "1e-300", "1e300"],
+    ),
+    ("numeric(30, 4)", "decimals()", &[]),
+    ("text", "word()", &["unchanged-toast-datum"]),
+    ("varchar(30)", "word()", &[]),
+    ("char(20)", "word()", &[]),
+    ("name", "word()", &[]),
+    ("citext", "word()", &[]),
+    ("mood", "pick('sad', 'it''s', 'NULL', 'é \"x\"')", &[]),
+    (
+        "json",
+        "json_build_object(word(), decimals())",
+        &[" [1 ,2] "],
+    ),
+    ("jsonb", "jsonb_build_object(word(), decimals())", &["null"]),
+    ("bytea", "sha256(convert_to(word(), 'UTF8'))", &[""]),
+    ("uuid", "md5(word())", &[]),
+    (
+        "date",
+        "date '2000-01-01' + (signed() * 1e6)::int",
+        &["infinity", "20000-01-01"],
+    ),
+    (
+        "timestamp",
+        "timestamp '2000-01-01' + signed() * interval '2500 years'",
+        &["-infinity", "20000-01-01"],
+    ),
+    (
+        "timestamptz",
+        "now() + signed() * interval '2500 years'",
+        &["infinity", "1999-12-31 23:59:59.5+00"],
+    ),
+    ("interval", "signed() * interval '100 years 3 days'", &[]),
+    ("varbit", "(signed() * 1e9)::int::bit(20)", &[""]),
+    ("money", "(signed() * 1e6)::numeric", &[]),
+    ("tsvector", "to_tsvector('simple', word() || ' été')", &[]),
+    ("hstore", "hstore(word(), maybe(word()))", &[]),
+    ("int2vector", "'1 2'", &[]),
+    (
+        "text[]",
+        "ARRAY[word(), maybe(word())]",
+        &["{}", "[-1:0][3:3]={{a},{NULL}}"],
+    ),
+    (
+        "numeric[]",
+        "ARRAY[[[decimals(), 'NaN'], [1, 2], [3, maybe(decimals())]]]",
+        &[],
+    ),
+    (
+        "box[]",
+        "ARRAY[box(point(signed(), 1), point(2, 3)), box(point(0, 0))]",
+        &[],
+    ),
+    ("list[]", "ARRAY['{1,2}'::list, '{}'::list]", &[]),
+    (
+        "\"a ]: pair\"[]",
+        "ARRAY[ROW(maybe(word()), maybe('::1'::inet), maybe('{NULL,\"NULL\"}'::mood[]))::\"a ]: pair\"]",
+        &[],
+    ),
+    (
+        "words",
+        "words(maybe(word()), maybe('ÿ' || word()), pick('[]', '()', '(]'))",
+        &["empty"],
+    ),
+    (
+        "tstzrange",
+        "tstzrange(maybe(now()), maybe('infinity'::timestamptz))",
+        &[],
+    ),
+    (
+        "nummultirange",
+        "nummultirange(numrange(maybe(-2.50), -1), numrange(0, abs(decimals())))",
+        &["{}"],
+    ),
+    (
+        "words_multirange",
+        "words_multirange(words('', 'a' || word()), words('b' || word(), NULL))",
+        &[],
+    ),
+];
+
+async fn compare_values(server: &'static Server, database: &str, hold: u64) {
+    let columns = VALUES.iter().enumerate();
+    let definitions = columns
+        .clone()
+        .map(|(number, (kind, ..))| format!("\"é {number}\" {kind}"));
+    let definitions = Vec::from_iter(definitions).join(", ");
+    let values = columns.map(|(_, (kind, random, odd))| {
+        let odd = odd.iter().enumerate();
+        let odd: String = odd
+            .map(|(row, text)| format!("WHEN {row} THEN '{text}'::{kind} "))
+            .collect();
+        format!("CASE i WHEN -1 THEN NULL {odd} ELSE ({random})::{kind} END")
+    });
+    let values = Vec::from_iter(values).join(", ");
+    let run = |sql: &str| server.psql(database, &format!("SET client_encoding = 'UTF8'; {sql}"));
+    run(TYPES);
+    run(&format!(
+        "CREATE TABLE \"tablé\" (id int PRIMARY KEY, {definitions})"
+    ));
+
+    let mut job = Job::new(server, database, hold);
+    job.run(false).await.expect("a full backup");
+    run(&format!(
+        "SELECT setseed(0.{hold}); INSERT INTO \"tablé\" SELECT i, {values} FROM generate_series(-1, 500) i"
+    ));
+    job.run(false).await.expect("an incremental");
+    let catalogs = job.catalogs().await;
+    assert_eq!(catalogs[1][0].relations[0].content, Content::Continued);
+    job.compare(&[database]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_of_every_kind_have_the_servers_binary_form() {
+    let server = Server::of_test();
+    compare_values(server, &server.create_database("text_forms"), 431).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn names_and_values_stay_in_the_encoding_of_the_database() {
+    let server = Server::of_test();
+    let create = "CREATE DATABASE text_forms_latin TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'";
+    server.psql("postgres", create);
+    compare_values(server, "text_forms_latin", 432).await;
+}
