@@ -14,6 +14,7 @@ mod follow_points;
 mod follow_scene;
 mod follow_slots;
 mod injection;
+mod point_rules;
 mod points;
 mod scripts;
 mod stories;

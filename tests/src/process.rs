@@ -1,5 +1,6 @@
 //! Starts, monitors and kills child processes.
 
+use holdfast_postgres_testing::{Version, client_tools_18};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::io::Write;
@@ -63,6 +64,7 @@ pub fn run_with(arguments: &[&str], input: &str) -> Output {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
+        .envs(Version::requested().map(|_| ("HOLDFAST_PG_TOOLS", client_tools_18())))
         .spawn()
         .expect("the binary starts");
     if let Some(mut stdin) = child.stdin.take() {

@@ -1,7 +1,7 @@
 //! A whole database restores to a state that it really had, under random DDL on tables of every
 //! kind, whatever is killed.
 
-use holdfast_postgres_testing::{Options, Server};
+use holdfast_postgres_testing::{Options, Server, Version};
 use holdfast_types::{Millis, Timestamp};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -24,10 +24,13 @@ async fn complete_points_are_exact_whatever_is_killed() {
 
 async fn compare_with_steps(seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
-    let server = Server::start_alike(Options::default()).keep_for_test();
+    let options = Version::requested().map_or_else(Options::default, Options::of);
+    let server = Server::start_alike(options).keep_for_test();
     let database = server.create_database("shop");
     scripts::create(server, &database);
-    let mut scene = Scene::on(server, database, "", &[("point_budget", "100%")]).await;
+    let publication = (seed % 4 == 3).to_string();
+    let options = [("point_budget", "100%"), ("publication", &publication)];
+    let mut scene = Scene::on(server, database, "", &options).await;
     let writers = Writers::start(server, &scene.database, seed);
     let mut instants = Vec::new();
     for number in 0..INSTANTS {
@@ -72,11 +75,20 @@ async fn compare_with_steps(seed: u64) {
         Truth::read(server, &repeated).assert_is(&Truth::read(server, &copy), &what);
     }
     assert!(points > 0, "seed {seed}: no complete point was restored");
+
+    server.kill();
+    server.launch();
+    let writers = Writers::start(server, &scene.database, seed + 1);
+    writers
+        .let_happen(scene.followed.reach_point(clock(server)))
+        .await;
+    writers.stop().await;
+    scene.followed.reach_point(clock(server)).await;
     let (copy, job) = scene.run_restore("latest", &[], false).await;
     assert_eq!(job.error, None, "seed {seed}");
     let want = Truth::read(server, &scene.database);
     want.assert_is(
         &Truth::read(server, &copy),
-        &format!("seed {seed}: the latest state"),
+        &format!("seed {seed}: the latest state, after a crash"),
     );
 }

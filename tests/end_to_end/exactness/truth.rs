@@ -1,6 +1,6 @@
 //! Captures a database's complete contents, and maps times to log positions.
 
-use holdfast_postgres_testing::Server;
+use holdfast_postgres_testing::{Server, Version, client_tools_18};
 use std::collections::BTreeMap;
 use std::process::Command;
 
@@ -85,7 +85,9 @@ impl Truth {
 /// Returns the output of `pg_dump` without our own publication, which exists as long as the hold
 /// does.
 fn schema(server: &Server, database: &str) -> Vec<String> {
-    let output = Command::new(server.binaries().join("pg_dump"))
+    let tools =
+        Version::requested().map_or_else(|| server.binaries().to_owned(), |_| client_tools_18());
+    let output = Command::new(tools.join("pg_dump"))
         .args(["--schema-only", "--dbname", &server.dsn(database)])
         .output()
         .expect("pg_dump starts");

@@ -64,6 +64,19 @@ impl Version {
         Self::V19,
     ];
 
+    /// Returns the version that `cargo xtask exactness` asks for, if any.
+    ///
+    /// # Panics
+    /// If there is no such version.
+    #[must_use]
+    pub fn requested() -> Option<Self> {
+        let major = std::env::var("HOLDFAST_EXACTNESS_VERSION").ok()?;
+        let found = Self::ALL
+            .into_iter()
+            .find(|it| it.major().to_string() == major);
+        Some(found.expect("14 to 19"))
+    }
+
     /// Returns the version in [`local_binaries`]. It is the only one with all client tools.
     ///
     /// # Panics

@@ -48,13 +48,10 @@ async fn full_incremental_and_history_are_exact_while_writers_run() {
 /// Returns a server of the version in `HOLDFAST_EXACTNESS_VERSION`, or else Debian's.
 fn server() -> &'static Server {
     static OTHER: OnceLock<Server> = OnceLock::new();
-    let Ok(requested) = std::env::var("HOLDFAST_EXACTNESS_VERSION") else {
-        return Server::of_test();
-    };
-    let version = Version::ALL
-        .into_iter()
-        .find(|it| it.major().to_string() == requested);
-    OTHER.get_or_init(|| Server::start(Options::of(version.expect("14 to 19"))))
+    match Version::requested() {
+        Some(version) => OTHER.get_or_init(|| Server::start(Options::of(version))),
+        None => Server::of_test(),
+    }
 }
 
 async fn run(seed: u64) {

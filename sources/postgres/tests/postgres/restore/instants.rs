@@ -127,10 +127,7 @@ async fn an_instant_is_what_was_or_is_refused_by_name() {
         text.map_or(usual, |text| text.parse().expect("a number"))
     };
     let first = number("HOLDFAST_EXACTNESS_FIRST", 1);
-    let version = number("HOLDFAST_EXACTNESS_VERSION", 15).to_string();
-    let version = Version::ALL
-        .into_iter()
-        .find(|it| it.major().to_string() == version);
+    let version = Version::requested();
     for seed in first..first + number("HOLDFAST_EXACTNESS_SEEDS", 2) {
         println!("seed {seed}");
         let mut world = World {
