@@ -64,7 +64,6 @@ pub fn run_with(arguments: &[&str], input: &str) -> Output {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        .envs(Version::requested().map(|_| ("HOLDFAST_PG_TOOLS", client_tools_18())))
         .spawn()
         .expect("the binary starts");
     if let Some(mut stdin) = child.stdin.take() {
@@ -173,6 +172,7 @@ impl Process {
         let child = Command::new(&self.binary)
             .args(&self.arguments)
             .env("HOLDFAST_LOG", "info")
+            .envs(Version::requested().map(|_| ("HOLDFAST_PG_TOOLS", client_tools_18())))
             .env("PATH", search_path())
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a second handle of the log"))

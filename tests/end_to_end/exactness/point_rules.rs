@@ -1,28 +1,30 @@
 //! The rules of complete points that random runs rarely need.
 
 use holdfast_postgres_testing::{Options, Server, connect};
+use holdfast_tests::eventually;
+use holdfast_types::Millis;
 
+use crate::exactness::follow::clock;
 use crate::exactness::follow_scene::Scene;
 use crate::exactness::truth::Truth;
 
-const TABLES: &str = "CREATE TABLE reused AS SELECT i AS n FROM generate_series(1, 9) i;
-    CREATE TABLE sorted AS SELECT -i AS n FROM generate_series(1, 9) i; CREATE INDEX ON sorted (n);
-    ALTER TABLE sorted CLUSTER ON sorted_n_idx; CREATE TABLE nested (n int)";
+const BUDGET: (&str, &str) = ("point_budget", "100%");
+
+/// They are large enough that a point stores only their changes.
+const TABLES: &str = "CREATE TABLE reused AS SELECT i AS n, md5(i::text) FROM generate_series(1, 900) i;
+    CREATE TABLE sorted AS TABLE reused; CREATE INDEX ON sorted (n DESC); ALTER TABLE sorted CLUSTER ON sorted_n_idx;
+    CREATE TABLE nested AS TABLE reused";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_point_sees_reused_addresses_new_files_and_subtransactions_in_a_later_epoch() {
-    let server = Server::start_alike(Options::default()).keep_for_test();
-    server.stop();
-    server.run_on_data("pg_resetwal", &["--epoch", "3"]);
-    server.launch();
-    let database = server.create_database("shop");
-    let mut scene = Scene::on(server, database.clone(), TABLES, &[]).await;
+async fn a_point_sees_reused_addresses_new_files_and_subtransactions() {
+    let mut scene = Scene::with(TABLES, &[BUDGET]).await;
+    let (server, database) = (scene.server, scene.database.clone());
     scene.run_to_point("INSERT INTO victims VALUES (1)").await;
 
     // Both leave as many rows as before, at the same addresses.
     let writer = connect(server, &database).await;
     for sql in [
-        "DELETE FROM reused WHERE n = 9",
+        "DELETE FROM reused WHERE n = 900",
         "VACUUM reused",
         "INSERT INTO reused VALUES (10)",
         "CLUSTER sorted",
@@ -32,12 +34,79 @@ async fn a_point_sees_reused_addresses_new_files_and_subtransactions_in_a_later_
     // A later commit moves the snapshot past the subtransaction, which it does not list as running.
     let open = "BEGIN; INSERT INTO victims VALUES (2); SAVEPOINT s; INSERT INTO nested VALUES (1); RELEASE s";
     writer.batch_execute(open).await.expect("a subtransaction");
-    scene.run_to_point("DELETE FROM sorted WHERE n = -1").await;
+    scene
+        .run_to_point("DELETE FROM sorted WHERE n = 1; DELETE FROM nested WHERE n = 1")
+        .await;
     writer.batch_execute("COMMIT").await.expect("a commit");
 
-    let point = scene
-        .run_to_point("SET synchronous_commit = off; INSERT INTO victims VALUES (3)")
-        .await;
+    let point = scene.followed.reach_point(clock(server)).await;
     let copy = scene.restore(point, &[]).await.expect("a restore");
     Truth::read(server, &database).assert_is(&Truth::read(server, &copy), "the point");
+}
+
+/// Each transaction adds a row to a table of the log, and one to a scanned table.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_point_has_the_unflushed_commits_that_it_sees_in_a_later_epoch() {
+    let server = Server::start_alike(Options::default()).keep_for_test();
+    server.stop();
+    server.run_on_data("pg_resetwal", &["--epoch", "3"]);
+    server.launch();
+    let database = server.create_database("shop");
+    let mut scene = Scene::on(server, database, "CREATE TABLE loose (id int)", &[BUDGET]).await;
+    let writer = connect(server, &scene.database).await;
+    let writing = writer.batch_execute(
+        "DO $$ BEGIN SET synchronous_commit = off; FOR i IN 1..1e9 LOOP
+           INSERT INTO victims VALUES (i); INSERT INTO loose VALUES (i); COMMIT; PERFORM pg_sleep(i % 2 * 0.001);
+         END LOOP; END $$",
+    );
+    let reaching = async {
+        let first = scene.followed.reach_point(clock(server)).await;
+        scene.followed.reach_point(first.plus(Millis(1))).await
+    };
+    let point = tokio::select! {
+        point = reaching => point,
+        ended = writing => panic!("the writer has ended: {ended:?}"),
+    };
+    server.psql(
+        "postgres",
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE 'DO %'",
+    );
+    let copy = scene.restore(point, &[]).await.expect("a restore");
+    let count = |table: &str| server.psql(&copy, &format!("SELECT count(*) FROM {table}"));
+    assert_eq!(count("victims"), count("loose"));
+    assert_ne!(count("loose"), "0");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_that_is_rewritten_after_the_snapshot_is_not_read_as_empty() {
+    // A point waits for a lock for a tenth of this.
+    let server =
+        Server::start_alike(Options::default().set("deadlock_timeout", "60s")).keep_for_test();
+    let database = server.create_database("shop");
+    let mut scene = Scene::on(server, database.clone(), TABLES, &[BUDGET]).await;
+    scene.followed.reach_point(clock(server)).await;
+    let holder = connect(server, &database).await;
+    holder
+        .batch_execute("BEGIN; LOCK reused")
+        .await
+        .expect("a lock");
+    server.psql(&database, "INSERT INTO victims VALUES (1)");
+    let waits = "SELECT count(*) > 0 FROM pg_locks WHERE NOT granted";
+    eventually("a point waits", || async {
+        (server.psql(&database, waits) == "t").then_some(())
+    })
+    .await;
+    let time = clock(server);
+    server.psql(
+        &database,
+        "BEGIN; TRUNCATE nested; INSERT INTO nested TABLE sorted; COMMIT",
+    );
+    holder.batch_execute("COMMIT").await.expect("an end");
+    scene.followed.reach_point(clock(server)).await;
+
+    let (copy, job) = scene.run_restore(time, &[], false).await;
+    match job.error {
+        None => assert_eq!(server.psql(&copy, "SELECT count(*) FROM nested"), "900"),
+        Some(refusal) => assert!(refusal.hint.contains("restore AS OF"), "{refusal:?}"),
+    }
 }

@@ -127,11 +127,11 @@ async fn an_instant_is_what_was_or_is_refused_by_name() {
         text.map_or(usual, |text| text.parse().expect("a number"))
     };
     let first = number("HOLDFAST_EXACTNESS_FIRST", 1);
-    let version = Version::requested();
+    let version = Version::requested().unwrap_or_else(Version::local);
     for seed in first..first + number("HOLDFAST_EXACTNESS_SEEDS", 2) {
         println!("seed {seed}");
         let mut world = World {
-            server: Server::start(Options::of(version.expect("14 to 18"))),
+            server: Server::start(Options::of(version)),
             random: StdRng::seed_from_u64(seed),
             number: 0,
             jobs: 0,

@@ -42,8 +42,8 @@ const WINDOWS: [(&str, &str, bool); 13] = [
     ("ALTER SCHEMA s RENAME TO old; DELETE FROM old.t WHERE id = 41; ALTER SCHEMA old RENAME TO s", "t", false),
     ("ALTER TABLE s.t REPLICA IDENTITY NOTHING; DELETE FROM s.t WHERE id = 50; ALTER TABLE s.t REPLICA IDENTITY DEFAULT", "t", false),
     ("ALTER TABLE s.t SET UNLOGGED; UPDATE s.t SET v = 'e'; ALTER TABLE s.t SET LOGGED", "t", false),
-    ("TRUNCATE s.bare; ALTER TABLE s.bare SET UNLOGGED; INSERT INTO s.bare VALUES (1, 2); ALTER TABLE s.bare SET LOGGED", "bare", false),
-    ("TRUNCATE s.t; ALTER TABLE s.t SET UNLOGGED; INSERT INTO s.t VALUES (1, 'f'); ALTER TABLE s.t SET LOGGED", "t", false),
+    ("BEGIN; TRUNCATE s.bare; ALTER TABLE s.bare SET UNLOGGED; INSERT INTO s.bare VALUES (1, 2); ALTER TABLE s.bare SET LOGGED; COMMIT", "bare", false),
+    ("BEGIN; TRUNCATE s.t; ALTER TABLE s.t SET UNLOGGED; INSERT INTO s.t VALUES (1, 'f'); ALTER TABLE s.t SET LOGGED; COMMIT", "t", false),
     ("TRUNCATE s.t; INSERT INTO s.t VALUES (2, 'g'); UPDATE s.t SET v = 'h'", "t", true),
     ("TRUNCATE s.bare; INSERT INTO s.bare VALUES (3, 4)", "bare", true),
 ];
