@@ -3,6 +3,7 @@
 
 mod followed;
 mod logged;
+mod points;
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_client::{ControlApi, v1};
@@ -102,7 +103,8 @@ impl<'a> Audit<'a> {
                 self.restore(chain, instant).await?;
             }
         }
-        self.restore_reported().await
+        self.restore_reported().await?;
+        self.restore_points().await
     }
 
     /// Returns a random position inside a layer.

@@ -9,17 +9,20 @@
 
 mod catalog;
 mod client;
+mod earlier_state;
 mod follow;
 mod heap;
 mod log;
 mod merge;
+mod point;
 mod rows;
 mod server;
 mod settle;
 pub(crate) mod workload;
 
 pub(crate) use client::ModelFactory;
-pub(crate) use merge::UNKNOWN;
+pub(crate) use earlier_state::EarlierState;
+pub(crate) use merge::{UNKNOWN_IN_LAYER, UNKNOWN_IN_LOG};
 pub(crate) use rows::{ModelRow, ModelRows};
 pub(crate) use server::{ModelDatabase, ModelServer};
 pub(crate) use workload::ServerWorkload;

@@ -36,6 +36,20 @@ pub(crate) enum Mutant {
     BaseRowsWin,
     /// The log is released before the layer that needs it is committed.
     ConfirmsEarly,
+    /// A complete point reads the end of the log before it takes its snapshot.
+    EndBeforeSnapshot,
+    /// A complete point continues a layer although its snapshot does not see all of it.
+    PointBeforeLayer,
+    /// A scan reads a table as empty if it got a new file after the snapshot.
+    ScanIgnoresNewFile,
+    /// A scan finds new rows by the previous point's position, and not by its snapshot.
+    ScanByPosition,
+    /// A restore applies the commits before a point's position, and not those that it sees.
+    PointByPosition,
+    /// A restore uses the first point after the requested time.
+    LaterPoint,
+    /// A restore uses no complete point.
+    IgnoresPoints,
     /// Production code sweeps without checking the manifest.
     SweepsAnything,
     /// Production code drops pending effects when the leader changes.
@@ -70,6 +84,13 @@ impl Mutant {
             | Self::ForgottenTruncation
             | Self::BaseRowsWin
             | Self::ConfirmsEarly
+            | Self::EndBeforeSnapshot
+            | Self::PointBeforeLayer
+            | Self::ScanIgnoresNewFile
+            | Self::ScanByPosition
+            | Self::PointByPosition
+            | Self::LaterPoint
+            | Self::IgnoresPoints
             | Self::LostSegments
             | Self::ReleasesLogEarly
             | Self::IgnoresCollectedLog => true,
@@ -97,6 +118,13 @@ impl Mutant {
             Self::LostSegments | Self::ReleasesLogEarly | Self::IgnoresCollectedLog => {
                 Some(Scenario::Follow)
             }
+            Self::EndBeforeSnapshot
+            | Self::PointBeforeLayer
+            | Self::ScanIgnoresNewFile
+            | Self::ScanByPosition
+            | Self::PointByPosition
+            | Self::LaterPoint
+            | Self::IgnoresPoints => Some(Scenario::Points),
             // This only matters if the job must continue after the early confirmation, which is
             // rare for short jobs.
             Self::ConfirmsEarly => Some(Scenario::LeaderLost),

@@ -2,7 +2,7 @@
 //! responses.
 
 use holdfast_client::{ControlApi, GrpcClient, v1};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Millis};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const MAX_UNFINISHED_JOBS: usize = 5;
 /// The interval between two polls of the job list.
 const LOOK_INTERVAL: Duration = Duration::from_millis(700);
 /// The recovery point of the backups that start a follower.
-const RECOVERY_POINT: &str = "3s";
+pub(crate) const RECOVERY_POINT: Millis = Millis(3_000);
 
 /// An operator and its client.
 #[derive(Debug, Clone)]
@@ -127,7 +127,7 @@ impl Operator {
             Some(Scenario::Compaction) if self.oracle.backups().is_empty() => 10,
             Some(Scenario::Compaction) => 1,
             Some(Scenario::Expiry) => 8,
-            Some(Scenario::Follow | Scenario::Spool) => 2,
+            Some(scenario) if scenario.has_followers() => 2,
             _ => 4,
         };
         let (layer, history) = match rng.random_range(0..10) {
@@ -136,15 +136,12 @@ impl Operator {
             _ => (Layer::AppendToLatest(true), true),
         };
         let merges = self.config.scenario == Some(Scenario::Compaction);
-        let only_log = matches!(
-            self.config.scenario,
-            Some(Scenario::Follow | Scenario::Spool)
-        );
+        let only_log = self.config.scenario.is_some_and(Scenario::has_followers);
         let is_log = only_log || (self.config.log_source && !merges && rng.random_bool(0.5));
         let follows = self.config.follows && rng.random_bool(if is_log { 0.7 } else { 0.3 });
         let recovery_point = v1::JobOption {
             name: "recovery_point".to_owned(),
-            values: vec![RECOVERY_POINT.to_owned()],
+            values: vec![format!("{}s", RECOVERY_POINT.0 / 1_000)],
         };
         let (source, into) = if is_log {
             (LOG_SOURCE, LOG_COLLECTION)

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{Ledger, Report, ReportBody};
 use holdfast_types::{HoldId, HoldUse, JobSpec, MemberName, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::ModelServer;
 use crate::outcome::Failure;
@@ -29,6 +29,8 @@ struct ChainPromise {
     full: String,
     member_count: usize,
     members: BTreeMap<MemberName, MemberPromise>,
+    /// The times of each member's complete points.
+    points: BTreeMap<String, BTreeSet<Timestamp>>,
 }
 
 /// The committed reports of all followers.
@@ -75,6 +77,19 @@ impl LogPromises {
             end: log.end.max(before),
         };
         chain.members.insert(member.member.name.clone(), promise);
+        let points = chain.points.entry(member.member.name.to_string());
+        points.or_default().extend(log.complete_until);
+    }
+
+    /// Returns the times of a chain's complete points, by member.
+    pub(crate) fn list_points(
+        &self,
+        collection: &str,
+        full: &str,
+    ) -> BTreeMap<String, BTreeSet<Timestamp>> {
+        let mut chains = self.chains.values();
+        let own = chains.find(|chain| chain.collection == collection && chain.full == full);
+        own.map(|chain| chain.points.clone()).unwrap_or_default()
     }
 
     /// Checks that no follower has moved a member's slot past a committed and durable position.

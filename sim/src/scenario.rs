@@ -76,6 +76,9 @@ pub(crate) enum Scenario {
     /// The store is unreachable while logs are followed, until spools are full. The spooled log is
     /// uploaded afterwards, and no slot moves before that.
     Spool,
+    /// The faults of `follow` hit followers of a database that has a table without a key. Restores
+    /// fall back to complete points.
+    Points,
 }
 
 /// Returns an offset into the chaos stage.
@@ -89,6 +92,11 @@ impl Scenario {
         self.to_possible_value()
             .map(|value| value.get_name().to_owned())
             .unwrap_or_default()
+    }
+
+    /// Returns whether the scenario tests followers of the log-based source.
+    pub(crate) fn has_followers(self) -> bool {
+        matches!(self, Self::Follow | Self::Spool | Self::Points)
     }
 
     /// Overrides the seed's parameters as the scenario requires.
@@ -107,7 +115,8 @@ impl Scenario {
             local_stores: false,
             schedules: false,
             compactions: self == Self::Compaction,
-            follows: matches!(self, Self::Follow | Self::Spool),
+            follows: self.has_followers(),
+            more_tables: config.more_tables || self == Self::Points,
             // Use enough data that the faults hit work in progress.
             accounts: config.accounts.max(200),
             ballast: config.ballast.max(200),
@@ -127,7 +136,8 @@ impl Scenario {
             // Let a full minute fall in the middle of the run.
             config.started = Duration::from_secs(44);
         }
-        config.faults.schema_changes = matches!(self, Self::SchemaChanges | Self::Follow);
+        config.faults.schema_changes =
+            matches!(self, Self::SchemaChanges | Self::Follow | Self::Points);
         config.faults.membership = self == Self::MembersChange;
         if matches!(
             self,
@@ -135,6 +145,11 @@ impl Scenario {
         ) {
             config.log_source = true;
             config.commit_interval = config.commit_interval.min(Duration::from_millis(40));
+        }
+        if self == Self::Points {
+            config.log_source = true;
+            // With more commits, nearly every snapshot would be far behind the log.
+            config.commit_interval = Duration::from_millis(100);
         }
         if self == Self::Spool {
             // A follower must be running before the outage.
@@ -188,7 +203,7 @@ impl Scenario {
                     acts.push((at(turn + 5), FaultAction::LoseFollowersDisk(down)));
                 }
             }
-            Self::Follow => {
+            Self::Follow | Self::Points => {
                 let host = worker(config.members[0], config.zones[0]);
                 acts.push((at(8), FaultAction::HoldBusiestWorker(at(5))));
                 acts.push((at(15), FaultAction::CrashLeader(at(3))));
@@ -358,6 +373,7 @@ impl Scenario {
                 met("spool full")?;
                 met("reported commits restored")
             }
+            Self::Points => met("complete points compared"),
             Self::LostDisk => met("disks lost"),
             Self::FullDisks | Self::Clocks => Ok(()),
         }

@@ -19,10 +19,8 @@ const MAX_FOLLOWED_CHAINS: usize = 3;
 impl Audit<'_> {
     /// Restores and compares the latest time that the followers of each chain reported.
     pub(super) async fn restore_reported(&mut self) -> Result<(), Failure> {
-        let expired = self.script.oracle.expired();
         for collection in [COLLECTION, LOG_COLLECTION] {
-            let mut chains = self.script.steps.promises(|all| all.restorable(collection));
-            chains.retain(|(full, _)| !expired.contains(&(collection.to_owned(), full.clone())));
+            let chains = self.list_followed_chains(collection);
             for (full, until) in chains.iter().rev().take(MAX_FOLLOWED_CHAINS) {
                 if let Err(fault) = self.restore_until((collection, full), *until).await? {
                     let seen = format!("{full} in {collection} as of {until}: {fault}");
@@ -32,6 +30,15 @@ impl Audit<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns a collection's followed chains that have not expired, each with the latest time that
+    /// all its members reported.
+    pub(super) fn list_followed_chains(&self, collection: &str) -> Vec<(String, Timestamp)> {
+        let expired = self.script.oracle.expired();
+        let mut chains = self.script.steps.promises(|all| all.restorable(collection));
+        chains.retain(|(full, _)| !expired.contains(&(collection.to_owned(), full.clone())));
+        chains
     }
 
     /// Restores and compares a time. The inner error means that the log does not reach it.

@@ -9,7 +9,8 @@ use std::time::Duration;
 use super::{Audit, DatabaseRows, RESTORE_EQUALS, WHOLE, difference};
 use crate::bank::{ACCOUNTS, DATABASE};
 use crate::model::{
-    ModelDatabase, ModelRow, ModelRows, ModelServer, ServerWorkload, UNKNOWN, workload,
+    ModelDatabase, ModelRow, ModelRows, ModelServer, ServerWorkload, UNKNOWN_IN_LAYER,
+    UNKNOWN_IN_LOG, workload,
 };
 use crate::oracle::is_terminal;
 use crate::outcome::Failure;
@@ -21,11 +22,30 @@ const NAMED: &str =
     "a restore is refused only for requested objects that the backup lacks, and names them";
 
 /// The part of the logged source that is restored.
-enum RestoreScope {
+pub(super) enum RestoreScope {
     /// Its database.
     Database,
     /// These tables of it.
     Tables(Vec<String>),
+}
+
+/// The tables for which a restore was refused.
+struct TableRefusal {
+    tables: BTreeSet<String>,
+    /// Whether the log lacks them, so that a complete point could have been used.
+    is_from_log: bool,
+}
+
+impl TableRefusal {
+    /// Parses the error of a restore.
+    fn parse(message: &str) -> Option<Self> {
+        let from_log = message.split_once(UNKNOWN_IN_LOG);
+        let (_, names) = from_log.or_else(|| message.split_once(UNKNOWN_IN_LAYER))?;
+        Some(Self {
+            tables: names.split_whitespace().map(ToOwned::to_owned).collect(),
+            is_from_log: from_log.is_some(),
+        })
+    }
 }
 
 impl Audit<'_> {
@@ -63,39 +83,28 @@ impl Audit<'_> {
         Ok(())
     }
 
-    /// Restores and compares an instant. The restore must name the tables that it cannot provide,
-    /// and the rest are then restored as tables. The inner error means that the instant is not
+    /// Restores and compares an instant. If some tables are unknown then, the restore must name
+    /// them, and the rest are restored as tables. The inner error means that the instant is not
     /// covered at all.
     pub(super) async fn restore_log_at(
         &mut self,
         chain: (&str, &str),
         instant: Hlc,
     ) -> Result<Result<(), Fault>, Failure> {
-        let at = instant.to_string();
-        let mut tables: BTreeSet<&str> = workload::tables(&self.script.config)
-            .iter()
-            .map(|(_, name)| *name)
-            .collect();
+        let mut tables = self.list_tables();
         let mut target = RestoreScope::Database;
         while !tables.is_empty() {
-            let (name, what) = self.next_copy(chain.1, &at);
-            let answer = match self.submit_log_restore(&name, chain, &at, &target).await? {
-                Ok(answer) => answer,
+            let unknown = match self.restore_scope_at(chain, instant, &target).await? {
+                Ok(unknown) if unknown.is_empty() => break,
+                Ok(unknown) => unknown,
                 Err(fault) => return Ok(Err(fault)),
             };
-            let Some(unknown) = self.unknown_tables(answer.job, &what).await? else {
-                self.compare_log_at(&name, &what, instant, &tables)?;
-                self.script.progress.mark(match target {
-                    RestoreScope::Database => "instants inside layers compared",
-                    RestoreScope::Tables(_) => "tables as of instants inside layers compared",
-                });
-                return Ok(Ok(()));
-            };
-            self.script.progress.mark("instants refused by name");
             let before = tables.len();
             tables.retain(|name| !unknown.contains(*name));
             if tables.len() == before {
-                let seen = format!("{what} of {tables:?} is refused for {unknown:?}");
+                let full = chain.1;
+                let seen =
+                    format!("restore of {tables:?} from {full} as of {instant} lacks {unknown:?}");
                 return Err(Failure::safety("D4", NAMED, seen));
             }
             target = RestoreScope::Tables(tables.iter().map(ToString::to_string).collect());
@@ -103,22 +112,63 @@ impl Audit<'_> {
         Ok(Ok(()))
     }
 
+    /// Restores and compares an instant or an earlier state, unless the restore is refused. Returns
+    /// the tables that are unknown at the instant. The inner error means that the instant is not
+    /// covered at all.
+    pub(super) async fn restore_scope_at(
+        &mut self,
+        chain: (&str, &str),
+        instant: Hlc,
+        target: &RestoreScope,
+    ) -> Result<Result<BTreeSet<String>, Fault>, Failure> {
+        let at = instant.to_string();
+        let (name, what) = self.next_copy(chain.1, &at);
+        let answer = match self.submit_log_restore(&name, chain, &at, target).await? {
+            Ok(answer) => answer,
+            Err(fault) => return Ok(Err(fault)),
+        };
+        if let Some(refusal) = self.wait_for_refusal(answer.job, &what).await? {
+            if refusal.is_from_log {
+                self.check_refusal(chain.1, instant.wall)?;
+            }
+            self.script.progress.mark("instants refused by name");
+            return Ok(Ok(refusal.tables));
+        }
+        let mut unknown = BTreeSet::new();
+        for region in &self.script.config.members {
+            let restored = self.find_server(LOG_SPARE, region)?.database(&name);
+            if let Some(state) = restored.and_then(|restored| restored.earlier) {
+                self.check_earlier_state((chain.1, region), instant.wall, &state)?;
+                unknown.extend(state.gaps);
+            }
+        }
+        let (tables, mark) = match target {
+            RestoreScope::Database => (self.list_tables(), "instants inside layers compared"),
+            RestoreScope::Tables(tables) => (
+                tables.iter().map(String::as_str).collect(),
+                "tables as of instants inside layers compared",
+            ),
+        };
+        self.compare_log_at(&name, &what, instant, &tables)?;
+        if unknown.is_empty() {
+            self.script.progress.mark(mark);
+        }
+        Ok(Ok(unknown))
+    }
+
     /// Waits for a restore. Returns the tables that it was refused for, if any.
-    async fn unknown_tables(
+    async fn wait_for_refusal(
         &self,
         job: u64,
         what: &str,
-    ) -> Result<Option<BTreeSet<String>>, Failure> {
+    ) -> Result<Option<TableRefusal>, Failure> {
         loop {
             let seen = surely(|| self.script.client.get_job(job)).await?;
             let error = seen.error.as_ref();
-            let unknown = error.and_then(|fault| fault.message.split_once(UNKNOWN));
-            match (seen.state.as_str(), unknown) {
+            let refusal = error.and_then(|fault| TableRefusal::parse(&fault.message));
+            match (seen.state.as_str(), refusal) {
                 ("succeeded", _) => return Ok(None),
-                ("failed", Some((_, names))) => {
-                    let names = names.split_whitespace().map(ToOwned::to_owned);
-                    return Ok(Some(names.collect()));
-                }
+                ("failed", Some(refusal)) => return Ok(Some(refusal)),
                 _ if is_terminal(&seen) => {
                     return Err(Failure::Liveness(format!(
                         "L1: after all faults were healed, {what} ended as {}: {:?}",
@@ -128,6 +178,16 @@ impl Audit<'_> {
                 _ => tokio::time::sleep(Duration::from_millis(250)).await,
             }
         }
+    }
+
+    fn list_tables(&self) -> BTreeSet<&'static str> {
+        let tables = workload::tables(&self.script.config).iter();
+        tables.map(|(_, name)| *name).collect()
+    }
+
+    fn find_server(&self, source: &str, region: &str) -> Result<&ModelServer, Failure> {
+        let server = self.script.servers.get(&server_address(source, region));
+        server.ok_or_else(|| Failure::Harness(format!("there is no server in {region}")))
     }
 
     fn next_copy(&mut self, chain: &str, at: &str) -> (String, String) {
@@ -176,13 +236,12 @@ impl Audit<'_> {
 
     /// Compares each restored member with the source's log at the restored position.
     fn compare_log(&self, name: &str, what: &str) -> Result<(), Failure> {
-        let tables = workload::tables(&self.script.config).iter();
-        let tables = tables.map(|(_, name)| *name).collect();
+        let tables = self.list_tables();
         self.compare_servers(name, what, &tables, |_, restored| WalPosition(restored.at))
     }
 
-    /// Compares some tables with each server's state at an instant, ignoring the position that the
-    /// restore reports.
+    /// Compares some tables with each server's state at an instant, or with the earlier state that
+    /// the restore gave. The position that the restore reports counts only for the end of a layer.
     fn compare_log_at(
         &self,
         name: &str,
@@ -190,8 +249,12 @@ impl Audit<'_> {
         instant: Hlc,
         tables: &BTreeSet<&str>,
     ) -> Result<(), Failure> {
-        self.compare_servers(name, what, tables, |source, _| {
-            source.first_after(instant.wall)
+        self.compare_servers(name, what, tables, |source, restored| {
+            match &restored.earlier {
+                None => source.first_after(instant.wall),
+                Some(state) if state.is_point => source.first_invisible_at(state.time),
+                Some(_) => WalPosition(restored.at),
+            }
         })
     }
 
@@ -204,10 +267,8 @@ impl Audit<'_> {
     ) -> Result<(), Failure> {
         let broken = |seen: String| Failure::safety("D1", RESTORE_EQUALS, seen);
         for region in &self.script.config.members {
-            let server = |source| self.script.servers.get(&server_address(source, region));
-            let (Some(source), Some(spare)) = (server(LOG_SOURCE), server(LOG_SPARE)) else {
-                return Err(Failure::Harness(format!("there is no server in {region}")));
-            };
+            let source = self.find_server(LOG_SOURCE, region)?;
+            let spare = self.find_server(LOG_SPARE, region)?;
             let restored = spare.database(name).unwrap_or_default();
             let at = position(source, &restored);
             let seen = format!("{what}, server {region} at {at}");

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use holdfast_postgres::log::changes::ChangePosition;
 use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
+use holdfast_source::LayerReader;
 use holdfast_types::{Fault, MemberEnd, Relation, RelationId, TableName, Timestamp};
 use holdfast_types::{Hlc, Position};
 use serde::de::DeserializeOwned;
@@ -144,5 +145,14 @@ impl Catalog {
     /// Decodes a catalog file.
     pub(super) fn of(bytes: &Bytes) -> Result<Self, Fault> {
         decode(bytes)
+    }
+
+    /// Reads the catalog file of the newest layer.
+    pub(super) async fn read_newest(layer_reader: &dyn LayerReader) -> Result<Self, Fault> {
+        let newest = layer_reader.layers().saturating_sub(1);
+        match layer_reader.catalogs(newest).await?.first() {
+            Some(bytes) => Self::of(bytes),
+            None => Err(Fault::corrupted("the newest layer has no catalog file")),
+        }
     }
 }

@@ -81,7 +81,7 @@ impl SourceFactory for ModelFactory {
 }
 
 /// A worker's client of a model server.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct ModelClient {
     pub(super) server: ModelServer,
     pub(super) env: Env,
@@ -273,7 +273,7 @@ impl LoggedSource for ModelClient {
         follow: &LoggedFollow,
         layer_reader: &dyn LayerReader,
     ) -> Result<Box<dyn LogFollower>, Fault> {
-        let follower = ModelFollower::start(&self.server, follow, layer_reader).await?;
+        let follower = ModelFollower::start(self, follow, layer_reader).await?;
         Ok(Box::new(follower))
     }
 
@@ -315,13 +315,14 @@ impl LoggedSource for ModelClient {
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<LoggedRelation>, Fault> {
         self.server.gate().await?;
-        let chain = RestoreLayers::read(restore, layer_reader).await?;
+        let chain = RestoreLayers::read(self, restore, layer_reader).await?;
         let name = chain.database();
         let is_taken = self.server.with_database(name, |database| {
             let is_taken = database.job != 0 && database.job != restore.job.0;
             if !is_taken {
                 database.job = restore.job.0;
                 database.at = chain.end().0;
+                database.earlier.clone_from(&chain.earlier);
             }
             is_taken
         });
@@ -358,7 +359,7 @@ impl LoggedSource for ModelClient {
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
         self.server.gate().await?;
-        let chain = RestoreLayers::read(restore, layer_reader).await?;
+        let chain = RestoreLayers::read(self, restore, layer_reader).await?;
         let layout: Layout = decode(&relation.definition)?;
         let rows = load(self, &chain, &layout, layer_reader).await?;
         let count = rows.len() as u64;

@@ -1,33 +1,37 @@
 //! Follows the model's log, and reads what was collected.
 //!
-//! A segment holds whole log records as JSON. Its description names the transaction that last
-//! changed each table's definition.
+//! A segment holds log records as JSON, without the writes to tables that have no key. Its
+//! description names the transaction that last changed each table's definition.
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use holdfast_postgres::server::layout::{Oid, WalPosition};
-use holdfast_source::{LayerReader, LogFollower, LogReader, LogRound, LogSink, LoggedFollow};
-use holdfast_types::{ErrorCode, Fault, HoldId, Position, SegmentId};
+use holdfast_source::{
+    LayerReader, LogFollower, LogReader, LogRound, LogSink, LoggedFollow, PointMaker,
+};
+use holdfast_types::{CompletePoint, ErrorCode, Fault, HoldId, Position, SegmentId};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::catalog::{Catalog, TableEntry, decode, encode, relation_id};
+use super::client::ModelClient;
 use super::log::{LogRecord, apply};
+use super::point::ModelPointMaker;
 use super::rows::{ModelRow, ModelRows};
 use super::server::ModelServer;
 
 /// The transaction that last changed each table's definition.
-type Definitions = BTreeMap<Oid, u32>;
+pub(super) type Definitions = BTreeMap<Oid, u32>;
 
 /// Returns whether the log restores a table of a layer, given the definitions at the log's end.
-fn is_covered(entry: &TableEntry, definitions: &Definitions) -> bool {
+pub(super) fn is_covered(entry: &TableEntry, definitions: &Definitions) -> bool {
     entry.layout.is_published() && definitions.get(&entry.layout.oid) == Some(&entry.definition)
 }
 
 /// Follows the only database of a model server.
 pub(super) struct ModelFollower {
-    server: ModelServer,
+    client: ModelClient,
     hold: HoldId,
     /// The end of the previous round.
     position: WalPosition,
@@ -37,13 +41,13 @@ pub(super) struct ModelFollower {
 
 impl ModelFollower {
     pub(super) async fn start(
-        server: &ModelServer,
+        client: &ModelClient,
         follow: &LoggedFollow,
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
-        server.gate().await?;
+        client.server.gate().await?;
         let mut follower = Self {
-            server: server.clone(),
+            client: client.clone(),
             hold: follow.hold,
             position: WalPosition(follow.start),
             tables: Vec::new(),
@@ -51,34 +55,49 @@ impl ModelFollower {
         follower.rebase(layer_reader).await?;
         Ok(follower)
     }
+
+    /// Returns the commits from the previous round's end, with their writes to published tables.
+    fn read_published(&self, end: WalPosition) -> Vec<LogRecord> {
+        let layouts = || self.tables.iter().map(|entry| &entry.layout);
+        let is_published = |table| layouts().any(|it| it.oid == table && it.is_published());
+        let mut records = self.client.server.records(self.position..end);
+        records.retain_mut(|record| {
+            record.writes.retain(|write| is_published(write.table()));
+            !record.writes.is_empty()
+        });
+        records
+    }
 }
 
 #[async_trait]
 impl LogFollower for ModelFollower {
     async fn rebase(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
-        let newest = layer_reader.layers().saturating_sub(1);
-        self.tables.clear();
-        for bytes in layer_reader.catalogs(newest).await? {
-            self.tables
-                .extend(Catalog::of(&bytes)?.tables.into_values());
-        }
+        let catalog = Catalog::read_newest(layer_reader).await?;
+        self.tables = catalog.tables.into_values().collect();
         Ok(())
     }
 
+    fn point_maker(&self, previous: Option<CompletePoint>) -> Option<Box<dyn PointMaker>> {
+        Some(Box::new(ModelPointMaker::new(
+            self.client.clone(),
+            previous,
+        )))
+    }
+
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
-        self.server.gate().await?;
-        let (until, end) = (self.server.clock(), self.server.end());
-        self.server.gate().await?;
-        if self.server.confirmed(self.hold)? > self.position {
+        self.client.server.gate().await?;
+        let (until, end) = (self.client.server.clock(), self.client.server.end());
+        self.client.server.gate().await?;
+        if self.client.server.confirmed(self.hold)? > self.position {
             let message = "another follower or a newer layer has advanced the slot";
             return Err(Fault::unavailable(message));
         }
-        let records = self.server.records(self.position..end);
+        let records = self.read_published(end);
         for record in &records {
             sink.write(encode(record)?.into()).await?;
         }
         self.position = end;
-        let definitions = self.server.definitions_at(end);
+        let definitions = self.client.server.definitions_at(end);
         let uncovered = (self.tables.iter()).filter(|entry| !is_covered(entry, &definitions));
         let gap = |entry: &TableEntry| (entry.layout.name.clone(), "not in the log".to_owned());
         Ok(LogRound {
@@ -91,14 +110,15 @@ impl LogFollower for ModelFollower {
             gaps: uncovered.clone().map(gap).collect(),
             dropped: Vec::new(),
             lacks_database: false,
-
             needs_layer: uncovered.clone().any(|entry| entry.layout.is_published()),
         })
     }
 
     async fn confirm(&mut self, end: u64) -> Result<(), Fault> {
-        self.server.gate().await?;
-        self.server.confirm_followed(self.hold, WalPosition(end));
+        self.client.server.gate().await?;
+        self.client
+            .server
+            .confirm_followed(self.hold, WalPosition(end));
         Ok(())
     }
 }
@@ -163,18 +183,18 @@ pub(super) struct CollectedCommits {
 }
 
 impl CollectedCommits {
+    /// Reads the commits from `start` to the restore point. Returns `None` if some are missing.
     pub(super) async fn read(
         log: &dyn LogReader,
         start: WalPosition,
         as_of: Option<Position>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Option<Self>, Fault> {
         let database = relation_id(Oid(0));
         let segments = log.segments(database, 0, start.0).await?;
         let reached = segments.last().map(|last| last.end);
         let last = log.last_segment(database);
         let Some(last) = last.filter(|last| reached >= Some(last.end)) else {
-            let message = "the collected log does not reach the restore point";
-            return Err(Fault::corrupted(message));
+            return Ok(None);
         };
         let (description, _) = log.description(database, last).await?;
         let mut records = read(log, segments, start..WalPosition(last.end)).await?;
@@ -186,10 +206,24 @@ impl CollectedCommits {
         let later = records.iter().find(is_later);
         let end = later.map_or(WalPosition(last.end), |record| record.commit);
         records.retain(|record| record.commit < end);
-        Ok(Self {
+        Ok(Some(Self {
             records,
             definitions: decode(&description)?,
             end,
+        }))
+    }
+
+    /// Reads the commits of a window. `definitions` are those at its end.
+    pub(super) async fn read_window(
+        log: &dyn LogReader,
+        segments: Vec<SegmentId>,
+        window: Range<WalPosition>,
+        definitions: Definitions,
+    ) -> Result<Self, Fault> {
+        Ok(Self {
+            end: window.end,
+            records: read(log, segments, window).await?,
+            definitions,
         })
     }
 

@@ -8,13 +8,14 @@ use holdfast_postgres::log::fold::{
     ChangedKeys, Entry, Fold, KeepVersions, NetChanges, Op, Version,
 };
 use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
-use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{ErrorCode, Fault, Target};
+use holdfast_source::{LayerReader, LogReader, LoggedRestore};
+use holdfast_types::{ErrorCode, Fault, Target, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::catalog::{Catalog, TableContent, TableEntry, Versions, relation_id};
 use super::client::{ModelClient, room, table_name};
+use super::earlier_state::{EarlierState, read_copies, read_point};
 use super::follow::CollectedCommits;
 use super::rows::{ModelRow, key, row};
 use super::settle::read_row;
@@ -25,8 +26,11 @@ use crate::mutant::Mutant;
 const MEMORY: usize = 8 * 1024;
 
 /// The prefix of the error that lists the tables that a layer has only as of its end.
-pub(crate) const UNKNOWN: &str =
+pub(crate) const UNKNOWN_IN_LAYER: &str =
     "the layer does not record the state of these tables at that time: ";
+/// The prefix of the error that lists the tables that the log and the points do not cover.
+pub(crate) const UNKNOWN_IN_LOG: &str =
+    "no recent point has these tables, and the log does not cover them at that time: ";
 
 /// The layers that a restore needs.
 #[derive(Debug)]
@@ -36,18 +40,24 @@ pub(super) struct RestoreLayers {
     upto: Option<WalPosition>,
     /// The commits after the last layer, if the restore ends in the collected log.
     collected: Option<CollectedCommits>,
+    /// The copies of each scanned table, if the restore ends at a complete point.
+    copies: BTreeMap<Oid, Vec<String>>,
+    /// The state that is restored, if it is not the requested one.
+    pub(super) earlier: Option<EarlierState>,
     database: String,
     target: Target,
 }
 
 impl RestoreLayers {
-    /// Reads the catalog files up to the layer that contains the restore point.
+    /// Reads the catalog files up to the layer that contains the restore point. Fails with
+    /// the names of the tables whose state is unknown there, unless an earlier state may be used.
     pub(super) async fn read(
+        client: &ModelClient,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
         let mut catalogs: Vec<Catalog> = Vec::new();
-        let mut upto = None;
+        let (mut upto, mut ends_later) = (None, false);
         'layers: for layer in 0..layer_reader.layers() {
             for bytes in layer_reader.catalogs(layer).await? {
                 let catalog = Catalog::of(&bytes)?;
@@ -60,6 +70,7 @@ impl RestoreLayers {
                     )));
                 }
                 if !catalog.is_whole_at(restore.as_of) {
+                    ends_later = true;
                     upto = catalog.commit_after(restore.as_of);
                     catalogs.extend(upto.map(|_| catalog));
                     break 'layers;
@@ -67,16 +78,12 @@ impl RestoreLayers {
                 catalogs.push(catalog);
             }
         }
-        let collected = match (layer_reader.log(), catalogs.last()) {
-            (Some(log), Some(last)) => {
-                Some(CollectedCommits::read(log.as_ref(), last.end, restore.as_of).await?)
-            }
-            _ => None,
-        };
-        let chain = Self {
+        let mut chain = Self {
             catalogs,
             upto,
-            collected,
+            collected: None,
+            copies: BTreeMap::new(),
+            earlier: None,
             database: restore
                 .databases
                 .iter()
@@ -85,28 +92,70 @@ impl RestoreLayers {
                 .to_owned(),
             target: restore.target.clone(),
         };
-        chain.check()?;
+        let Some(start) = chain.catalogs.last().map(|last| last.end) else {
+            return Err(Fault::not_found("no layer ends by that time"));
+        };
+        let Some(log) = layer_reader.log() else {
+            let is_unknown =
+                |entry: &TableEntry| upto.is_some() && entry.content != TableContent::Continued;
+            return refuse_tables(UNKNOWN_IN_LAYER, &chain.list_names(is_unknown)).map(|()| chain);
+        };
+        chain.collected = CollectedCommits::read(log.as_ref(), start, restore.as_of).await?;
+        let gaps = match &chain.collected {
+            Some(collected) => chain.list_names(|entry| !collected.covers(entry)),
+            None if ends_later => chain.list_names(|_| true),
+            None => {
+                let message = "the collected log does not reach the restore point";
+                return Err(Fault::corrupted(message));
+            }
+        };
+        if ends_later {
+            // Only other members had ended the layer by then. The coordinators have looked for
+            // points in the log after it.
+            refuse_tables(UNKNOWN_IN_LAYER, &gaps)?;
+        } else if !gaps.is_empty() {
+            chain.fall_back(client, restore, log.as_ref(), gaps).await?;
+        }
         Ok(chain)
     }
 
-    /// Rejects a restore point at which the layer or the log does not cover some tables. The error
-    /// names these tables.
-    fn check(&self) -> Result<(), Fault> {
-        if self.catalogs.is_empty() {
-            return Err(Fault::not_found("no layer ends by that time"));
-        }
-        let unknown = self.entries().filter(|entry| match &self.collected {
-            Some(collected) => !collected.covers(entry),
-            None => self.upto.is_some() && entry.content != TableContent::Continued,
+    /// Selects the last whole state instead of one with `gaps`. Fails if it is earlier by more than
+    /// the recovery point.
+    async fn fall_back(
+        &mut self,
+        client: &ModelClient,
+        restore: &LoggedRestore,
+        log: &dyn LogReader,
+        gaps: Vec<String>,
+    ) -> Result<(), Fault> {
+        let point = read_point(client, log, &self.catalogs).await?;
+        let ended_at = self.catalogs.last().map(|last| last.ended_at);
+        let time = point.as_ref().map(|point| point.time).or(ended_at);
+        let requested = restore.as_of.and_then(|as_of| as_of.time());
+        let is_recent = |time: &Timestamp| {
+            let fallback = restore.job_options.fallback.as_ref().zip(requested);
+            fallback.is_some_and(|(it, requested)| requested.since(*time) <= it.recovery_point)
+        };
+        let Some(time) = time.filter(is_recent) else {
+            return refuse_tables(UNKNOWN_IN_LOG, &gaps);
+        };
+        self.earlier = Some(EarlierState {
+            time,
+            is_point: point.is_some(),
+            gaps,
         });
-        let unknown: Vec<&str> = unknown.map(|entry| entry.layout.name.as_str()).collect();
-        if unknown.is_empty() {
-            return Ok(());
+        self.collected = None;
+        if let Some(point) = point {
+            self.catalogs.truncate(point.layers);
+            (self.collected, self.copies) = (Some(point.commits), point.copies);
         }
-        Err(Fault::new(
-            ErrorCode::NotCovered,
-            format!("{UNKNOWN}{}", unknown.join(" ")),
-        ))
+        Ok(())
+    }
+
+    /// Returns the names of the restored tables that match a condition.
+    fn list_names(&self, matches: impl Fn(&TableEntry) -> bool) -> Vec<String> {
+        let entries = self.entries().filter(|entry| matches(entry));
+        entries.map(|entry| entry.layout.name.clone()).collect()
     }
 
     /// Returns the last layer's tables that the restore covers.
@@ -144,6 +193,15 @@ impl RestoreLayers {
     }
 }
 
+/// Fails with the names of the tables, if there are any.
+fn refuse_tables(prefix: &str, names: &[String]) -> Result<(), Fault> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let message = format!("{prefix}{}", names.join(" "));
+    Err(Fault::new(ErrorCode::NotCovered, message))
+}
+
 /// One table's data, gathered from all layers.
 struct Parts {
     changed: NetChanges,
@@ -158,6 +216,9 @@ pub(super) async fn load(
     layout: &Layout,
     layer_reader: &dyn LayerReader,
 ) -> Result<BTreeMap<u64, ModelRow>, Fault> {
+    if let Some(copies) = chain.copies.get(&layout.oid) {
+        return read_copies(layer_reader, copies).await;
+    }
     let Parts { changed, bases } = read_table(client, chain, layout, layer_reader).await?;
     let mut touched = changed.touched()?;
     let heirs = heirs(client, &changed)?;

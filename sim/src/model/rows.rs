@@ -4,10 +4,11 @@ use holdfast_postgres::log::key::Key;
 use holdfast_postgres::server::layout::{Column, FileNode, Handling, Layout, Oid, WholeReason};
 use holdfast_postgres::server::tuple::{Field, Tuple};
 use holdfast_types::Fault;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// A row, including a large value that updates need not log.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ModelRow {
     /// The account balance.
     pub(crate) balance: u64,

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::state::{ServerState, file_of};
+use super::earlier_state::EarlierState;
 use super::heap::Heap;
 use super::log::{LogRecord, Write, apply, set_columns};
 use super::rows::ModelRows;
@@ -35,6 +36,8 @@ pub(crate) struct ModelDatabase {
     pub(crate) rows: ModelRows,
     /// The source position that was restored.
     pub(crate) at: u64,
+    /// The state that was restored, if it is not the requested one.
+    pub(crate) earlier: Option<EarlierState>,
     /// Whether the database is visible to applications.
     pub(crate) is_published: bool,
     /// The restore job.
@@ -82,6 +85,12 @@ impl ModelServer {
     /// Reads the server's clock. Every later commit gets a later time.
     pub(crate) fn clock(&self) -> Timestamp {
         self.lock().read_clock(trace::now())
+    }
+
+    /// Takes a snapshot. Returns the position of the first commit that it does not see, and its
+    /// time.
+    pub(super) fn take_snapshot(&self) -> (WalPosition, Timestamp) {
+        self.lock().take_snapshot(trace::now())
     }
 
     /// Commits a transaction. It is logged immediately and becomes visible a little later.
@@ -152,6 +161,14 @@ impl ModelServer {
         let state = self.lock();
         let later = state.log.iter().find(|logged| logged.time > instant);
         later.map_or(state.end, |logged| logged.commit)
+    }
+
+    /// Returns the LSN of the first commit that was not visible at `instant`.
+    pub(crate) fn first_invisible_at(&self, instant: Timestamp) -> WalPosition {
+        let state = self.lock();
+        let visible = state.visible_times.partition_point(|time| *time <= instant);
+        let first = state.log.get(visible);
+        first.map_or(state.end, |logged| logged.commit)
     }
 
     /// Whether a table got a new file at or after `end`. If so, a snapshot at `end` sees none of
@@ -418,6 +435,23 @@ mod tests {
                 .changes(hold, slot.confirmed, server.end(), &planned)
                 .is_err()
         );
+    }
+
+    #[test]
+    fn the_history_knows_what_each_snapshot_saw() {
+        let server = ModelServer::new(1, &[(TABLE, "t")]);
+        let mut snapshots = Vec::new();
+        for key in 0..20 {
+            server.commit(vec![put(key, 10, Some(b"big"))]);
+            snapshots.push((server.take_snapshot(), server.end()));
+            if key % 4 == 3 {
+                later();
+            }
+        }
+        assert!(snapshots.iter().any(|((visible, _), end)| visible < end));
+        for ((visible, time), _) in snapshots {
+            assert_eq!(server.first_invisible_at(time), visible);
+        }
     }
 
     #[test]

@@ -35,6 +35,8 @@ pub(super) struct ServerState {
     pub(super) present: Arc<ModelRows>,
     /// Commits that are logged but not yet visible, and when each becomes visible.
     invisible: Vec<(Duration, LogRecord)>,
+    /// The time at which each of the other commits became visible, in commit order.
+    pub(super) visible_times: Vec<Timestamp>,
     pub(super) end: WalPosition,
     /// The earliest time of the next commit. Hosts take turns within a tick, so a writer's time may
     /// be behind one that a reader has seen.
@@ -73,6 +75,7 @@ impl ServerState {
             log: Vec::new(),
             present: Arc::new(tables.iter().map(empty).collect()),
             invisible: Vec::new(),
+            visible_times: Vec::new(),
             end: WalPosition(RECORD),
             earliest_commit: Timestamp::default(),
             next_xid: 1_000,
@@ -91,9 +94,23 @@ impl ServerState {
     /// Returns the time, and keeps later commits after it.
     pub(super) fn read_clock(&mut self, now: Duration) -> Timestamp {
         let time = wall_time(now);
+        self.keep_commits_after(time);
+        time
+    }
+
+    /// Returns the position of the first invisible commit, and a time at which exactly the earlier
+    /// commits were visible.
+    pub(super) fn take_snapshot(&mut self, now: Duration) -> (WalPosition, Timestamp) {
+        let last = self.visible_times.last().copied().unwrap_or_default();
+        let time = wall_time(now).max(last);
+        self.keep_commits_after(time);
+        let first = self.invisible.first();
+        (first.map_or(self.end, |(_, logged)| logged.commit), time)
+    }
+
+    fn keep_commits_after(&mut self, time: Timestamp) {
         let next = Timestamp::from_micros(time.as_micros() + 1);
         self.earliest_commit = self.earliest_commit.max(next);
-        time
     }
 
     /// Commits a transaction. It is logged immediately and becomes visible a little later.
@@ -173,7 +190,10 @@ impl ServerState {
             .first()
             .is_some_and(|(until, _)| *until <= now)
         {
-            let (_, logged) = self.invisible.remove(0);
+            let (until, logged) = self.invisible.remove(0);
+            let last = self.visible_times.last().copied().unwrap_or_default();
+            let time = wall_time(until).max(self.earliest_commit).max(last);
+            self.visible_times.push(time);
             for write in &logged.writes {
                 self.write(write, logged.xid);
             }
