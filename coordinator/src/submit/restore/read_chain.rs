@@ -361,7 +361,32 @@ impl RestoreChain {
                 return Err(Fault::unsupported(message));
             }
         };
-        self.list_log(parsed, request).await
+        let found = self.list_log(parsed, request).await?;
+        Box::pin(found.try_older_log(parsed)).await
+    }
+
+    /// Leaves out a layer that only some databases had ended by the requested time, if only the log
+    /// after the layer before it reaches that time. A follower may have stopped between those ends.
+    async fn try_older_log(self, parsed: &RestoreRequest) -> Result<Self, Fault> {
+        let (&PointRequest::Time(time), Some(base)) =
+            (&self.request, self.chain.log_base(&self.request))
+        else {
+            return Ok(self);
+        };
+        if base.is_full() || base.ended_by() <= time || self.choose_point().is_ok() {
+            return Ok(self);
+        }
+        let older = (self.chain.all_layers()).filter(|layer| layer.manifest.end < base.end);
+        let chain = Chain::assemble(older.cloned().collect())?;
+        let runs = list_for(&self.store, &chain, parsed, &self.request).await?;
+        if chain.choose_point(&self.request, &runs).is_err() {
+            return Ok(self);
+        }
+        Ok(Self {
+            chain,
+            runs,
+            ..self
+        })
     }
 
     /// Looks for the end of the chain's collected log, and notes what it is.
