@@ -86,9 +86,10 @@ impl Audit<'_> {
             _ if time > requested => format!("the later state of {time}"),
             Some(last) if time < last => format!("the state of {time}, not the point of {last}"),
             _ => {
-                self.script.progress.mark(match state.is_point {
-                    true => "complete points compared",
-                    false => "ends of layers compared instead of points",
+                self.script.progress.mark(if state.is_point {
+                    "complete points compared"
+                } else {
+                    "ends of layers compared instead of points"
                 });
                 return Ok(());
             }

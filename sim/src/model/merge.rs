@@ -109,9 +109,8 @@ impl RestoreLayers {
                 return Err(Fault::corrupted(message));
             }
         };
-        if ends_later {
-            // Only other members had ended the layer by then. The coordinators have looked for
-            // points in the log after it.
+        if upto.is_some() || chain.collected.is_none() {
+            // Only other members had ended the layer by then, and the log before it is not used.
             refuse_tables(UNKNOWN_IN_LAYER, &gaps)?;
         } else if !gaps.is_empty() {
             chain.fall_back(client, restore, log.as_ref(), gaps).await?;
