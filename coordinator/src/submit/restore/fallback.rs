@@ -93,12 +93,13 @@ impl PointSearch<'_> {
         };
         let segment = if own.point().is_some_and(|point| point.time > self.time) {
             let is_own = |run: &&DatabaseRun| run.member == *member && run.database == database;
-            let listed = self
-                .runs
-                .iter()
-                .filter(is_own)
-                .flat_map(|run| &run.segments);
-            listed.copied().take_while(|earlier| *earlier < id).last()
+            let runs = || self.runs.iter().filter(is_own);
+            let listed = runs().flat_map(|run| &run.segments);
+            // The time may precede this database's end in the layer, and so its run.
+            let others = runs().flat_map(|run| &run.others);
+            let before_run = others.filter(|it| it.timeline == id.timeline && it.until < self.time);
+            let last = listed.take_while(|earlier| **earlier < id).last();
+            last.or_else(|| before_run.max()).copied()
         } else if own.gaps.total == 0 || self.time == Timestamp::MAX {
             Some(id)
         } else {
