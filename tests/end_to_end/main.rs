@@ -6,6 +6,7 @@
     reason = "these tests use real threads and processes"
 )]
 
+mod applications;
 mod bench_postgres;
 mod command_line;
 mod console;

@@ -11,7 +11,7 @@
 //!
 //! `HOLDFAST_ORDINARY=FILE:FILE` tests other files instead.
 
-mod compare;
+pub(crate) mod compare;
 mod files;
 
 use compare::{differences, dump_and_restore};

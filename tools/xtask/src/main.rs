@@ -1,6 +1,7 @@
 //! The project's build tool. `cargo xtask ci` runs all checks, and the other commands run parts of
 //! them.
 
+mod applications;
 mod ci;
 mod end_to_end;
 mod exactness;
@@ -46,6 +47,9 @@ enum Task {
     Week(week::WeekArguments),
     /// Replace the last release's processes with the current build, one at a time, while jobs run
     Upgrade(upgrade::UpgradeArguments),
+    /// Run the migrations of real applications under a follower, and restore and compare their
+    /// databases
+    Applications(applications::ApplicationsArguments),
     /// Run random commands against the ledger, and check all invariants after every step
     LedgerFuzz(ledger_fuzz::LedgerFuzzArguments),
     /// Install any missing servers that the tests need
@@ -68,6 +72,7 @@ fn main() -> ExitCode {
         Task::Exactness(arguments) => return exactness::run(&arguments),
         Task::Week(arguments) => week::run(&arguments),
         Task::Upgrade(arguments) => upgrade::run(&arguments),
+        Task::Applications(arguments) => applications::run(&arguments),
         Task::LedgerFuzz(arguments) => ledger_fuzz::run(&arguments),
         Task::Servers => servers::install(&tree::root()),
         Task::Package(arguments) => package::run(&arguments),
