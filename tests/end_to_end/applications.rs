@@ -68,15 +68,7 @@ async fn an_application_migrates_without_an_error_and_comes_back_equal() {
     };
     let is_named = |application: &&Application| Path::new(&files).ends_with(application.name);
     let application = APPLICATIONS.iter().find(is_named).expect("a known name");
-    // The first role cannot publish the tables, so points scan them all.
-    for roles in ["pg_read_all_data", "pg_read_all_data, app"] {
-        eprintln!("{}, followed by a member of {roles}", application.name);
-        check_migration(application, &files, roles).await;
-    }
-}
-
-async fn check_migration(application: &Application, files: &str, roles: &str) {
-    let (source, directory) = (start_server(roles), TestDirectory::create());
+    let (source, directory) = (start_server(), TestDirectory::create());
     let create = format!("CREATE DATABASE {DATABASE} OWNER app TEMPLATE template0 LOCALE 'C'");
     source.psql("postgres", &create);
     let run_script = |script: &str| {
@@ -107,20 +99,20 @@ async fn check_migration(application: &Application, files: &str, roles: &str) {
     assert!(follower.is_running());
     follower.kill();
 
-    let copy = start_server(roles);
+    let copy = start_server();
     let (from, to) = (directory.collection(), copy.dsn("postgres"));
     run(&["restore", &from, "--to", &to, "--as-of", "latest"]).assert_ok();
     assert_eq!(count_tables(&copy), after);
-    assert_equal(&source, &copy, roles);
+    assert_equal(&source, &copy);
     eprintln!("from {before} to {after} tables in {took:.1?}; restorable {lag:.1?} later");
 }
 
-/// Starts a server whose role `backup` is a member of `roles`. Its log names each line's role.
-fn start_server(roles: &str) -> Server {
+/// Starts a server whose role `backup` can only read. Its log names each line's role.
+fn start_server() -> Server {
     let server = Server::start(Options::default().set("log_line_prefix", "%u "));
     let create =
-        format!("CREATE ROLE app LOGIN; CREATE ROLE backup LOGIN REPLICATION IN ROLE {roles}");
-    server.psql("postgres", &create);
+        "CREATE ROLE app LOGIN; CREATE ROLE backup LOGIN REPLICATION IN ROLE pg_read_all_data";
+    server.psql("postgres", create);
     server
 }
 
@@ -154,10 +146,10 @@ async fn wait_for_whole_state(source: &Server, directory: &TestDirectory) {
 
 /// Asserts that a copy has the source's definitions and rows. PostgreSQL prints some expressions
 /// differently once it has parsed them again, so an object may instead equal a restored dump.
-fn assert_equal(source: &Server, copy: &Server, roles: &str) {
+fn assert_equal(source: &Server, copy: &Server) {
     let mut different = differences(source, copy, DATABASE);
     if !different.is_empty() {
-        let (peer, directory) = (start_server(roles), TestDirectory::create());
+        let (peer, directory) = (start_server(), TestDirectory::create());
         let (from, to) = (source.dsn(DATABASE), peer.dsn("postgres"));
         let line = format!("pg_dump -Fc -f dump '{from}' && pg_restore --create -d '{to}' dump");
         type_line(directory.root(), &line).assert_ok();

@@ -332,7 +332,13 @@ impl Translator {
                 }
             }
             LayoutMatch::Unusable => Err(out_of_order_error("a change has no values")),
-            LayoutMatch::Reshaped => return Ok(None),
+            LayoutMatch::Reshaped => {
+                // Its tally shows that its name had changes, which may be another table's.
+                self.tallies
+                    .entry(shape.relation.unwrap_or_default())
+                    .or_default();
+                return Ok(None);
+            }
             LayoutMatch::Unplanned(place) => {
                 note_change(&mut self.unplanned[*place], position);
                 return Ok(None);

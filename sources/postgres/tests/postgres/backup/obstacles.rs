@@ -292,3 +292,39 @@ async fn a_slot_that_is_being_streamed_is_left_to_its_follower() {
     let moved = job.member.advance_hold(job.hold, now.into()).await;
     assert_eq!(moved, Ok(()));
 }
+
+#[tokio::test]
+async fn a_server_without_test_decoding_gets_a_publication() {
+    let libraries = tempfile::tempdir().expect("a directory");
+    let everyone = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+    std::fs::set_permissions(&libraries, everyone).expect("readable");
+    let server = Server::start_alike(Options::default()).keep_for_test();
+    let own = server.psql(
+        "postgres",
+        "SELECT setting || '/pgoutput.so' FROM pg_config WHERE name = 'PKGLIBDIR'",
+    );
+    std::os::unix::fs::symlink(own, libraries.path().join("pgoutput.so")).expect("a link");
+    let database = server.create_database("refused");
+    let path = libraries.path().display();
+    server.psql(
+        &database,
+        &format!("{TABLE}; ALTER DATABASE {database} SET dynamic_library_path = '{path}'"),
+    );
+
+    let mut job = Job::over(server, &server.dsn(&database), &database, 17, limits());
+    let check = job.member.check().await.expect("a check");
+    let says_why =
+        |what: &str| what.contains("the server refuses test_decoding") && what.contains("UNLOGGED");
+    assert!(
+        check.findings.iter().any(|it| says_why(&it.what)),
+        "{check:?}"
+    );
+    job.run(false).await.expect("a full");
+    server.psql(&database, "DELETE FROM t WHERE id = 1");
+    job.run(false).await.expect("an incremental");
+    job.compare(&[&database]).await;
+    assert_eq!(
+        server.psql(&database, "SELECT plugin FROM pg_replication_slots"),
+        "pgoutput"
+    );
+}

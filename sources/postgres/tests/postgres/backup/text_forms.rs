@@ -1,7 +1,8 @@
 //! The values that `test_decoding` prints become exactly the bytes that the server sends.
 
 use holdfast_postgres::layer::catalog::Content;
-use holdfast_postgres_testing::Server;
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_source::LoggedSource;
 
 use super::support::Job;
 
@@ -164,4 +165,46 @@ async fn names_and_values_stay_in_the_encoding_of_the_database() {
     let create = "CREATE DATABASE text_forms_latin TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'";
     server.psql("postgres", create);
     compare_values(server, "text_forms_latin", 432).await;
+}
+
+/// The transaction is larger than the part of it that stays in memory.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_transaction_waits_for_its_commit_in_a_file() {
+    let server = Server::of_test();
+    let database = server.create_database("spilled");
+    server.psql(&database, "CREATE TABLE t (id int PRIMARY KEY, v text)");
+    let mut job = Job::new(server, &database, 433);
+    job.run(false).await.expect("a full");
+    let insert =
+        "INSERT INTO t SELECT i, repeat(md5(i::text), 1000) FROM generate_series(1, 400) i";
+    server.psql(&database, &format!("{insert}; DELETE FROM t WHERE id < 3"));
+    job.run(false).await.expect("an incremental");
+    job.compare(&[&database]).await;
+}
+
+/// This needs 4 GiB of memory.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn a_value_too_large_as_text_is_copied_and_the_next_chain_has_a_publication() {
+    let server = Server::start_alike(Options::default()).keep_for_test();
+    let database = server.create_database("huge");
+    server.psql(&database, "CREATE TABLE t (id int PRIMARY KEY, v bytea)");
+    let mut job = Job::new(server, &database, 434);
+    job.run(false).await.expect("a full");
+    server.psql(
+        &database,
+        "INSERT INTO t VALUES (1, convert_to(repeat('abc', 180000000), 'UTF8'))",
+    );
+    job.run(false).await.expect("an incremental");
+    assert!(job.catalogs().await[1][0].relations[0].content.is_whole());
+
+    let next = Job::new(server, &database, 435);
+    next.member
+        .begin(&next.backup(false))
+        .await
+        .expect("a plan");
+    assert_eq!(
+        server.psql(&database, "SELECT count(*) FROM pg_publication_rel"),
+        "1"
+    );
 }

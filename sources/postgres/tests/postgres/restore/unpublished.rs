@@ -21,7 +21,7 @@ const HIDDEN_KEY_UPDATE: &str =
     ALTER TABLE s.t REPLICA IDENTITY DEFAULT";
 
 /// The statements of each layer, a table, and whether that keeps its older rows.
-const WINDOWS: [(&str, &str, bool); 13] = [
+const WINDOWS: [(&str, &str, bool); 15] = [
     ("GRANT USAGE ON SCHEMA s TO PUBLIC; UPDATE s.t SET v = 'a' WHERE id < 5; DELETE FROM s.t WHERE id = 9", "t", true),
     ("UPDATE s.u SET v = 'b' WHERE id < 5; ALTER TABLE s.u RENAME TO w", "w", true),
     ("ALTER TABLE s.w RENAME TO u; UPDATE s.u SET v = 'c' WHERE id < 5", "u", false),
@@ -46,6 +46,9 @@ const WINDOWS: [(&str, &str, bool); 13] = [
     ("BEGIN; TRUNCATE s.t; ALTER TABLE s.t SET UNLOGGED; INSERT INTO s.t VALUES (1, 'f'); ALTER TABLE s.t SET LOGGED; COMMIT", "t", false),
     ("TRUNCATE s.t; INSERT INTO s.t VALUES (2, 'g'); UPDATE s.t SET v = 'h'", "t", true),
     ("TRUNCATE s.bare; INSERT INTO s.bare VALUES (3, 4)", "bare", true),
+("CREATE TABLE s.next AS SELECT id::bigint, v FROM s.u; ALTER TABLE s.next ADD PRIMARY KEY (id)", "next", false),
+// Its changes do not fit the table whose name it takes.
+("DROP TABLE s.u; ALTER TABLE s.next RENAME TO u; UPDATE s.u SET v = 'i'", "u", false),
 ];
 
 /// A database and its chain.
