@@ -100,7 +100,7 @@ fn change_definition(random: &mut StdRng) -> String {
         13 => "ALTER TABLE loose SET UNLOGGED".to_owned(),
         14 => "ALTER TABLE loose SET LOGGED".to_owned(),
         15 => format!("ALTER TABLE keyed REPLICA IDENTITY {}", ["DEFAULT", "FULL", "DEFAULT"][n]),
-        16 => format!("ALTER TABLE keyed REPLICA IDENTITY NOTHING; UPDATE keyed SET id = -id WHERE id % 9 = {n}; ALTER TABLE keyed REPLICA IDENTITY DEFAULT"),
+        16 => format!("ALTER TABLE named REPLICA IDENTITY NOTHING; UPDATE named SET id = -id WHERE id % 9 = {n}; ALTER TABLE named REPLICA IDENTITY DEFAULT"),
 17 => format!("ALTER TABLE {table} SET UNLOGGED; UPDATE {table} SET n = {big}; ALTER TABLE {table} SET LOGGED"),
 18 => format!("ALTER TABLE {table} RENAME TO x; DELETE FROM x WHERE id % 50 = {n}; ALTER TABLE x RENAME TO {table}"),
 19 => "GRANT USAGE ON SCHEMA public TO PUBLIC".to_owned(),

@@ -100,7 +100,9 @@ SELECT c.oid,
                 <= pg_catalog.age(s.catalog_xmin), false),
        coalesce(y.types, '{}'), coalesce(k.key, ''),
        t.xmin::pg_catalog.text::pg_catalog.int8, n.xmin::pg_catalog.text::pg_catalog.int8, c.relfilenode, c.reltoastrelid,
-       e.relation IS NOT NULL
+       e.relation IS NOT NULL,
+       pg_catalog.hashtextextended(ROW(c.relname, c.relnamespace, c.relowner, c.relfilenode, c.relnatts, c.relchecks, c.relhasrules,
+         c.relhastriggers, c.relrowsecurity, c.relforcerowsecurity, c.relispartition, c.relacl, c.reloptions)::pg_catalog.text, 0)
 FROM pg_catalog.pg_class c
 LEFT JOIN pg_catalog.pg_type t ON t.oid = c.reltype AND $1 IS NULL AND c.relpersistence = 'p'
 LEFT JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
@@ -143,6 +145,7 @@ pub(crate) async fn read(
                     name_xid: xid_of(name_xid),
                     schema_xid: row.get::<_, Option<i64>>(9).map_or(0, xid_of),
                     class_xid: xid_of(row.get(4)),
+                    class: row.get(13),
                     file: FileNode(row.get(10)),
                     toast: Oid(row.get(11)),
                     is_emptied: row.get(12),

@@ -16,5 +16,5 @@ pub use databases::{Database, databases, half_dropped};
 pub use partitions::partitions;
 pub(crate) use relations::read_measuring;
 pub use relations::{Access, RelationFacts, read, read_one};
-pub(crate) use sizes::sizes;
+pub(crate) use sizes::{keep_smaller, sizes};
 pub(crate) use value_types::read_value_types;

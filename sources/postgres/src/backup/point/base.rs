@@ -135,33 +135,21 @@ impl PointBase {
         Ok(logged)
     }
 
-    /// Returns the small tables in which an update may have changed a key unnoticed. For the others, and
+    /// Returns the tables up to a size in which an update may have changed a key unnoticed. For the others, and
     /// for truncated ones, a restore checks the [balance of rows](crate::layer::row_balance).
     async fn find_doubtful(
         &self,
         session: &Session,
         stamps: &DatabaseStamps,
     ) -> Result<Vec<Oid>, Fault> {
-        let doubtful = stamps.relations.iter().filter(|(oid, now)| {
-            let then = self
-                .layer
-                .relation(**oid)
-                .filter(|_| !self.uncovered.contains(oid));
-            let is_same_file = |then: &RelationEntry| {
-                now.standing
-                    .named
-                    .is_some_and(|it| it.file == then.layout.file_node)
-            };
-            then.is_some_and(|then| {
-                is_same_file(then) && now.standing.may_hide_key_updates(&then.standing)
-            })
+        let doubtful = stamps.relations.iter().filter_map(|(oid, now)| {
+            let (then, now) = (self.layer.relation(*oid)?, &now.standing);
+            let is_doubtful = now.named?.file == then.layout.file_node
+                && now.may_hide_key_updates(&then.standing)
+                && !self.uncovered.contains(oid);
+            is_doubtful.then(|| (*oid, now.doubt_limit(&then.standing, self.small_bytes)))
         });
-        let sizes =
-            system_catalog::sizes(session, &Vec::from_iter(doubtful.map(|(oid, _)| *oid))).await?;
-        let small = sizes
-            .into_iter()
-            .filter(|(_, (_, bytes))| *bytes <= self.small_bytes);
-        Ok(small.map(|(oid, _)| oid).collect())
+        system_catalog::keep_smaller(session, doubtful.collect()).await
     }
 }
 

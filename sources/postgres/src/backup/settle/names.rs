@@ -66,7 +66,7 @@ impl<'a> ChangedNames<'a> {
 
 impl SettleContext<'_> {
     /// Returns the tables that are copied in full because an update may have changed a key unnoticed.
-    /// An incremental copies only the small ones. For the others, and for truncated ones, a restore
+    /// An incremental copies only those up to a size. For the others, and for truncated ones, a restore
     /// checks the [balance of rows](crate::layer::row_balance).
     pub(super) async fn find_doubtful(
         &self,
@@ -74,22 +74,21 @@ impl SettleContext<'_> {
         changes: &WindowHistory,
         view: &DatabaseSnapshot,
     ) -> Result<Vec<Oid>, Fault> {
-        let is_doubtful = |oid: &Oid| {
-            let both = view
-                .stamps
-                .relations
-                .get(oid)
-                .zip(self.window.planned.get(oid));
-            both.is_some_and(|(now, then)| now.standing.may_hide_key_updates(&then.standing))
+        let find_limit = |oid: &Oid| {
+            let (now, then) = (
+                &view.stamps.relations.get(oid)?.standing,
+                &self.window.planned.get(oid)?.standing,
+            );
+            let limit = now.doubt_limit(then, self.member.limits.small_relation);
+            now.may_hide_key_updates(then).then_some((*oid, limit))
         };
         let updated = changes.tallies.iter();
         let updated = updated.filter(|(_, tally)| tally.has_plain_updates && !tally.is_truncated);
-        let mut doubtful: Vec<Oid> = updated.map(|(oid, _)| *oid).filter(is_doubtful).collect();
+        let doubtful = updated.filter_map(|(oid, _)| find_limit(oid));
         if log.continues {
-            let sizes = system_catalog::sizes(&self.session, &doubtful).await?;
-            let limit = self.member.limits.small_relation;
-            doubtful.retain(|oid| sizes.get(oid).is_some_and(|(_, bytes)| *bytes <= limit));
+            system_catalog::keep_smaller(&self.session, doubtful.collect()).await
+        } else {
+            Ok(doubtful.map(|(oid, _)| oid).collect())
         }
-        Ok(doubtful)
     }
 }

@@ -76,6 +76,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
                 name_xid: 701,
                 schema_xid: 702,
                 class_xid: 703,
+                class: -704,
                 file: FileNode(20_001),
                 toast: Oid(20_002),
                 is_emptied: true,

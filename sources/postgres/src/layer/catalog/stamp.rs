@@ -5,6 +5,10 @@ use std::collections::BTreeMap;
 
 use crate::server::layout::{FileNode, Layout, Oid};
 
+/// The size up to which a table is copied because its definition was changed and changed back, in
+/// bytes. A repeated `GRANT` looks the same.
+const MAX_DOUBTED_BYTES: u64 = 256 << 20;
+
 /// A relation's place in the log, columns and labels at a moment. If a part differs at the end of a
 /// window, its changes may be incomplete.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -41,6 +45,8 @@ pub struct NameStamp {
     pub schema_xid: u32,
     /// The transaction that wrote its row in `pg_class`, as another replica identity does.
     pub class_xid: u32,
+    /// A hash of that row's fields.
+    pub class: i64,
     /// The file of its rows. `SET UNLOGGED` makes a new one, and hides changes from the log.
     pub file: FileNode,
     /// Its TOAST table, or zero. `SET UNLOGGED` replaces it, while `TRUNCATE` and `VACUUM FULL` do not.
@@ -87,6 +93,17 @@ impl RelationStamp {
     pub(crate) fn may_hide_key_updates(&self, then: &Self) -> bool {
         let both = self.named.zip(then.named);
         both.is_some_and(|(now, then)| now.class_xid != then.class_xid)
+    }
+
+    /// Returns the size up to which a table that [may hide key updates](Self::may_hide_key_updates) is
+    /// copied. Nearly all DDL writes its row in `pg_class`, but little leaves that as it was.
+    pub(crate) fn doubt_limit(&self, then: &Self, small_bytes: u64) -> u64 {
+        let is_unexplained = self.named.map(|it| it.class) == then.named.map(|it| it.class);
+        if is_unexplained {
+            MAX_DOUBTED_BYTES
+        } else {
+            small_bytes
+        }
     }
 
     /// Whether values that were read since `then` have the same format as current ones.

@@ -35,6 +35,18 @@ pub(crate) async fn sizes(
     Ok(sizes.collect())
 }
 
+/// Returns the tables that have at most as many bytes as their limits, and are not locked.
+pub(crate) async fn keep_smaller(
+    session: &Session,
+    limits: BTreeMap<Oid, u64>,
+) -> Result<Vec<Oid>, Fault> {
+    let sizes = sizes(session, &Vec::from_iter(limits.keys().copied())).await?;
+    let smaller = limits
+        .into_iter()
+        .filter(|(oid, limit)| sizes.get(oid).is_some_and(|(_, bytes)| bytes <= limit));
+    Ok(smaller.map(|(oid, _)| oid).collect())
+}
+
 /// Replaces the estimated sizes of relations with current ones. A locked relation keeps its
 /// estimate. That suffices for a plan, whose last range is open-ended.
 pub(super) async fn measure(

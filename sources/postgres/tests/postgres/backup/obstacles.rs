@@ -295,9 +295,9 @@ async fn a_slot_that_is_being_streamed_is_left_to_its_follower() {
 
 #[tokio::test]
 async fn a_server_without_test_decoding_gets_a_publication() {
-    let libraries = tempfile::tempdir().expect("a directory");
     let everyone = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    std::fs::set_permissions(&libraries, everyone).expect("readable");
+    let libraries = tempfile::Builder::new().permissions(everyone).tempdir();
+    let libraries = libraries.expect("a directory");
     let server = Server::start_alike(Options::default()).keep_for_test();
     let own = server.psql(
         "postgres",

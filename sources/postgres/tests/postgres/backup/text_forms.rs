@@ -123,12 +123,12 @@ const VALUES: [(&str, &str, &[&str]); 37] = [
 ];
 
 async fn compare_values(server: &'static Server, database: &str, hold: u64) {
-    let columns = VALUES.iter().enumerate();
-    let definitions = columns
-        .clone()
+    let definitions = VALUES
+        .iter()
+        .enumerate()
         .map(|(number, (kind, ..))| format!("\"é {number}\" {kind}"));
     let definitions = Vec::from_iter(definitions).join(", ");
-    let values = columns.map(|(_, (kind, random, odd))| {
+    let values = VALUES.iter().map(|(kind, random, odd)| {
         let odd = odd.iter().enumerate();
         let odd: String = odd
             .map(|(row, text)| format!("WHEN {row} THEN '{text}'::{kind} "))

@@ -72,12 +72,12 @@ fn change_rows(server: &Server, database: &str, number: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_carried_across_added_dropped_and_renamed_columns() {
-    carry_rows(false).await;
+    Box::pin(carry_rows(false)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_carried_with_a_publication_too() {
-    carry_rows(true).await;
+    Box::pin(carry_rows(true)).await;
 }
 
 async fn carry_rows(is_published: bool) {

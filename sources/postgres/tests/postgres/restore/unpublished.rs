@@ -16,12 +16,16 @@ const SCHEMA: &str = "CREATE SCHEMA s;
     CREATE TABLE s.u (id int PRIMARY KEY, v text); INSERT INTO s.u SELECT i, 'u' FROM generate_series(1, 200) i;
     CREATE TABLE s.bare (id int PRIMARY KEY, v int); INSERT INTO s.bare SELECT i, i FROM generate_series(1, 200) i";
 
+/// This makes the changes of a table's row in `pg_class` look like those of ordinary DDL.
+const GRANT: &str = "GRANT SELECT ON s.t TO PUBLIC";
+
 const HIDDEN_KEY_UPDATE: &str =
     "ALTER TABLE s.t REPLICA IDENTITY NOTHING; UPDATE s.t SET id = -id WHERE id IN (5, 6);
     ALTER TABLE s.t REPLICA IDENTITY DEFAULT";
 
 /// The statements of each layer, a table, and whether that keeps its older rows.
-const WINDOWS: [(&str, &str, bool); 15] = [
+const WINDOWS: [(&str, &str, bool); 16] = [
+(HIDDEN_KEY_UPDATE, "t", false),
     ("GRANT USAGE ON SCHEMA s TO PUBLIC; UPDATE s.t SET v = 'a' WHERE id < 5; DELETE FROM s.t WHERE id = 9", "t", true),
     ("UPDATE s.u SET v = 'b' WHERE id < 5; ALTER TABLE s.u RENAME TO w", "w", true),
     ("ALTER TABLE s.w RENAME TO u; UPDATE s.u SET v = 'c' WHERE id < 5", "u", false),
@@ -86,7 +90,7 @@ impl Scene {
     async fn restore(&self, chain: &Chain, job: u64) -> (bool, Vec<String>) {
         let name = format!("{}_{job}", self.database);
         let restore = renamed(job, &self.database, &name, None);
-        let restored = chain.restore(&restorer(self.server), &restore).await;
+        let restored = Box::pin(chain.restore(&restorer(self.server), &restore)).await;
         restored.expect("restored");
         let is_equal = contents(self.server, &name) == contents(self.server, &self.database);
         let problems = restore
@@ -118,7 +122,9 @@ async fn changes_count_only_if_name_and_file_are_the_tables_own() {
 async fn a_small_table_that_may_hide_an_update_of_its_key_is_copied() {
     let server = Server::of_test();
     let mut scene = Scene::start(server, member_with(server, "hidden", Limits::default())).await;
-    scene.back_up(HIDDEN_KEY_UPDATE).await;
+    scene
+        .back_up(&format!("{HIDDEN_KEY_UPDATE}; {GRANT}"))
+        .await;
     assert_eq!(scene.restore(&scene.chain, 1020).await, (true, Vec::new()));
     scene.source.release(HoldId(1)).await.expect("released");
 }
@@ -127,7 +133,9 @@ async fn a_small_table_that_may_hide_an_update_of_its_key_is_copied() {
 async fn a_hidden_update_of_a_large_tables_key_is_named() {
     let server = Server::of_test();
     let mut scene = Scene::start(server, member(server, "surplus")).await;
-    scene.back_up(HIDDEN_KEY_UPDATE).await;
+    scene
+        .back_up(&format!("{HIDDEN_KEY_UPDATE}; {GRANT}"))
+        .await;
     scene
         .back_up("DELETE FROM s.t WHERE id IN (-5, 7); INSERT INTO s.t VALUES (0, 'new')")
         .await;

@@ -3,7 +3,7 @@ use crate::log::changes::RowChange;
 use crate::log::key::Key;
 use crate::server::layout::{Column, FileNode, Handling};
 use crate::server::pgoutput;
-use crate::server::tuple::{Field, Tuple};
+use crate::server::tuple::Field;
 use bytes::Bytes;
 use holdfast_types::ErrorCode;
 
