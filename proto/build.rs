@@ -13,7 +13,13 @@ mod redact;
 use std::error::Error;
 use std::path::PathBuf;
 
-const FILES: [&str; 4] = ["control.proto", "worker.proto", "raft.proto", "mvcc.proto"];
+const FILES: [&str; 5] = [
+    "control.proto",
+    "changes.proto",
+    "worker.proto",
+    "raft.proto",
+    "mvcc.proto",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from("proto");

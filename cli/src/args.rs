@@ -4,6 +4,7 @@ mod access;
 mod backups;
 mod bench;
 mod cert;
+mod changes;
 mod cluster_key;
 mod collection;
 mod config;
@@ -26,6 +27,7 @@ pub use access::{AuditArgs, CredentialArgs, LoginArgs, RoleCommand, StoreCommand
 pub use backups::{BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs};
 pub use bench::{BenchCommand, FollowBenchArgs};
 pub use cert::{CertCommand, IssueArgs};
+pub use changes::{ChangesArgs, ScopeArgs, UndoArgs};
 pub use cluster_key::{ClusterKeyArgs, ClusterKeyCommand};
 pub use collection::CollectionArg;
 pub use config::ConfigCommand;
@@ -106,6 +108,12 @@ pub enum Command {
     /// Restore databases or tables
     #[command(after_help = help::RESTORE)]
     Restore(RestoreArgs),
+    /// List transactions, or the versions of a row
+    #[command(after_help = help::CHANGES)]
+    Changes(Box<ChangesArgs>),
+    /// Undo a transaction or a period in the live database
+    #[command(after_help = help::UNDO)]
+    Undo(Box<UndoArgs>),
     /// Inspect the backups in a collection, and remove old ones
     #[command(arg_required_else_help = true, after_help = help::BACKUPS)]
     Backups(BackupsArgs),

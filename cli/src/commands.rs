@@ -6,6 +6,8 @@ mod backup;
 mod backups;
 
 mod cert;
+mod change_scope;
+mod changes;
 mod cluster;
 mod cluster_key;
 mod config;
@@ -25,6 +27,7 @@ mod sibling_programs;
 mod source;
 mod sql;
 mod start;
+mod undo;
 mod user;
 mod verify;
 
@@ -62,6 +65,8 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Hold(command) => hold::run(context, command).await,
         Command::Backup(arguments) => backup::run(context, arguments).await,
         Command::Restore(arguments) => restore::run(context, arguments).await,
+        Command::Changes(arguments) => Box::pin(changes::run(context, *arguments)).await,
+        Command::Undo(arguments) => Box::pin(undo::run(context, *arguments)).await,
         Command::Verify(arguments) => verify::run(context, arguments).await,
         Command::Point(command) => point::run(context, command).await,
         Command::Backups(arguments) => backups::run(context, arguments).await,

@@ -73,6 +73,11 @@ impl Context {
         }
     }
 
+    /// Whether the user has said that there is no cluster.
+    pub fn lacks_cluster(&self) -> bool {
+        self.cluster == Cluster::Absent
+    }
+
     /// Reads the credentials. A profile also supplies the coordinators, unless some are named.
     pub async fn choose_credentials(&mut self) {
         if self.cluster == Cluster::Absent {

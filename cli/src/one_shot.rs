@@ -9,11 +9,12 @@ use holdfast_types::{ErrorCode, Fault, MemberName};
 
 use crate::args::{MemberAddress, OneShotArgs, RawAddress};
 use crate::context::Context;
+use crate::exit::Exit;
 use crate::local_cluster::{KEY_FILE, LocalCluster, LocalOptions, StateDirectory};
 use crate::password;
 use crate::roles;
 use crate::server_address::{MAINTENANCE, ProcessEnvironment, ServerAddress, resolve};
-use crate::server_identity::source_name;
+use crate::server_identity::{LOCAL_SOURCE, source_name};
 
 /// The number of task slots in addition to the streams. It keeps all streams busy while one task is
 /// being stored and committed, or prepared.
@@ -47,6 +48,33 @@ impl OneShot {
     pub async fn start_anew(context: &Context, arguments: &OneShotArgs) -> Result<Self, Fault> {
         let directory = StateDirectory::temporary()?;
         Self::start_in(context, arguments, directory).await
+    }
+
+    /// Like [`Self::start_anew`], with one server as the source [`LOCAL_SOURCE`].
+    pub async fn start_with(
+        context: &Context,
+        member: MemberName,
+        server: ServerAddress,
+    ) -> Result<Self, Fault> {
+        let arguments = OneShotArgs {
+            password: None,
+            state_dir: None,
+            streams: 1,
+            pg_tools: None,
+        };
+        let own = Self::start_anew(context, &arguments).await?;
+        match own.register(LOCAL_SOURCE, member, server).await {
+            Ok(()) => Ok(own),
+            Err(fault) => {
+                own.abandon(context).await;
+                Err(fault)
+            }
+        }
+    }
+
+    /// Follows a job to its end and reports it. Ctrl-C cancels it.
+    pub async fn follow(&mut self, context: &Context, job: u64) -> Result<Exit, Fault> {
+        self.cluster.follow(context, job).await
     }
 
     async fn start_in(

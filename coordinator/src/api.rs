@@ -2,6 +2,7 @@
 //!
 //! [`ControlApi`]: holdfast_client::ControlApi
 
+mod changes;
 mod check;
 mod cluster;
 mod collections;

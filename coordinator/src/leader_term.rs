@@ -3,7 +3,7 @@
 //! All of it is volatile. A new leader rebuilds it from the ledger and from the workers that
 //! connect.
 
-use holdfast_ledger::Ledger;
+use holdfast_ledger::{Ledger, WorkerRecord};
 use holdfast_proto::{CheckReport, HoldAnswer, v1};
 use holdfast_types::{
     HoldId, Incarnation, JobId, Locality, MemberName, Opaque, Position, WorkerId,
@@ -99,14 +99,31 @@ impl LeaderTerm {
         ledger: &Ledger,
         place: &Locality,
     ) -> Option<(WorkerId, Incarnation)> {
+        self.nearest_by(ledger, place, |worker| {
+            worker.slots.saturating_sub(worker.free_slots())
+        })
+    }
+
+    /// Like [`Self::nearest`], with another count of each worker's busy slots.
+    pub(crate) fn nearest_by(
+        &self,
+        ledger: &Ledger,
+        place: &Locality,
+        busy: fn(&WorkerRecord) -> u32,
+    ) -> Option<(WorkerId, Incarnation)> {
         let connected = self.sessions.connected();
         ledger
             .workers()
             .filter(|worker| connected.get(&worker.id) == Some(&worker.incarnation))
             .filter(|worker| may_run(&worker.locality, place, &Locality::default()))
             .min_by_key(|worker| {
-                let busy = worker.slots.saturating_sub(worker.free_slots());
-                Score::new(&worker.id, &worker.locality, busy, worker.slots, place)
+                Score::new(
+                    &worker.id,
+                    &worker.locality,
+                    busy(worker),
+                    worker.slots,
+                    place,
+                )
             })
             .map(|worker| (worker.id.clone(), worker.incarnation))
     }

@@ -24,6 +24,7 @@ mod access;
 mod actors;
 mod api;
 mod change_log;
+mod changes;
 mod collected_log;
 mod config;
 mod core;

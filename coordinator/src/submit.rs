@@ -19,7 +19,7 @@ use holdfast_types::{
 use crate::api::path_of;
 use crate::core::Core;
 
-pub(crate) use backup::{is_alone, open_by_any, submit_scheduled, writer};
+pub(crate) use backup::{identify, is_alone, open_by_any, submit_scheduled, writer};
 pub(crate) use compaction::submit_due_compaction;
 pub(crate) use restore::{
     ScratchRestore, restore_spec, submit_restore, submit_scratch_restore, whole_chain_spec,
@@ -71,7 +71,7 @@ pub(crate) fn check_options_of(
     source: &SourceName,
     options: &JobOptions,
 ) -> Result<(), Fault> {
-    let (_, source) = backup::identify(ledger, source)?;
+    let (_, source) = identify(ledger, source)?;
     options.check(JobKind::Backup, source.kind)
 }
 

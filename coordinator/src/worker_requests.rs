@@ -24,9 +24,11 @@ pub(crate) async fn ask_member(
     member: &MemberRecord,
     what: CheckWhat,
 ) -> (String, CheckOutcome) {
-    let nearest = core
-        .replica
-        .read(|ledger| term.nearest(ledger, &member.locality));
+    let nearest = core.replica.read(|ledger| match what {
+        // The worker that has begun the answer must get the next order too.
+        CheckWhat::Changes(_) => term.nearest_by(ledger, &member.locality, |_| 0),
+        _ => term.nearest(ledger, &member.locality),
+    });
     let Some((worker, incarnation)) = nearest else {
         return (String::new(), Err(nobody(member)));
     };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use holdfast_types::{Digest, RoleGrant, SourceName, Timestamp, TokenName, UserName};
+use holdfast_types::{Digest, Role, RoleGrant, SourceName, Timestamp, TokenName, UserName};
 use serde::{Deserialize, Serialize};
 
 use crate::audit::AuditEntry;
@@ -104,6 +104,19 @@ pub enum AccessChange {
         /// The digests of tokens that were used.
         used_tokens: Vec<Digest>,
     },
+}
+
+impl AccessChange {
+    /// Whether it has the role that releases before 0.3.0 cannot decode.
+    pub(crate) fn names_undoer(&self) -> bool {
+        match self {
+            Self::Grant(_, grant) | Self::Revoke(_, grant) => grant.role == Role::Undoer,
+            Self::CreateToken { token, .. } => {
+                token.grants.iter().any(|it| it.role == Role::Undoer)
+            }
+            _ => false,
+        }
+    }
 }
 
 /// The replicated part of access control, apart from the users themselves.

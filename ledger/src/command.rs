@@ -364,6 +364,7 @@ impl Action {
             // Release 0.1.0 would report the missing verifier as damage.
             Self::PutUser { user, .. } if !user.has_password() => 1,
             _ if self.job_options().is_some_and(JobOptions::needs_level_2) => 2,
+            Self::Access(change) if change.names_undoer() => 2,
 
             // No user requests these.
             Self::Reports { .. }

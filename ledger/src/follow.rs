@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_types::{
-    BackupSpec, DatabaseName, HoldId, HoldUse, JobId, JobSpec, LogGap, Timestamp, added,
+    BackupSpec, DatabaseName, HoldId, HoldUse, JobId, JobSpec, LargeChange, LogGap, Timestamp,
+    added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +44,9 @@ pub struct FollowedDatabase {
     /// Why the next complete point is overdue, if it is.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub hindrance: Option<String>,
+    /// The last changes that the job's alert rule did not allow.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub large_changes: Vec<LargeChange>,
 }
 
 impl Job {

@@ -38,6 +38,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (IF_SET, "backups options log_end"),
         (SKIP, "source target"),
     ]),
+    
     ("CheckResidencyResponse", &[]),
     ("ClusterKeys", &[]),
     ("ClusterStatusResponse", &[
@@ -45,13 +46,17 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (SORTED, "settings"),
         (SKIP, "catching_up cluster_keys foreign_slots notification_channels"),
     ]),
+    ("ColumnChange", &[]),
     ("Connection", &[]),
     ("Coordinator", &[(NULL, "matched_index version silent_since")]),
     ("CoordinatorSecurity", &[]),
     ("ExpiredChain", &[]),
     ("ExpiringChain", &[(NULL, "end reason")]),
     ("Fault", &[(NULL, "hint")]),
-    ("FollowedDatabase", &[(NULL, "position error complete_until hindrance")]),
+    ("FollowedDatabase", &[
+        (NULL, "position error complete_until hindrance"),
+        (IF_SET, "large_changes"),
+    ]),
     ("Hold", &[(ID, "id"), (ID_OR_EMPTY, "job"), (NULL, "collection chain left_on")]),
     ("HoldStanding", &[]),
     ("Job", &[
@@ -67,6 +72,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("JobMember", &[(NULL, "locality")]),
     ("KeyFile", &[]),
     ("KeyNeed", &[(NULL, "key"), (IDS, "jobs")]),
+    ("LargeChange", &[(NULL, "transaction")]),
     ("Layer", &[
         (NULL, "start"),
         (ID_OR_NULL, "job"),
@@ -80,6 +86,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ListGrantsResponse", &[]),
     ("LogGap", &[]),
     ("LogWindow", &[(NULL, "complete_until")]),
+    ("ListChangesResponse", &[(NULL, "kept_until"), (SKIP, "buckets continuation")]),
     ("Member", &[
         (NULL, "locality"),
         // It is redacted for requests, where it may hold a password by mistake.
@@ -90,6 +97,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("MemberResidency", &[(NULL, "locality")]),
     ("NamedPoint", &[]),
     ("NamedPoints", &[]),
+    ("ObjectChange", &[]),
     ("Notification", &[(ID, "id"), (NULL, "source resolved")]),
     ("NotificationChannel", &[(NULL, "source last_delivery failing_since last_error")]),
     ("ProcessKeys", &[]),
@@ -116,7 +124,15 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("SecurityStatusResponse", &[]),
     ("Source", &[(NULL, "registered"), (SKIP, "collections protection notes")]),
     ("StoreResidency", &[(NULL, "tier")]),
+    ("RowChange", &[]),
+    ("RowVersion", &[]),
+    ("ShowRowResponse", &[(SKIP, "continuation")]),
     ("SubmitJobResponse", &[(ID, "job"), (NULL, "path")]),
+    ("TableChanges", &[]),
+    ("TableUndo", &[]),
+    ("Transaction", &[(NULL, "id commit since")]),
+    ("UndoConflict", &[]),
+    ("UndoPlan", &[(SKIP, "script continuation")]),
     ("Target", &[]),
     ("TaskStep", &[]),
     ("Token", &[(NULL, "user created_by last_used")]),

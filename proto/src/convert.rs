@@ -9,7 +9,7 @@ mod lease;
 mod options;
 mod report;
 
-pub use check::{CheckAnswer, CheckOrder, CheckReport, CheckWhat};
+pub use check::{ChangeOrder, ChangeQuery, CheckAnswer, CheckOrder, CheckReport, CheckWhat};
 pub use grant::{Grant, SpanWork, Work, planned_to_wire};
 pub use hold::{HoldAnswer, HoldOrder};
 pub use lease::Lease;

@@ -6,12 +6,12 @@
 
 mod cluster;
 mod ddl;
-mod follow;
+pub(crate) mod follow;
 mod follow_drops;
 mod follow_gaps;
 mod follow_limits;
 mod follow_points;
-mod follow_scene;
+pub(crate) mod follow_scene;
 mod follow_slots;
 mod injection;
 mod point_rules;
@@ -42,7 +42,7 @@ async fn restored_databases_are_the_truth_whatever_is_killed() {
 
 /// Returns the seeds, and prints each. `HOLDFAST_EXACTNESS_SEEDS` sets their number, and
 /// `HOLDFAST_EXACTNESS_FIRST` the first one.
-fn seeds() -> impl Iterator<Item = u64> {
+pub(crate) fn seeds() -> impl Iterator<Item = u64> {
     let number = |name: &str, usual: u64| {
         let text = std::env::var(name).ok();
         text.map_or(usual, |text| text.parse().expect("a number"))

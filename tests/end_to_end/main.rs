@@ -31,5 +31,6 @@ mod security;
 mod server_address;
 mod sql;
 mod stores;
+mod undo;
 mod upgrade;
 mod week;

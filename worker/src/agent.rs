@@ -23,9 +23,11 @@ mod finder;
 mod holds;
 mod inbound;
 mod link;
+mod long_checks;
 mod messages;
 mod store_checks;
 
 pub(crate) use agent_actor::Agent;
 pub(crate) use fence::Gate;
+pub(crate) use long_checks::LongChecks;
 pub(crate) use messages::{Ack, SubmitReport, TaskGone};

@@ -90,6 +90,9 @@ pub(crate) const CHECK_DEADLINE: Duration = Duration::from_secs(40);
 /// The maximum size of one member's report, in bytes.
 pub(crate) const CHECK_BYTES: usize = 2 << 20;
 
+/// The maximum size of an answer about a chain's changes, in bytes.
+pub(crate) const ANSWER_BYTES: usize = 14 << 20;
+
 /// The maximum number of activities per heartbeat.
 pub(crate) const ACTIVITIES: usize = 256;
 

@@ -54,5 +54,5 @@ mod window;
 
 pub(crate) use context::TaskContext;
 pub(crate) use layers::LayerCache;
-pub(crate) use logged::{check_restore, definitions};
+pub(crate) use logged::{answer_change_order, check_restore, definitions};
 pub(crate) use task_actor::TaskHandle;

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+use crate::alert_rule::AlertRule;
 use crate::complete_point::Fallback;
 use crate::error::Fault;
 use crate::log::LogPoint;
@@ -10,6 +11,7 @@ use crate::name_pattern::NamePattern;
 use crate::scratch_mark::ScratchMark;
 use crate::source::TableName;
 use crate::spec::JobSpec;
+use crate::undo::Undo;
 use crate::units::Millis;
 
 /// Options of a backup, a restore or a schedule, beside those that their specifications have fields
@@ -53,6 +55,12 @@ pub struct JobOptions {
     pub fallback: Option<Fallback>,
     /// Whether a new chain reads its log through a publication.
     pub publication: bool,
+    /// The changes that a follower reports as possible accidents.
+    pub alert_rows: Option<AlertRule>,
+    /// For a restore of tables, the SQL condition that selects their rows. Empty for all.
+    pub condition: String,
+    /// Makes a restore an undo: it creates nothing, and sets rows of the live database back.
+    pub undo: Option<Box<Undo>>,
 }
 
 /// Exclusion patterns, in the syntax of [`NamePattern`].
@@ -100,6 +108,9 @@ pub(crate) enum StoredOption {
     PointBudget(u8),
     Fallback(Fallback),
     Publication,
+    AlertRows(AlertRule),
+    Condition(String),
+    Undo(Box<Undo>),
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -131,6 +142,9 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.point_budget.map(StoredOption::PointBudget),
             options.fallback.map(StoredOption::Fallback),
             options.publication.then_some(StoredOption::Publication),
+            options.alert_rows.map(StoredOption::AlertRows),
+            (!options.condition.is_empty()).then_some(StoredOption::Condition(options.condition)),
+            options.undo.map(StoredOption::Undo),
         ];
         all.into_iter().flatten().collect()
     }
@@ -158,6 +172,9 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::PointBudget(share) => options.point_budget = Some(share),
                 StoredOption::Fallback(fallback) => options.fallback = Some(fallback),
                 StoredOption::Publication => options.publication = true,
+                StoredOption::AlertRows(rule) => options.alert_rows = Some(rule),
+                StoredOption::Condition(condition) => options.condition = condition,
+                StoredOption::Undo(undo) => options.undo = Some(undo),
             }
         }
         options
@@ -178,6 +195,9 @@ impl JobOptions {
             || self.point_budget.is_some()
             || self.fallback.is_some()
             || self.publication
+            || self.alert_rows.is_some()
+            || !self.condition.is_empty()
+            || self.undo.is_some()
     }
 }
 
@@ -333,6 +353,9 @@ mod tests {
             shortfalls: vec!["a layer".into()],
             point_budget: Some(20),
             publication: true,
+            alert_rows: Some(AlertRule::Percent(20)),
+            condition: "note = 'x'".into(),
+            undo: None,
             fallback: Some(Fallback {
                 points: Vec::new(),
                 recovery_point: Millis(10_000),
@@ -352,7 +375,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, alert_rows = '20%', where = 'note = ''x''', new_name_if_exists"
         );
     }
 

@@ -9,9 +9,11 @@
 
 mod access;
 pub mod added;
+mod alert_rule;
 mod aws_partition;
 mod aws_role;
 mod chain_key;
+pub mod changes;
 mod complete_point;
 mod digest;
 mod end_point;
@@ -51,11 +53,13 @@ mod span;
 mod spec;
 mod target_index;
 mod time;
+pub mod undo;
 mod units;
 mod user;
 mod verifier;
 
 pub use access::{CollectionAccess, ConnectionRecord, LocalityStore};
+pub use alert_rule::{AlertRule, LargeChange};
 pub use aws_partition::aws_domain;
 pub use aws_role::{AssumeRoleResponse, AwsRole, RoleCredentials};
 pub use chain_key::{ChainKey, KeyId};

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::added;
+use crate::alert_rule::LargeChange;
 use crate::error::Fault;
 use crate::ids::{Epoch, JobId, MemberName, RelationId};
 use crate::position::Hlc;
@@ -169,6 +170,9 @@ pub struct LogReport {
     /// Why the next complete point is overdue, if it is.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub hindrance: Option<String>,
+    /// The recent changes that the job's alert rule does not allow.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub large_changes: Vec<LargeChange>,
 }
 
 impl LogReport {
@@ -186,6 +190,8 @@ impl LogReport {
         self.gaps.truncate(Self::MAX_GAPS);
         let gaps = self.gaps.iter_mut();
         let texts = gaps.flat_map(|gap| [&mut gap.object, &mut gap.reason]);
+        self.large_changes.truncate(LargeChange::MAX_KEPT);
+        let texts = texts.chain(self.large_changes.iter_mut().map(|change| &mut change.what));
         for text in texts.chain(&mut self.error).chain(&mut self.hindrance) {
             text.truncate(text.floor_char_boundary(Self::MAX_TEXT_BYTES));
         }

@@ -16,6 +16,9 @@ use crate::units::Millis;
 /// The length limit of a free text, in characters.
 const MAX_TEXT: usize = 256;
 
+/// The length limit of a condition, in bytes.
+const MAX_CONDITION: usize = 64 << 10;
+
 /// The definition of one option of backups and restores.
 #[derive(Debug)]
 pub struct JobOption {
@@ -149,6 +152,26 @@ impl JobOption {
             help: "PostgreSQL: start chains with a publication, instead of test_decoding",
             field: Field::Switch(|options| &mut options.publication),
         },
+        Self {
+            name: "alert_rows",
+            flag: "alert-rows",
+            short: None,
+            jobs: &[Backup],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: alert if a transaction updates or deletes more of a table (10000, 20%)",
+            field: Field::Alert,
+        },
+        Self {
+            name: "where",
+            flag: "where",
+            short: None,
+            jobs: &[Restore],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: restore only the rows of the named tables that meet an SQL condition",
+            field: Field::Condition,
+        },
     ];
 }
 
@@ -178,6 +201,8 @@ enum Field {
     Duration(fn(&mut JobOptions) -> &mut Option<Millis>),
     Text(fn(&mut JobOptions) -> &mut String),
     Percent(fn(&mut JobOptions) -> &mut Option<u8>),
+    Alert,
+    Condition,
 }
 
 impl JobOption {
@@ -206,14 +231,17 @@ impl JobOption {
             },
             Field::Patterns(_) => ValueKind::Patterns,
             Field::Duration(_) => ValueKind::Duration,
-            Field::Text(_) | Field::Percent(_) => ValueKind::Text,
+            Field::Text(_) | Field::Percent(_) | Field::Alert | Field::Condition => ValueKind::Text,
         }
     }
 
     /// Whether it narrows what a job covers.
     #[must_use]
     pub fn is_filter(&self) -> bool {
-        matches!(self.field, Field::Globals(_) | Field::Patterns(_))
+        matches!(
+            self.field,
+            Field::Globals(_) | Field::Patterns(_) | Field::Condition
+        )
     }
 
     /// The value of a `Bool` option that is not its default.
@@ -230,6 +258,10 @@ impl JobOption {
             Field::Duration(field) => field(options).map(Millis::in_words),
             Field::Text(field) => Some(std::mem::take(field(options))).filter(|it| !it.is_empty()),
             Field::Percent(field) => field(options).map(|share| format!("{share}%")),
+            Field::Alert => options.alert_rows.map(|rule| rule.to_string()),
+            Field::Condition => {
+                Some(std::mem::take(&mut options.condition)).filter(|it| !it.is_empty())
+            }
         })
     }
 
@@ -273,6 +305,13 @@ impl JobOption {
             }
             Field::Text(field) => *field(options) = line(single()?)?,
             Field::Percent(field) => *field(options) = percent(single()?)?,
+            Field::Alert => {
+                options.alert_rows = Some(single()?)
+                    .filter(|it| !it.is_empty())
+                    .map(str::parse)
+                    .transpose()?
+            }
+            Field::Condition => options.condition = condition(single()?)?,
         }
         Ok(())
     }
@@ -340,6 +379,10 @@ impl JobOptions {
             let message = format!("cannot use {} {context}", option.sql(&values));
             return Err(Fault::unsupported(message).hint(hint));
         }
+        if self.alert_rows.is_some() && self.recovery_point.is_none() {
+            let message = "cannot use alert_rows without recovery_point: only a follower sees transactions in time";
+            return Err(Fault::unsupported(message).hint("add a recovery point, such as 10s"));
+        }
         Ok(())
     }
 
@@ -376,6 +419,23 @@ fn duration(text: &str) -> Result<Option<Millis>, Fault> {
             Err(Fault::invalid(message).hint("write it as 90min, 2h or 3 days"))
         }
     }
+}
+
+fn condition(text: &str) -> Result<String, Fault> {
+    if text.len() > MAX_CONDITION {
+        let message = format!(
+            "the condition has {} bytes, and the limit is {MAX_CONDITION}",
+            text.len()
+        );
+        return Err(Fault::invalid(message).hint("restore all rows, and select from the copy"));
+    }
+    // An unset variable of the shell must not select every row.
+    if text.trim().is_empty() || text.contains('\0') {
+        return Err(
+            Fault::invalid("this is not a condition").hint("write it as in SQL: customer_id = 7")
+        );
+    }
+    Ok(text.trim().to_owned())
 }
 
 fn line(text: &str) -> Result<String, Fault> {

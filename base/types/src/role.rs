@@ -18,11 +18,19 @@ pub enum Role {
     Restorer,
     /// May do everything.
     Admin,
+    /// Restores, and undoes changes in live databases.
+    Undoer,
 }
 
 impl Role {
     /// Every role.
-    pub const ALL: [Self; 4] = [Self::Viewer, Self::Operator, Self::Restorer, Self::Admin];
+    pub const ALL: [Self; 5] = [
+        Self::Viewer,
+        Self::Operator,
+        Self::Restorer,
+        Self::Undoer,
+        Self::Admin,
+    ];
 
     /// The name that users type.
     #[must_use]
@@ -32,13 +40,17 @@ impl Role {
             Self::Operator => "operator",
             Self::Restorer => "restorer",
             Self::Admin => "admin",
+            Self::Undoer => "undoer",
         }
     }
 
     /// Whether this role has all rights of the other.
     #[must_use]
     pub fn includes(self, other: Self) -> bool {
-        self == other || self == Self::Admin || other == Self::Viewer
+        self == other
+            || self == Self::Admin
+            || other == Self::Viewer
+            || (self, other) == (Self::Undoer, Self::Restorer)
     }
 }
 
@@ -57,7 +69,7 @@ impl FromStr for Role {
         found.ok_or_else(|| {
             let shown: String = text.chars().take(63).collect();
             let message = format!("there is no role \"{}\"", shown.escape_debug());
-            Fault::invalid(message).hint("use viewer, operator, restorer or admin")
+            Fault::invalid(message).hint("use viewer, operator, restorer, undoer or admin")
         })
     }
 }

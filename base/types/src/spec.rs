@@ -170,6 +170,23 @@ pub struct RestoreSpec {
 }
 
 impl RestoreSpec {
+    fn describe_undo(&self) -> String {
+        let Some(undo) = &self.job_options.undo else {
+            return String::new();
+        };
+        format!(
+            "{undo} FROM '{}' INTO SOURCE {} WITH on_conflict = '{}'{}",
+            self.collection,
+            self.source,
+            undo.on_conflict.as_str(),
+            if undo.fires_triggers {
+                ", fire_triggers"
+            } else {
+                ""
+            }
+        )
+    }
+
     /// Formats the non-default options for the end of a description.
     fn options(&self) -> String {
         // The user of a restore test chooses no options.
@@ -500,6 +517,7 @@ impl JobSpec {
                     spec.target, spec.source, spec.path, spec.collection
                 )
             }
+            Self::Restore(spec) if spec.job_options.undo.is_some() => spec.describe_undo(),
             Self::Restore(spec) => format!(
                 "RESTORE {}{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' INTO SOURCE {}{}",
                 spec.job_options.scratch.map_or("", |_| "TEST OF "),

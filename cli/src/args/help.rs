@@ -16,7 +16,9 @@ pub(super) const CLUSTER: &str = "With a cluster";
 const GROUPS: [(&str, &[&str]); 3] = [
     (
         "Commands",
-        &["backup", "restore", "backups", "verify", "point", "keys"],
+        &[
+            "backup", "restore", "changes", "undo", "backups", "verify", "point", "keys",
+        ],
     ),
     (
         "With a cluster",
@@ -84,6 +86,22 @@ Examples:
     holdfast restore FROM /backups/all --to postgres://postgres@localhost
   Only see what would happen:
     holdfast restore /backups/shop --to postgres://postgres@localhost --dry-run";
+
+pub(super) const CHANGES: &str = "\
+Without --since, this looks at the last day.
+
+Examples:
+  holdfast changes shop --since '2 hours ago' --largest
+  holdfast changes /backups/shop --table orders --kind delete --min-rows 100
+  holdfast changes shop --table orders --key id=42";
+
+pub(super) const UNDO: &str = "\
+Nothing is written without --apply or a confirmation.
+
+Examples:
+  holdfast undo shop --transaction 88123
+  holdfast undo /backups/shop --transaction 88123 --to postgres://app@localhost/shop --apply
+  holdfast undo shop --table orders --since 14:00 --until 14:05 --sql undo.sql";
 
 pub(super) const BACKUPS: &str = "\
 Examples:

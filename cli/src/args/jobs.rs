@@ -191,8 +191,8 @@ pub struct RestoreArgs {
     #[command(flatten)]
     pub target: TargetArgs,
     /// Any time that the chain covers, such as "2026-12-22 06:00", 06:00 or "10 minutes ago" in
-    /// this machine's time zone, the name of a point, or an LSN of one PostgreSQL server, such as
-    /// 16/B374D848. Default: the chain's end
+    /// this machine's time zone, the name of a point, before:ID or after:ID of a transaction, or an
+    /// LSN of one PostgreSQL server, such as 16/B374D848. Default: the chain's end
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::restore_time)]
     pub as_of: Option<RestoreTime>,
     /// Restore only this member of the backup, to the member of the same name or to MEMBER; may be
@@ -291,11 +291,11 @@ pub struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    /// Returns `--as-of`, unless it names a point.
+    /// Returns `--as-of`, unless it names a point or a transaction.
     pub fn time(&self) -> Option<AsOf> {
         match self.as_of.as_ref()? {
             RestoreTime::At(as_of) => Some(*as_of),
-            RestoreTime::Point(_) => None,
+            RestoreTime::Point(_) | RestoreTime::Side(_) => None,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use holdfast_client::Zone;
 use holdfast_env::{Clock, SystemClock};
+use holdfast_types::changes::TransactionSide;
 use holdfast_types::{Age, AsOf, Fault, Millis, PointName, Timestamp};
 use std::fmt;
 
@@ -23,6 +24,7 @@ pub(super) fn as_of(text: &str) -> Result<AsOf, Fault> {
 pub enum RestoreTime {
     At(AsOf),
     Point(PointName),
+    Side(TransactionSide),
 }
 
 impl fmt::Display for RestoreTime {
@@ -30,12 +32,16 @@ impl fmt::Display for RestoreTime {
         match self {
             Self::At(as_of) => as_of.fmt(f),
             Self::Point(name) => name.fmt(f),
+            Self::Side(side) => side.fmt(f),
         }
     }
 }
 
-/// Parses an as-of time, or else the name of a point.
+/// Parses a side of a transaction, an as-of time, or else the name of a point.
 pub(super) fn restore_time(text: &str) -> Result<RestoreTime, Fault> {
+    if let Some(side) = TransactionSide::read(text) {
+        return Ok(RestoreTime::Side(side));
+    }
     let point = |fault| text.parse().map(RestoreTime::Point).map_err(|_| fault);
     as_of(text).map(RestoreTime::At).or_else(point)
 }

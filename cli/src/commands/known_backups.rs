@@ -1,6 +1,6 @@
 //! Finds a collection through the cluster, for commands that do not name one.
 
-use holdfast_client::{ControlApi, v1};
+use holdfast_client::{ControlApi, has_recovery_point, v1};
 use holdfast_types::{AsOf, Fault, TableName, Target, Timestamp};
 
 use super::typed_collection;
@@ -44,6 +44,14 @@ pub(super) async fn find_collection(
             known.retain(|_| covering.next().unwrap_or_default());
         }
     }
+    choose_only(context, known, option)
+}
+
+fn choose_only(
+    context: &Context,
+    mut known: Vec<BackupLocation>,
+    option: Option<&str>,
+) -> Result<Vec<String>, Fault> {
     if known.len() > 1 {
         let commands = known.iter().map(|one| {
             let place = describe_location(one);
@@ -70,6 +78,57 @@ pub(super) async fn find_collection(
         only.writer
     ));
     Ok(only.stores)
+}
+
+/// Finds the collection of a source, or else of a database. Returns its stores, the schedule that has
+/// its keys or 0, and whether the name is a source's.
+///
+/// # Errors
+/// As [`find_collection`].
+pub(super) async fn find_named(
+    context: &Context,
+    api: &dyn ControlApi,
+    name: &str,
+) -> Result<(Vec<String>, u64, bool), Fault> {
+    let (mut schedules, mut sources) = (api.list_schedules().await?, api.list_sources().await?);
+    let is_source = sources.sources.iter().any(|source| source.name == name);
+    let mut target = v1::Target::default();
+    if is_source {
+        schedules
+            .schedules
+            .retain(|schedule| schedule.source == name);
+        sources.sources.retain(|source| source.name == name);
+    } else {
+        target.databases.push(name.to_owned());
+    }
+    // Only these keep changes.
+    let keeps_changes =
+        |schedule: &v1::Schedule| has_recovery_point(schedule) || schedule.revision_history;
+    if schedules.schedules.iter().any(keeps_changes) {
+        schedules.schedules.retain(keeps_changes);
+    }
+    let with_keys = Vec::from_iter(
+        schedules
+            .schedules
+            .iter()
+            .filter(|it| it.keys.is_some())
+            .map(|it| (it.into.clone(), it.id)),
+    );
+    let mut known = of_schedules(schedules, &target);
+    if known.is_empty() {
+        known = of_sources(sources, &target);
+    }
+    if known.is_empty() {
+        let message = format!("the cluster has no backups of a source or database named {name}");
+        return Err(
+            Fault::not_found(message).hint("name the collection instead, such as /backups/shop")
+        );
+    }
+    let stores = choose_only(context, known, Some("--from"))?;
+    let schedule = with_keys
+        .into_iter()
+        .find(|(into, _)| stores.first() == Some(into));
+    Ok((stores, schedule.map_or(0, |(_, id)| id), is_source))
 }
 
 fn describe_location(known: &BackupLocation) -> String {

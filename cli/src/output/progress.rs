@@ -1,7 +1,8 @@
 //! A job's progress on stderr: a bar weighted by bytes on a terminal, otherwise a line whenever the
 //! state changes.
 
-use holdfast_client::v1::{Job, TaskStep};
+use holdfast_client::changes::is_undo;
+use holdfast_client::v1::{FollowedDatabase, Job, TaskStep};
 use holdfast_types::{ByteCount, JobState};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;
@@ -18,6 +19,8 @@ pub struct ProgressDisplay {
     output: Output,
     bar: ProgressBar,
     last: String,
+    /// The large changes that have been reported.
+    large_changes: Vec<String>,
 }
 
 impl ProgressDisplay {
@@ -35,12 +38,14 @@ impl ProgressDisplay {
             output,
             bar,
             last: String::new(),
+            large_changes: Vec::new(),
         }
     }
 
     /// Shows the job's current state.
     pub fn show(&mut self, job: &Job) {
-        self.bar.set_prefix(format!("{} {}", job.kind, job.id));
+        self.report_large_changes(job);
+        self.bar.set_prefix(title(job));
         self.bar
             .set_position((job.fraction_completed.clamp(0.0, 1.0) * BAR_STEPS as f64) as u64);
         self.bar
@@ -58,16 +63,45 @@ impl ProgressDisplay {
             None => state.clone(),
         };
         if shown != self.last {
-            self.output
-                .note(format!("{} {}: {state}", job.kind, job.id));
+            self.output.note(format!("{}: {state}", title(job)));
             self.last = shown;
         }
+    }
+
+    fn report_large_changes(&mut self, job: &Job) {
+        let lines = Vec::from_iter(job.followed.iter().flat_map(large_change_lines));
+        for line in lines.iter().filter(|it| !self.large_changes.contains(it)) {
+            self.bar.suspend(|| self.output.note(line));
+        }
+        self.large_changes = lines;
     }
 
     /// Clears the bar.
     pub fn finish(&self) {
         self.bar.finish_and_clear();
     }
+}
+
+/// Names a job. An undo is a kind of restore only to programs.
+pub(crate) fn title(job: &Job) -> String {
+    let kind = if is_undo(job) { "UNDO" } else { &job.kind };
+    format!("{kind} {}", job.id)
+}
+
+/// Describes the changes of a database that its alert rule does not allow.
+pub(crate) fn large_change_lines(database: &FollowedDatabase) -> impl Iterator<Item = String> {
+    database.large_changes.iter().map(|change| {
+        let who = match change.transaction.as_str() {
+            "" => "somebody".to_owned(),
+            id => format!("transaction {id}"),
+        };
+        let (what, name) = (&change.what, &database.database);
+        let line = format!(
+            "large change: {who} {what} in database {name} at {}",
+            change.time
+        );
+        holdfast_types::printable(&line)
+    })
 }
 
 /// Describes the job's state and why it makes no progress.

@@ -4,7 +4,7 @@ use holdfast_env::{Env, Net};
 use holdfast_mvcc::MvccFactory;
 use holdfast_node::ClusterKey;
 use holdfast_postgres::factory::PostgresFactory;
-use holdfast_source::{LoggedSource, Source, SourceFactory};
+use holdfast_source::{ChangeHistory, LoggedSource, Source, SourceFactory};
 use holdfast_types::{Fault, MemberRecord, Secret, SourceKind};
 use std::sync::Arc;
 
@@ -60,6 +60,20 @@ impl SourceFactory for Sources {
             SourceKind::Mvcc => Err(Fault::unsupported(format!(
                 "this build cannot read a change log from a source of kind {kind}"
             ))),
+        }
+    }
+
+    fn history(
+        &self,
+        kind: SourceKind,
+        member: Option<&MemberRecord>,
+    ) -> Result<Arc<dyn ChangeHistory>, Fault> {
+        match kind {
+            SourceKind::Postgres => {
+                let password = member.map(|it| self.password(it)).transpose()?.flatten();
+                Ok(Arc::new(self.postgres.history(member, password)?))
+            }
+            SourceKind::Mvcc => self.mvcc.history(kind, member),
         }
     }
 }

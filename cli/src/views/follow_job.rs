@@ -3,7 +3,7 @@
 use holdfast_client::{point_row, v1, window_rows};
 use holdfast_types::printable;
 
-use crate::output::Table;
+use crate::output::{Table, large_change_lines};
 
 /// Returns a table of the databases, followed by their errors and gaps. Empty if there are none.
 pub(super) fn followed_text(databases: &[v1::FollowedDatabase]) -> String {
@@ -36,6 +36,7 @@ pub(super) fn followed_text(databases: &[v1::FollowedDatabase]) -> String {
                 printable(&database.hindrance)
             ));
         }
+        lines.extend(large_change_lines(database));
         for gap in &database.gaps {
             let (object, until) = (printable(&gap.object), &gap.restorable_until);
             lines.push(format!(

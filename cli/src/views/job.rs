@@ -1,5 +1,6 @@
 //! Jobs.
 
+use holdfast_client::changes::is_undo;
 use holdfast_client::{Zone, v1};
 use holdfast_types::{ByteCount, JobKind, JobState};
 use serde::Serialize;
@@ -9,7 +10,7 @@ use super::hold::standings_table;
 use super::restored_objects;
 use super::stored_backup::StoredView;
 use super::{readable, seconds, sheet};
-use crate::output::Table;
+use crate::output::{Table, title};
 
 /// A job.
 #[derive(Debug, Clone, Serialize)]
@@ -169,10 +170,13 @@ impl JobView {
     /// Summarises an ended or paused job in one line. For a backup made by this process, adds its
     /// location and restore command. For a restore, adds the restored objects.
     pub(crate) fn summary(&self) -> String {
+        if is_undo(&self.job) {
+            let (state, rows) = (&self.job.state, self.job.rows);
+            return format!("{} {state}: {rows} rows written", title(&self.job));
+        }
         let line = format!(
-            "{} {} {}: {} rows, {} read, {} written, {} redone",
-            self.job.kind,
-            self.job.id,
+            "{} {}: {} rows, {} read, {} written, {} redone",
+            title(&self.job),
             self.job.state,
             self.job.rows,
             ByteCount(self.job.bytes_read),

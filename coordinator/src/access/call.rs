@@ -72,6 +72,13 @@ pub(crate) fn check_restore_into(source: &SourceName) -> Result<(), Fault> {
     })
 }
 
+/// Checks the source that an undo writes to.
+pub(crate) fn check_undo_into(source: &SourceName) -> Result<(), Fault> {
+    current().map_or(Ok(()), |call| {
+        require(&call.rights, &[Role::Undoer], Some(source.as_str()))
+    })
+}
+
 /// Checks the right to use the keys that a schedule of this source stores.
 pub(crate) fn check_schedule_keys(source: &SourceName) -> Result<(), Fault> {
     current().map_or(Ok(()), |call| {

@@ -19,6 +19,7 @@ use super::{Guard, lock, prefix};
 
 const OPERATOR: &[Role] = &[Role::Operator];
 const RESTORER: &[Role] = &[Role::Restorer];
+const UNDOER: &[Role] = &[Role::Undoer];
 const EITHER: &[Role] = &[Role::Operator, Role::Restorer];
 const ADMIN: &[Role] = &[Role::Admin];
 
@@ -78,6 +79,30 @@ impl ControlApi for Guard {
     async fn list_points(&self, it: v1::ListPointsRequest) -> Result<v1::NamedPoints, Fault> {
         let rule = Rule::read("ListPoints", Stores(EITHER)).stores(&it.collection, &[]);
         self.run(rule, self.inner.list_points(it)).await
+    }
+
+    async fn list_changes(
+        &self,
+        it: v1::ListChangesRequest,
+    ) -> Result<v1::ListChangesResponse, Fault> {
+        let rule = Rule::read("ListChanges", Stores(EITHER)).scope(&it.scope);
+        self.run(rule, self.inner.list_changes(it)).await
+    }
+
+    async fn show_row(&self, it: v1::ShowRowRequest) -> Result<v1::ShowRowResponse, Fault> {
+        let rule = Rule::read("ShowRow", Stores(RESTORER)).scope(&it.scope);
+        self.run(rule, self.inner.show_row(it)).await
+    }
+
+    async fn plan_undo(&self, it: v1::UndoRequest) -> Result<v1::UndoPlan, Fault> {
+        let rule = Rule::read("PlanUndo", Stores(RESTORER)).undo(&it);
+        self.run(rule, self.inner.plan_undo(it)).await
+    }
+
+    // `call::check_undo_into` checks the source that is written.
+    async fn submit_undo(&self, it: v1::UndoRequest) -> Result<v1::SubmitJobResponse, Fault> {
+        let rule = Rule::change("SubmitUndo", Stores(UNDOER)).undo(&it);
+        self.submit(rule, self.inner.submit_undo(it)).await
     }
 
     async fn expire_backups(

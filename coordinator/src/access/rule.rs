@@ -149,6 +149,28 @@ impl Rule {
             .with("tables", target.tables.join(","))
     }
 
+    /// Adds the stores and keys of a question about changes.
+    pub(super) fn scope(self, scope: &Option<v1::ChangeScope>) -> Self {
+        let Some(scope) = scope else { return self };
+        self.stores(&scope.collection, &scope.more_collections)
+            .keys(&scope.encryption)
+            .with("transaction", &scope.transaction)
+            .with("since", &scope.since)
+            .with("until", &scope.until)
+            .with("member", &scope.member)
+            .with("database", &scope.database)
+            .with("tables", scope.tables.join(","))
+    }
+
+    pub(super) fn undo(self, request: &v1::UndoRequest) -> Self {
+        self.scope(&request.scope)
+            .restoring_into(&request.into_source)
+            .with("into_db", &request.into_db)
+            .with("on_conflict", &request.on_conflict)
+            .with("fire_triggers", request.fire_triggers)
+            .with("exclude_tables", request.exclude_tables.join(","))
+    }
+
     /// Adds the settings of a restore test to the audit entry. Their rights are checked behind the
     /// guard, because a change may keep the scratch source without naming it.
     pub(super) fn restore_test(self, recurring: Option<&String>, into: Option<&String>) -> Self {

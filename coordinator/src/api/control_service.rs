@@ -130,6 +130,10 @@ control_service! {
     check_source(CheckSourceRequest) -> CheckSourceResponse: Repeatable, long;
     check_restore(SubmitRestoreRequest) -> CheckRestoreResponse: Repeatable, long;
     show_definitions(ShowBackupRequest) -> ShowDefinitionsResponse: Repeatable, long;
+    list_changes(ListChangesRequest) -> ListChangesResponse: Repeatable, long;
+    show_row(ShowRowRequest) -> ShowRowResponse: Repeatable, long;
+    plan_undo(UndoRequest) -> UndoPlan: Repeatable, long;
+    submit_undo(UndoRequest) -> SubmitJobResponse: Mutation, long;
     put_connection(PutConnectionRequest) -> Connection: Mutation, short;
     drop_connection(DropConnectionRequest) -> DropConnectionResponse: Mutation, long,
         |api, request| api.drop_connection(&request.name)

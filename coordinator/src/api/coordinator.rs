@@ -252,6 +252,25 @@ impl ControlApi for Coordinator {
         check::check_restore(&self.core, request).await
     }
 
+    async fn list_changes(
+        &self,
+        request: v1::ListChangesRequest,
+    ) -> Result<v1::ListChangesResponse, Fault> {
+        self.answer_changes(request).await
+    }
+
+    async fn show_row(&self, request: v1::ShowRowRequest) -> Result<v1::ShowRowResponse, Fault> {
+        self.answer_row(request).await
+    }
+
+    async fn plan_undo(&self, request: v1::UndoRequest) -> Result<v1::UndoPlan, Fault> {
+        self.answer_plan(request).await
+    }
+
+    async fn submit_undo(&self, request: v1::UndoRequest) -> Result<v1::SubmitJobResponse, Fault> {
+        self.accept_undo(request).await
+    }
+
     async fn show_definitions(
         &self,
         request: v1::ShowBackupRequest,

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
-use holdfast_types::{Hlc, JobSpec, LogGap, Lsn, Millis, Timestamp};
+use holdfast_types::{Hlc, JobSpec, LargeChange, LogGap, Lsn, Millis, Timestamp};
 
 fn seconds(millis: Millis) -> f64 {
     millis.0 as f64 / 1000.0
@@ -13,6 +13,17 @@ pub(super) fn gap_view(gap: &LogGap) -> v1::LogGap {
         object: gap.object.clone(),
         reason: gap.reason.clone(),
         restorable_until: gap.until.to_string(),
+    }
+}
+
+fn large_change_view(change: &LargeChange) -> v1::LargeChange {
+    v1::LargeChange {
+        time: change.time.to_string(),
+        transaction: change
+            .transaction
+            .map(|it| it.to_string())
+            .unwrap_or_default(),
+        what: change.what.clone(),
     }
 }
 
@@ -45,6 +56,11 @@ pub(super) fn followed(job: &Job, now: Timestamp) -> Vec<v1::FollowedDatabase> {
                 .map(|time| time.to_string())
                 .unwrap_or_default(),
             hindrance: database.hindrance.clone().unwrap_or_default(),
+            large_changes: database
+                .large_changes
+                .iter()
+                .map(large_change_view)
+                .collect(),
         })
         .collect()
 }

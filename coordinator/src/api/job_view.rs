@@ -134,6 +134,7 @@ fn restored_total(target: &Target) -> u64 {
 pub(super) fn restored(spec: &RestoreSpec) -> Vec<v1::RestoredObject> {
     let object = |name: String, new_name: String| v1::RestoredObject { name, new_name };
     match &spec.target {
+        _ if spec.job_options.undo.is_some() => Vec::new(),
         Target::Source => Vec::new(),
         Target::Databases(names) => (names.iter().take(RESTORED))
             .map(|name| object(name.clone(), spec.renamed.get(name).unwrap_or(name).clone()))

@@ -1,7 +1,9 @@
-//! Restores whose tables may get new names. Only the leader can ask members which names are free.
+//! Restores that need a worker first, which only the leader can ask: for free names, or for a
+//! transaction.
 
 use holdfast_proto::v1;
 use holdfast_types::Fault;
+use holdfast_types::changes::TransactionSide;
 
 use super::coordinator::Coordinator;
 use super::forwarding::CHECK_TIMEOUT;
@@ -9,19 +11,22 @@ use crate::access::call;
 use crate::submit;
 
 impl Coordinator {
+    /// Adds a request key, because the leader may create the job and its response may be lost.
+    pub(super) fn ensure_key(&self, key: &mut String) {
+        if key.is_empty() {
+            let entropy = &self.core().env.entropy;
+            let (a, b) = (entropy.next_u64(), entropy.next_u64());
+            *key = format!("auto-{a:016x}{b:016x}");
+        }
+    }
+
     /// Accepts a restore on this node or through the leader.
     pub(super) async fn accept_restore(
         &self,
         mut request: v1::SubmitRestoreRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        if request.new_name_if_exists {
-            if request.request_key.is_empty() {
-                // Add a request key, because the leader may create the job and its response may be
-                // lost.
-                let entropy = &self.core().env.entropy;
-                let (a, b) = (entropy.next_u64(), entropy.next_u64());
-                request.request_key = format!("auto-{a:016x}{b:016x}");
-            }
+        if request.new_name_if_exists || TransactionSide::read(&request.as_of).is_some() {
+            self.ensure_key(&mut request.request_key);
             let asked = self
                 .forward_to_leader(
                     CHECK_TIMEOUT,

@@ -404,6 +404,7 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
         LeaseReportBody::Collected(mut report) => {
             if !core.replica.decodes(LogReport::POINTS_LEVEL) {
                 (report.complete_until, report.hindrance) = (None, None);
+                report.large_changes.clear();
             }
             ReportBody::Collected(report)
         }

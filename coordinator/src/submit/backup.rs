@@ -172,7 +172,7 @@ pub(crate) async fn submit_scheduled(
 }
 
 /// Returns the cluster's id and the record of a source.
-pub(super) fn identify(
+pub(crate) fn identify(
     ledger: &Ledger,
     source: &SourceName,
 ) -> Result<(ClusterId, SourceRecord), Fault> {

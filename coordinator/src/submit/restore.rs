@@ -31,6 +31,7 @@ use super::{
     propose, target::read_target,
 };
 use crate::access::call;
+use crate::changes::resolve_side;
 use crate::core::Core;
 use crate::location::Collection;
 use crate::read_keys::ReadKeys;
@@ -138,6 +139,11 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
     let is_of_tables = matches!(parsed.target, Target::Tables(_));
     let refused = [
         (
+            !parsed.job_options.condition.is_empty() && (!is_of_tables || options.schema_only),
+            "cannot use \"where\" without the rows of named tables",
+            "name the tables whose rows it selects, and leave out schema_only",
+        ),
+        (
             options.verify_data && !options.schema_only,
             "cannot use \"verify_backup_table_data\" without \"schema_only\"",
             "a restore that loads the rows verifies them anyway",
@@ -188,18 +194,20 @@ fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
 /// Accepts a restore.
 pub(crate) async fn submit_restore(
     core: &Core,
-    request: v1::SubmitRestoreRequest,
+    mut request: v1::SubmitRestoreRequest,
 ) -> Result<v1::SubmitJobResponse, Fault> {
     let key = own_key(&request.request_key)?;
     catch_up(core).await?;
     if let Some(earlier) = earlier_job(core, key.as_ref()) {
         return Ok(earlier);
     }
+    let side = Box::pin(resolve_side(core, &mut request)).await?;
     let from = Collection::to_restore(core, &request.from, &request.more_from)?;
     let expected = non_empty(request.expected_name.clone());
     let parsed = read(request, from)?;
     let now = core.env.clock.now();
-    let (spec, notes) = resolve(core, &parsed, now).await?;
+    let (spec, mut notes) = resolve(core, &parsed, now).await?;
+    notes.splice(..0, side);
     if let Some(expected) = expected {
         check_name(&spec, &expected)?;
     }
@@ -231,12 +239,14 @@ fn check_name(spec: &RestoreSpec, expected: &str) -> Result<(), Fault> {
 /// the requester.
 pub(crate) async fn restore_spec(
     core: &Core,
-    request: v1::SubmitRestoreRequest,
+    mut request: v1::SubmitRestoreRequest,
 ) -> Result<(RestoreSpec, Vec<String>), Fault> {
     catch_up(core).await?;
+    let side = Box::pin(resolve_side(core, &mut request)).await?;
     let from = Collection::to_restore(core, &request.from, &request.more_from)?;
     let parsed = read(request, from)?;
     let (spec, mut notes) = resolve(core, &parsed, core.env.clock.now()).await?;
+    notes.splice(..0, side);
     notes.extend(spec.job_options.shortfalls.iter().cloned());
     Ok((spec, notes))
 }

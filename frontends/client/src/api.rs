@@ -14,6 +14,10 @@ fn no_points() -> Fault {
     Fault::unsupported("this cluster has no named points")
 }
 
+fn no_changes() -> Fault {
+    Fault::unsupported("this cluster cannot read or undo changes")
+}
+
 /// The operations of a cluster. The coordinator implements them in process, and
 /// [`crate::GrpcClient`] remotely.
 ///
@@ -50,6 +54,33 @@ pub trait ControlApi: Debug + Send + Sync {
         let _ = request;
         Err(no_points())
     }
+    /// Lists the transactions that a collection has kept. See [`crate::changes`] for long answers.
+    async fn list_changes(
+        &self,
+        request: v1::ListChangesRequest,
+    ) -> Result<v1::ListChangesResponse, Fault> {
+        let _ = request;
+        Err(no_changes())
+    }
+
+    /// Returns the versions of one row.
+    async fn show_row(&self, request: v1::ShowRowRequest) -> Result<v1::ShowRowResponse, Fault> {
+        let _ = request;
+        Err(no_changes())
+    }
+
+    /// Compares an undo with the live rows, without changing any.
+    async fn plan_undo(&self, request: v1::UndoRequest) -> Result<v1::UndoPlan, Fault> {
+        let _ = request;
+        Err(no_changes())
+    }
+
+    /// Starts an undo.
+    async fn submit_undo(&self, request: v1::UndoRequest) -> Result<v1::SubmitJobResponse, Fault> {
+        let _ = request;
+        Err(no_changes())
+    }
+
     /// Returns the expired chains of a collection, and starts the job that removes them.
     async fn expire_backups(
         &self,

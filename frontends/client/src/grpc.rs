@@ -103,6 +103,29 @@ impl ControlApi for GrpcClient {
         call!(self, Repeatable, long, list_points, request)
     }
 
+    async fn list_changes(
+        &self,
+        request: v1::ListChangesRequest,
+    ) -> Result<v1::ListChangesResponse, Fault> {
+        call!(self, Repeatable, long, list_changes, request)
+    }
+
+    async fn show_row(&self, request: v1::ShowRowRequest) -> Result<v1::ShowRowResponse, Fault> {
+        call!(self, Repeatable, long, show_row, request)
+    }
+
+    async fn plan_undo(&self, request: v1::UndoRequest) -> Result<v1::UndoPlan, Fault> {
+        call!(self, Repeatable, long, plan_undo, request)
+    }
+
+    async fn submit_undo(
+        &self,
+        mut request: v1::UndoRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        request.request_key = self.keyed(request.request_key);
+        call!(self, Repeatable, long, submit_undo, request)
+    }
+
     async fn expire_backups(
         &self,
         mut request: v1::ExpireBackupsRequest,

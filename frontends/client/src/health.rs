@@ -148,6 +148,7 @@ impl Health {
             self.check_schedules(&mut found);
             self.check_jobs(&mut found, now);
             self.check_followers(&mut found);
+            self.check_large_changes(&mut found, now);
             self.check_holds(&mut found);
             self.check_channels(&mut found);
         }

@@ -10,6 +10,7 @@
 
 mod access;
 mod api;
+pub mod changes;
 mod cron;
 mod grpc;
 mod health;

@@ -9,11 +9,12 @@ const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Each asset with its name and its content type.
-const ASSETS: [(&str, &str, &str); 5] = [
+const ASSETS: [(&str, &str, &str); 6] = [
     ("console.css", CSS, include_str!("../assets/console.css")),
     ("recovery.css", CSS, include_str!("../assets/recovery.css")),
     ("console.js", SCRIPT, include_str!("../assets/console.js")),
     ("recovery.js", SCRIPT, include_str!("../assets/recovery.js")),
+    ("changes.js", SCRIPT, include_str!("../assets/changes.js")),
     (
         "icon.svg",
         "image/svg+xml",

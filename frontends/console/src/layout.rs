@@ -60,6 +60,7 @@ fn document(title: &str, body: &Markup) -> Markup {
                 link rel="stylesheet" href=(assets::path("recovery.css"));
                 script src=(assets::path("console.js")) {}
                 script type="module" src=(assets::path("recovery.js")) {}
+                script type="module" src=(assets::path("changes.js")) {}
             }
             body { (body) }
         }

@@ -13,6 +13,7 @@
 //! | `layout`, `ui` | the frame of a page, and the components that pages share |
 
 mod assets;
+mod changes;
 mod context;
 mod guard;
 mod layout;

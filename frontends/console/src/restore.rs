@@ -33,7 +33,7 @@ use axum::routing::{get, post};
 use holdfast_client::protected_until;
 use maud::html;
 
-pub(crate) use self::backups::without_secrets;
+pub(crate) use self::backups::{first_and_others, keys, known_collections, without_secrets};
 pub(crate) use self::form::render_form;
 use crate::context::Context;
 use crate::layout::Section;

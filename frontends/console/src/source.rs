@@ -6,14 +6,14 @@ use axum::Router;
 use axum::extract::Path;
 use axum::routing::get;
 use holdfast_client::{Health, SourceStatus, schedule_to_run, v1};
-use holdfast_types::{Fault, Role};
+use holdfast_types::{Fault, Role, SourceKind};
 use maud::{Markup, html};
 
 use crate::context::Context;
 use crate::layout::Section;
 use crate::pages::schedules::run_action;
 use crate::reply::Reply;
-use crate::{restore, ui};
+use crate::{changes, restore, ui};
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/sources/{name}", get(show))
@@ -50,6 +50,7 @@ async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     };
     let content = html! {
         (ui::live("source", top))
+        @if shows_changes(&cx, source, &health) { (changes::render_activity(&name)) }
         (restore::render_form(&cx, source, &health.sources))
     };
     let section = if cx.may_somewhere(Role::Restorer) {
@@ -58,6 +59,18 @@ async fn show(cx: Context, Path(name): Path<String>) -> Reply {
         Section::Overview
     };
     Ok(cx.page(section, &name, content))
+}
+
+/// Whether a source's backups keep transactions that the caller may list.
+fn shows_changes(cx: &Context, source: &v1::Source, health: &Health) -> bool {
+    let has_log = source.protection.iter().any(|part| part.log.is_some());
+    let has_history = health
+        .schedules
+        .iter()
+        .any(|it| it.source == source.name && it.revision_history);
+    (has_log || has_history)
+        && source.kind.parse().is_ok_and(SourceKind::is_logged)
+        && (cx.may(Role::Restorer, &source.name) || cx.may(Role::Operator, &source.name))
 }
 
 fn subtitle(source: &v1::Source, own: &SourceStatus) -> Markup {

@@ -3,6 +3,7 @@
 mod access;
 mod arguments;
 mod backups;
+mod changes;
 mod columns;
 mod connections;
 mod contents;
@@ -136,6 +137,7 @@ impl Executor {
             // Never abandon a submission, because it would be unknown whether the job exists.
             Statement::Backup(_)
             | Statement::Restore(_)
+            | Statement::Undo(_)
             | Statement::Verify(_)
             | Statement::Compact(_)
             | Statement::Expire(_) => run.statement(statement).await,
@@ -185,6 +187,7 @@ impl Execution<'_> {
         match statement {
             Statement::Backup(backup) => self.backup(backup).await,
             Statement::Restore(restore) => self.restore(restore).await,
+            Statement::Undo(undo) => self.undo(undo).await,
             Statement::Verify(verify) => self.verify(verify).await,
             Statement::Compact(compact) => self.compact(compact).await,
             Statement::Expire(expire) => self.expire(expire).await,
@@ -244,6 +247,8 @@ impl Execution<'_> {
             Statement::ShowJobs(show) => self.show_jobs(show, rows).await,
             Statement::CreatePoint(create) => self.create_point(create, rows).await,
             Statement::ShowPoints(collection) => self.show_points(collection, rows).await,
+            Statement::ShowChanges(scope) => self.show_changes(scope, rows).await,
+            Statement::ShowRow(key, scope) => self.show_row(key, scope, rows).await,
             Statement::ShowBackups(show) => self.show_backups(show, rows).await,
             Statement::ShowBackup(show) => self.show_backup(show, rows).await,
             Statement::ShowConnections(name) => self.show_connections(name.as_ref(), rows).await,

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use holdfast_types::{
     ALL_DATABASES, BackupSpec, DatabaseName, Fault, Hlc, HoldId, HoldUse, JobEvent, JobId,
-    JobOptions, JobSpec, JobState, LayerPath, LogReport, Millis, ParentLayer, RequestKey, TaskId,
-    Timestamp, fail_point, incremental_subdir, printable,
+    JobOptions, JobSpec, JobState, LargeChange, LayerPath, LogReport, Millis, ParentLayer,
+    RequestKey, TaskId, Timestamp, fail_point, incremental_subdir, printable,
 };
 
 use super::Apply;
@@ -161,10 +161,12 @@ impl Apply<'_> {
         if let Some(known) = databases.and_then(|it| it.get_mut(&report.database)) {
             // A follower that cannot connect knows of no point.
             let kept = known.complete_until.filter(|_| report.error.is_some());
+            let mut large_changes = std::mem::take(&mut known.large_changes);
+            LargeChange::merge(&mut large_changes, &report.large_changes);
             *known = FollowedDatabase {
                 complete_until: report.complete_until.max(kept),
                 hindrance: report.hindrance.clone(),
-
+                large_changes,
                 end: known.end.max(report.end),
                 until: known.until.max(report.until),
                 gaps: report.gaps.clone(),

@@ -32,6 +32,7 @@ pub(crate) fn report(base: Hlc, end: u64, needs_layer: bool) -> ReportBody {
         error: None,
         complete_until: None,
         hindrance: None,
+        large_changes: Vec::new(),
     }))
 }
 

@@ -1,9 +1,12 @@
 //! Checks of members, such as how they would be backed up.
 
 use bytes::Bytes;
+use holdfast_types::changes::{ChangeFilter, RowQuery};
+use holdfast_types::undo::Undo;
 use holdfast_types::{
-    Fault, HoldId, JobOptions, MemberRecord, RestoreSpec, SourceKind, TableName, Target,
+    Digest, Fault, HoldId, JobOptions, MemberRecord, RestoreSpec, SourceKind, TableName, Target,
 };
+use serde::{Deserialize, Serialize};
 
 use super::{from_json, to_json};
 use crate::fault::{fault_to_wire, wire_to_fault};
@@ -42,6 +45,36 @@ pub enum CheckWhat {
     Missing(Target),
     /// The suffixes with which the name of any of these tables is taken.
     TakenEndings(Vec<TableName>, Vec<String>),
+    /// A question about its changes in a chain. Its address is empty if only the chain is to be read.
+    Changes(Box<ChangeOrder>),
+}
+
+/// A question about a chain's changes. The report is the JSON of its answer, or `null` while the
+/// worker is still reading.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeOrder {
+    /// Equal for all orders that wait for the same answer.
+    pub id: Digest,
+    /// It names the chain's layers, and one member.
+    pub spec: RestoreSpec,
+    /// The question.
+    pub query: ChangeQuery,
+}
+
+/// What is asked about a chain's changes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChangeQuery {
+    /// Its transactions.
+    List(ChangeFilter),
+    /// The versions of a row.
+    Row(RowQuery),
+    /// The plan of an undo.
+    Plan {
+        /// The undo.
+        undo: Undo,
+        /// Whether the plan includes a script.
+        with_script: bool,
+    },
 }
 
 /// The result of a check on a member.
@@ -93,6 +126,11 @@ impl From<&CheckOrder> for v1::CheckOrder {
                 definitions: true,
                 ..wire
             },
+            CheckWhat::Changes(order) => Self {
+                hold: NO_HOLD,
+                changes: to_json(order.as_ref()),
+                ..wire
+            },
             CheckWhat::Missing(target) => Self {
                 target: to_json(target),
                 ..wire
@@ -116,6 +154,9 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
             member: from_json(&wire.member, "check_order.member")?,
             what: match (wire.hold, wire.restore.is_empty()) {
                 _ if wire.all_holds => CheckWhat::AllHolds,
+                _ if !wire.changes.is_empty() => {
+                    CheckWhat::Changes(from_json(&wire.changes, "check_order.changes")?)
+                }
                 (0, true) if wire.target.is_empty() => CheckWhat::Backup,
                 (0, true) => match from_json::<Target>(&wire.target, "check_order.target")? {
                     Target::Tables(tables) if !wire.name_endings.is_empty() => {

@@ -109,6 +109,7 @@ impl LogFollower for ModelFollower {
             details: Bytes::new(),
             gaps: uncovered.clone().map(gap).collect(),
             dropped: Vec::new(),
+            large_changes: Vec::new(),
             lacks_database: false,
             needs_layer: uncovered.clone().any(|entry| entry.layout.is_tracked()),
         })

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use holdfast_types::{
-    CompletePoint, Fault, HoldId, JobOptions, RelationId, SegmentId, Target, Timestamp,
+    CompletePoint, Fault, HoldId, JobOptions, LargeChange, RelationId, SegmentId, Target, Timestamp,
 };
 use std::fmt::Debug;
 
@@ -65,6 +65,8 @@ pub struct LogRound {
     pub needs_layer: bool,
     /// Whether the chain lacks a new database. No complete point makes up for that.
     pub lacks_database: bool,
+    /// The changes that the job's alert rule does not allow.
+    pub large_changes: Vec<LargeChange>,
 }
 
 /// Follows the log of one database. After an error or a cancelled call it must be dropped.
@@ -145,6 +147,9 @@ pub trait LogReader: Debug + Send + Sync {
         database: RelationId,
         segment: SegmentId,
     ) -> Result<(Bytes, Bytes), Fault>;
+
+    /// Returns only a segment's details.
+    async fn details(&self, database: RelationId, segment: SegmentId) -> Result<Bytes, Fault>;
 
     /// Streams the changes of these segments, one segment after another.
     fn changes(

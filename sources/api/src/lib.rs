@@ -8,6 +8,7 @@
 mod check;
 mod definition;
 mod follow;
+mod history;
 mod logged;
 mod notes;
 mod point;
@@ -18,6 +19,7 @@ mod steps;
 pub use check::{CheckFinding, CheckLevel, DatabaseSize, HoldStatus, MemberCheck};
 pub use definition::{Definitions, ObjectDefinition};
 pub use follow::{LogFollower, LogReader, LogRound, LogSink, LoggedFollow};
+pub use history::ChangeHistory;
 pub use holdfast_types::SettledDatabase;
 pub use logged::{
     LayerReader, LayerWriter, LoadProgress, LoggedBackup, LoggedCompaction, LoggedRelation,

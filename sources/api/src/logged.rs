@@ -221,6 +221,11 @@ pub trait LayerReader: Send + Sync {
         None
     }
 
+    /// Returns the chain's whole collected log, which may be empty.
+    fn whole_log(&self) -> Option<Arc<dyn LogReader>> {
+        None
+    }
+
     /// Reads an object in the source's own format.
     async fn blob(&self, layer: usize, name: &str) -> Result<Bytes, Fault>;
 

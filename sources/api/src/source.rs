@@ -10,6 +10,7 @@ use holdfast_types::{
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use crate::history::ChangeHistory;
 use crate::logged::LoggedSource;
 use crate::row::RowBatch;
 
@@ -218,6 +219,21 @@ pub trait SourceFactory: Debug + Send + Sync {
         Err(Fault::unsupported(format!(
             "member {} is of kind {kind}, which this build does not support",
             member.name
+        )))
+    }
+
+    /// Creates a reader of a member's changes. Without `member`, it has only the collection.
+    ///
+    /// # Errors
+    /// The address is malformed, or the kind has no such reader.
+    fn history(
+        &self,
+        kind: SourceKind,
+        member: Option<&MemberRecord>,
+    ) -> Result<Arc<dyn ChangeHistory>, Fault> {
+        let _ = member;
+        Err(Fault::unsupported(format!(
+            "this build cannot read the changes of a source of kind {kind}"
         )))
     }
 }

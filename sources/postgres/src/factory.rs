@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 
 use crate::backup::{Limits, PostgresMember, ScratchDirs};
+use crate::history::PostgresHistory;
 use crate::server::dsn::Dsn;
 
 /// The maximum number of cached clients. The least recently used is evicted first, but tasks that
@@ -108,6 +109,26 @@ impl PostgresFactory {
             member: member.clone(),
         });
         Ok(member)
+    }
+
+    /// Returns a reader of a member's changes. Without a record, it has only the collection.
+    ///
+    /// # Errors
+    /// As [`Self::member`].
+    pub fn history(
+        &self,
+        record: Option<&MemberRecord>,
+        password: Option<Secret>,
+    ) -> Result<PostgresHistory, Fault> {
+        let server = record
+            .map(|it| address(it.name.as_str(), &it.address))
+            .transpose()?;
+        let server = server.map(|dsn| Dsn { password, ..dsn });
+        Ok(PostgresHistory::new(
+            self.env.clone(),
+            server,
+            Arc::clone(&self.scratch_dirs),
+        ))
     }
 
     /// Returns the default limits, overridden by the member's own.

@@ -15,4 +15,6 @@ pub(crate) mod read_groups;
 pub(crate) mod row_balance;
 pub mod rows;
 pub(crate) mod scanned_rows;
+pub(crate) mod schema_changes;
 pub(crate) mod shared_rows;
+pub mod transactions;

@@ -10,4 +10,5 @@ pub(crate) mod multiset;
 pub mod pages;
 pub(crate) mod scratch_dirs;
 pub mod snapshot;
+pub mod summary;
 pub mod visibility;

@@ -23,7 +23,7 @@ mod finish;
 mod load;
 mod plan;
 mod reporter;
-mod select;
+pub(crate) mod select;
 
 use holdfast_env::Env;
 use holdfast_source::{LayerReader, LoggedRestore};
@@ -47,9 +47,10 @@ pub use destination::Target;
 pub use destination::database::DatabaseRestore;
 pub(crate) use destination::fallbacks::is_rejection;
 pub use destination::marks::Marks;
+pub(crate) use destination::search_paths::set_path;
 pub(crate) use finish::publish::REPLACED;
 pub use load::copy::{LoadOutcome, LoadTarget, RowBlock, load_noted};
-pub(crate) use load::copy::{prefer_fast_compression, verify_noted};
+pub(crate) use load::copy::{copy, prefer_fast_compression, verify_noted, without_values};
 pub(crate) use load::group_copy::{TableRows, load_together};
 pub use load::large_object_writer::load_large_objects;
 pub(crate) use load::rejected_rows::{RowDifferences, is_check_violation};
@@ -159,7 +160,8 @@ impl Destination {
                 .ok_or_else(|| broken("a table that is not restored"))?,
         };
         Ok(LoadTarget {
-            search_path: catalog.running_path(layout.oid),
+            search_path: selected.load_path(layout.oid)?,
+            condition: selected.condition.clone(),
             ..target
         })
     }

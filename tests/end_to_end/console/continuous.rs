@@ -112,3 +112,27 @@ async fn a_followed_source_is_green_only_while_its_log_restores_everything() {
     node.holdfast(&format!("job cancel {job}"));
     shows(&visitor, "/", "no job follows its log").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mass_delete_is_found_and_undone_with_the_mouse() {
+    let (node, server) = shop("--recovery-point 2s --passphrase-file password").await;
+    let lines = "CREATE TABLE \"<b>lines\" (id int PRIMARY KEY REFERENCES orders ON DELETE CASCADE, note text);
+        INSERT INTO \"<b>lines\" SELECT id, '<script>alert(1)</script>' FROM orders";
+    commit(&node, &server, lines).await;
+    eventually("an incremental has the new table", || async {
+        let backups = jobs(&node, "BACKUP").await;
+        (backups.iter().filter(|it| it.state == "succeeded").count() == 2).then_some(())
+    })
+    .await;
+    let good = "UPDATE orders SET status = 'sent' WHERE id > 490";
+    let all = "SELECT * FROM orders LEFT JOIN \"<b>lines\" USING (id) ORDER BY id";
+    let expected = server.psql("shop", &format!("BEGIN; {good}; {all}; ROLLBACK"));
+    commit(
+        &node,
+        &server,
+        &format!("DELETE FROM orders WHERE id <= 400; {good}"),
+    )
+    .await;
+    play(&node, "massDelete", &json!({}));
+    assert_eq!(server.psql("shop", all), expected);
+}

@@ -3,7 +3,7 @@
 use actix::{AsyncContext, Context, Handler};
 use bytes::Bytes;
 use holdfast_proto::v1::worker_message::Body;
-use holdfast_proto::{CheckAnswer, CheckOrder, CheckReport, CheckWhat, to_json, v1};
+use holdfast_proto::{ChangeOrder, CheckAnswer, CheckOrder, CheckReport, CheckWhat, to_json, v1};
 use holdfast_source::{CheckFinding, CheckLevel, HoldStatus, MemberCheck};
 use holdfast_types::{ErrorCode, Fault, Hlc, PositionKind, TableName};
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use tracing::debug;
 
 use super::agent_actor::Agent;
 use super::messages::CheckDone;
-use crate::bounds::{CHECK_BYTES, CHECK_DEADLINE, CHECKS};
+use crate::bounds::{ANSWER_BYTES, CHECK_BYTES, CHECK_DEADLINE, CHECKS};
 use crate::core::Core;
-use crate::task::{check_restore, definitions};
+use crate::task::{answer_change_order, check_restore, definitions};
 
 impl Agent {
     pub(super) fn order_check(&mut self, wire: v1::CheckOrder, context: &Context<Self>) {
@@ -66,13 +66,14 @@ impl Handler<CheckDone> for Agent {
     }
 }
 
-async fn run_check_order(shared: &Core, order: &CheckOrder) -> Result<CheckReport, Fault> {
+async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<CheckReport, Fault> {
     let what = match &order.what {
         CheckWhat::Backup => format!("checking member {}", order.member.name),
         CheckWhat::Hold(hold) => format!("checking hold {hold} on member {}", order.member.name),
         CheckWhat::AllHolds => format!("checking the holds on member {}", order.member.name),
         CheckWhat::Restore(..) => format!("checking a restore onto member {}", order.member.name),
         CheckWhat::Definitions(..) => "reading the definitions in the backup".to_owned(),
+        CheckWhat::Changes(changes) => return ask_about_changes(shared, changes).await,
         CheckWhat::Missing(_) | CheckWhat::TakenEndings(..) => {
             format!("looking up names on member {}", order.member.name)
         }
@@ -104,6 +105,7 @@ async fn run_check_order(shared: &Core, order: &CheckOrder) -> Result<CheckRepor
             }),
             CheckWhat::Hold(hold) => source.look_after_hold(*hold).await.map(standings),
             CheckWhat::AllHolds => source.look_at_holds().await.map(standings),
+            CheckWhat::Changes(changes) => ask_about_changes(shared, changes).await,
         }
     };
     match tokio::time::timeout(CHECK_DEADLINE, checking).await {
@@ -113,6 +115,26 @@ async fn run_check_order(shared: &Core, order: &CheckOrder) -> Result<CheckRepor
             format!("{what} took longer than {} s", CHECK_DEADLINE.as_secs()),
         )),
     }
+}
+
+async fn ask_about_changes(shared: &Arc<Core>, order: &ChangeOrder) -> Result<CheckReport, Fault> {
+    let (core, own) = (Arc::clone(shared), order.clone());
+    let work = Box::pin(async move { answer_change_order(&core, &own).await });
+    let answer = shared
+        .long_checks
+        .ask(order.id, shared.lifecycle.over.clone(), work)
+        .await?;
+    let report = answer.unwrap_or_else(|| Bytes::from_static(b"null"));
+    if report.len() > ANSWER_BYTES {
+        return Err(
+            Fault::precondition("the answer is too long for one message")
+                .hint("lower the limit, or name tables"),
+        );
+    }
+    Ok(CheckReport {
+        report,
+        holds: Vec::new(),
+    })
 }
 
 fn names(names: Vec<TableName>) -> CheckReport {

@@ -19,6 +19,7 @@ mod compaction;
 pub(super) mod definitions;
 mod draft;
 mod follow;
+mod history;
 mod layer_reader;
 mod listing;
 mod log_reader;
@@ -39,6 +40,7 @@ mod span_writer;
 pub(super) use collected_rows::{ChangedRowCache, CollectedRows};
 pub(crate) use definitions::definitions;
 pub(super) use follow::run as follow;
+pub(crate) use history::answer_change_order;
 pub(super) use listing::Listings;
 pub(crate) use restore_check::check_restore;
 
@@ -81,6 +83,9 @@ pub(super) async fn restore(
     spec: &RestoreSpec,
     work: &Work,
 ) -> Result<(), Halt> {
+    if let Some(undo) = &spec.job_options.undo {
+        return Box::pin(history::undo(context, spec, undo, work)).await;
+    }
     match work {
         Work::Plan { member, .. } => restore_plan::run(context, spec, *member).await,
         Work::Span(span) => restore_span::run(context, spec, span).await,

@@ -37,10 +37,11 @@ enum Who {
 }
 use Who::{Admin, AnyRole, Everybody, Scoped};
 
-const VIEWER: Who = Scoped(&["viewer", "operator", "restorer"]);
+const VIEWER: Who = Scoped(&["viewer", "operator", "restorer", "undoer"]);
 const OPERATOR: Who = Scoped(&["operator"]);
-const RESTORER: Who = Scoped(&["restorer"]);
-const EITHER: Who = Scoped(&["operator", "restorer"]);
+const RESTORER: Who = Scoped(&["restorer", "undoer"]);
+const UNDOER: Who = Scoped(&["undoer"]);
+const EITHER: Who = Scoped(&["operator", "restorer", "undoer"]);
 const SOURCE_ADMIN: Who = Scoped(&[]);
 
 /// A request with some fields set.
@@ -64,6 +65,15 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
     fn empty<T: Default>() -> T {
         T::default()
     }
+    fn in_vault() -> v1::ChangeScope {
+        with!(ChangeScope { collection: VAULT })
+    }
+    fn undo() -> v1::UndoRequest {
+        with!(UndoRequest {
+            scope: in_vault(),
+            into_source: "bank"
+        })
+    }
     calls! { |api, ids|
         SubmitBackup: OPERATOR, api.submit_backup(v1::SubmitBackupRequest { layer: None, ..full() });
         SubmitRestore: RESTORER, api.submit_restore(restore("bank"));
@@ -71,6 +81,10 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         SubmitVerify: EITHER, api.submit_verify(with!(SubmitVerifyRequest { from: VAULT }));
         CreatePoint: OPERATOR, api.create_point(with!(CreatePointRequest { source: "bank" }));
         ListPoints: EITHER, api.list_points(v1::ListPointsRequest { collection: VAULT.to_owned() });
+        ListChanges: EITHER, api.list_changes(with!(ListChangesRequest { scope: in_vault() }));
+        ShowRow: RESTORER, api.show_row(with!(ShowRowRequest { scope: in_vault() }));
+        PlanUndo: RESTORER, api.plan_undo(undo());
+        SubmitUndo: UNDOER, api.submit_undo(undo());
         ExpireBackups: SOURCE_ADMIN,
             api.expire_backups(with!(ExpireBackupsRequest { collection: VAULT }));
         GetJob: VIEWER, api.get_job(ids.job);
@@ -161,7 +175,7 @@ fn every_call_admits_exactly_its_roles() {
             schedule: made.schedules[0].id,
         };
         let mut callers = Vec::new();
-        for role in ["viewer", "operator", "restorer", "admin"] {
+        for role in ["viewer", "operator", "restorer", "undoer", "admin"] {
             for scope in ["", "bank", "shop"] {
                 let (name, grant) = (format!("{role}-{scope}"), format!("{role}@{scope}"));
                 callers.push((role, scope, program(root, &name, &[&grant]).await));

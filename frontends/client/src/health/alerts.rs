@@ -24,6 +24,8 @@ pub enum Event {
     RestoreTestFailed,
     /// A restore test is overdue.
     RestoreTestOverdue,
+    /// A transaction changed more than an alert rule allows.
+    LargeChange,
 }
 
 impl Event {
@@ -39,6 +41,7 @@ impl Event {
             Self::Damaged => "damaged",
             Self::RestoreTestFailed => "restore_test_failed",
             Self::RestoreTestOverdue => "restore_test_overdue",
+            Self::LargeChange => "large_change",
         }
     }
 
@@ -163,6 +166,14 @@ impl Problems {
     /// The key names the source, because another job may take over a lagging chain.
     pub(super) fn alert_lag(&mut self, source: &str) {
         self.alert(Event::LogLag, source, &format!("source/{source}"));
+    }
+
+    pub(super) fn alert_large_change(&mut self, source: &str, time: Timestamp) {
+        self.alert(
+            Event::LargeChange,
+            source,
+            &format!("source/{source}/{}", time.as_micros()),
+        );
     }
 
     pub(super) fn alert_damage(&mut self, source: &str, part: &v1::Protection) {

@@ -1,7 +1,7 @@
 //! The problems of follow jobs.
 
 use holdfast_proto::v1;
-use holdfast_types::{JobKind, JobState, printable};
+use holdfast_types::{JobKind, JobState, Millis, Timestamp, printable};
 use std::collections::BTreeSet;
 
 use super::{Health, Level, Problems, for_whom, time};
@@ -13,6 +13,9 @@ const TOLERANCE_SECONDS: f64 = 30.0;
 
 /// The lag beyond the recovery point from which the problem is critical, in seconds.
 const CRITICAL_SECONDS: f64 = 900.0;
+
+/// How long a large change counts as a problem.
+const LARGE_CHANGE_SHOWN: Millis = Millis(3_600_000);
 
 /// Returns whether a schedule's backups start a follow job.
 #[must_use]
@@ -117,6 +120,43 @@ impl Health {
                         schedule.id
                     ),
                 );
+            }
+        }
+    }
+
+    /// Reports the recent changes that an alert rule does not allow, each with the command that shows it.
+    pub(super) fn check_large_changes(&self, found: &mut Problems, now: Timestamp) {
+        for job in self
+            .jobs
+            .iter()
+            .flatten()
+            .filter(|job| job.finished.is_empty())
+        {
+            for database in &job.followed {
+                for change in &database.large_changes {
+                    let Some(at) =
+                        time(&change.time).filter(|at| now.since(*at) < LARGE_CHANGE_SHOWN)
+                    else {
+                        continue;
+                    };
+                    let (who, selection) = match change.transaction.as_str() {
+                        "" => ("somebody".to_owned(), format!("--until {at} --largest")),
+                        id => (format!("transaction {id}"), format!("--transaction {id}")),
+                    };
+                    let what = format!(
+                        "{who} {} in database {} of source {}",
+                        printable(&change.what),
+                        printable(&database.database),
+                        job.source
+                    );
+                    found.add(
+                        Level::Warning,
+                        what,
+                        &change.time,
+                        format!("holdfast changes {} {selection}", job.source),
+                    );
+                    found.alert_large_change(&job.source, at);
+                }
             }
         }
     }

@@ -123,7 +123,10 @@ impl SourceBackups {
 
 /// The collections with backups of a source, and those of its schedules. A new cluster has no
 /// record of the backups that its schedules' collections already hold.
-fn known_collections(source: &v1::Source, schedules: &[v1::Schedule]) -> Vec<Vec<String>> {
+pub(crate) fn known_collections(
+    source: &v1::Source,
+    schedules: &[v1::Schedule],
+) -> Vec<Vec<String>> {
     let mut all: Vec<Vec<String>> = source
         .collections
         .iter()
@@ -185,7 +188,7 @@ pub(super) fn typed_stores(cx: &Context) -> Option<Vec<String>> {
 }
 
 /// The keys that the reader has typed, or else those of `schedule` if that is not 0.
-pub(super) fn keys(cx: &Context, schedule: u64) -> Option<v1::EncryptionKeys> {
+pub(crate) fn keys(cx: &Context, schedule: u64) -> Option<v1::EncryptionKeys> {
     let mut keys = v1::EncryptionKeys::default();
     match (cx.raw_param("passphrase"), cx.param("kms")) {
         ("", "") if schedule == 0 => return None,
@@ -196,7 +199,7 @@ pub(super) fn keys(cx: &Context, schedule: u64) -> Option<v1::EncryptionKeys> {
     Some(keys)
 }
 
-pub(super) fn first_and_others(stores: &[String]) -> (String, Vec<String>) {
+pub(crate) fn first_and_others(stores: &[String]) -> (String, Vec<String>) {
     let mut stores = stores.iter().cloned();
     (stores.next().unwrap_or_default(), stores.collect())
 }

@@ -44,6 +44,7 @@ impl Execution<'_> {
                 Role::Viewer => "see jobs, schedules, sources and metrics",
                 Role::Operator => "back up, and control backups and schedules",
                 Role::Restorer => "restore, and read backups",
+                Role::Undoer => "restore, and undo changes in live databases",
                 Role::Admin => "do everything",
             };
             let text = format!(

@@ -1,6 +1,7 @@
 //! Evaluates a statement's arguments, substituting placeholders.
 
 use holdfast_client::v1;
+use holdfast_types::changes::TransactionSide;
 use holdfast_types::{AsOf, JobOption, PointName};
 
 use super::Execution;
@@ -170,11 +171,16 @@ impl Execution<'_> {
         }
     }
 
-    /// Like [`Self::as_of`], but it may also be the name of a point.
+    /// Like [`Self::as_of`], but it may also be the name of a point, or a side of a transaction.
     pub(super) fn restore_point(&self, as_of: Option<&Expr>) -> Result<String, SqlError> {
         self.as_of(as_of).or_else(|error| {
             match as_of.map(|expr| constant(&self.eval_context(), expr)) {
-                Some(Ok(Value::Text(text))) if text.parse::<PointName>().is_ok() => Ok(text),
+                Some(Ok(Value::Text(text)))
+                    if text.parse::<PointName>().is_ok()
+                        || TransactionSide::read(&text).is_some() =>
+                {
+                    Ok(text)
+                }
                 _ => Err(error),
             }
         })

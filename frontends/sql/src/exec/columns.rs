@@ -3,8 +3,8 @@
 use holdfast_types::JobOption;
 
 use super::contents::ExtraColumns;
-use super::restore_test;
 use super::session::SqlSession;
+use super::{changes, restore_test};
 use crate::error::SqlError;
 use crate::query::columns_of_select;
 use crate::rows::ColumnType::{Bool, Float, Int, Json, Text, TextArray, Time};
@@ -23,6 +23,9 @@ pub(super) fn columns_of(
         Statement::Restore(restore) => Ok(Some(columns_of_job(restore.options.has("detached")))),
         Statement::Verify(verify) => Ok(Some(columns_of_job(verify.options.has("detached")))),
         Statement::Compact(compact) => Ok(Some(columns_of_job(compact.options.has("detached")))),
+        Statement::ShowChanges(_) => Ok(Some(changes::columns_of_changes())),
+        Statement::ShowRow(..) => Ok(Some(changes::columns_of_row())),
+        Statement::Undo(undo) => Ok(Some(changes::columns_of_undo(undo))),
         Statement::CreatePoint(_) | Statement::ShowPoints(_) => fixed(&[
             ("point_name", Text),
             ("point_time", Time),

@@ -279,7 +279,7 @@ impl Execution<'_> {
         }
     }
 
-    async fn finish(
+    pub(super) async fn finish(
         &self,
         tag: &'static str,
         submitted: v1::SubmitJobResponse,

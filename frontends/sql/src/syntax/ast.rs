@@ -14,6 +14,11 @@ pub(crate) enum Statement {
     CreatePoint(CreatePoint),
     /// `SHOW POINTS IN collection`
     ShowPoints(Vec<Str>),
+    /// SHOW CHANGES.
+    ShowChanges(ChangeScope),
+    /// SHOW ROW, with `column=value` for each column of the key.
+    ShowRow(Vec<Str>, ChangeScope),
+    Undo(Undo),
     Compact(Compact),
     Expire(Expire),
     ShowBackups(ShowBackups),
@@ -197,6 +202,25 @@ pub(crate) struct CreatePoint {
     pub(crate) source: Option<String>,
     pub(crate) collection: Vec<Str>,
     pub(crate) options: Options,
+}
+
+/// The changes that a statement is about.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ChangeScope {
+    pub(crate) transaction: Option<Expr>,
+    pub(crate) tables: Vec<Str>,
+    pub(crate) collection: Vec<Str>,
+    pub(crate) since: Option<Expr>,
+    pub(crate) until: Option<Expr>,
+    pub(crate) options: Options,
+}
+
+/// UNDO.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Undo {
+    pub(crate) scope: ChangeScope,
+    pub(crate) source: Option<String>,
+    pub(crate) is_dry_run: bool,
 }
 
 /// COMPACT BACKUP, which merges a chain's incrementals into one additional layer.

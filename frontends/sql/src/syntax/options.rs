@@ -286,6 +286,56 @@ pub(crate) static CREATE_POINT: OptionTable = OptionTable {
     refused: &[],
 };
 
+/// The options of SHOW CHANGES.
+pub(crate) static SHOW_CHANGES: OptionTable = OptionTable {
+    options: &[
+        option("encryption_passphrase", Secret),
+        option("kms", Uris),
+        option("schedule_keys", Text),
+        option("member", Text),
+        option("in_db", Text),
+        option("kinds", Texts),
+        option("min_rows", Text),
+        option("largest", Flag),
+        option("most", Text),
+    ],
+    aliases: &[],
+    refused: &[],
+};
+
+/// The options of SHOW ROW.
+pub(crate) static SHOW_ROW: OptionTable = OptionTable {
+    options: &[
+        option("encryption_passphrase", Secret),
+        option("kms", Uris),
+        option("schedule_keys", Text),
+        option("member", Text),
+        option("in_db", Text),
+        option("most", Text),
+    ],
+    aliases: &[],
+    refused: &[],
+};
+
+/// The options of UNDO.
+pub(crate) static UNDO: OptionTable = OptionTable {
+    options: &[
+        option("encryption_passphrase", Secret),
+        option("kms", Uris),
+        option("schedule_keys", Text),
+        option("member", Text),
+        option("in_db", Text),
+        option("on_conflict", Text),
+        option("fire_triggers", Flag),
+        option("exclude_tables", Texts),
+        option("into_db", Text),
+        option("script", Flag),
+        option("detached", Switch),
+    ],
+    aliases: &[],
+    refused: &[],
+};
+
 /// The options of COMPACT BACKUP.
 pub(crate) static COMPACT: OptionTable = OptionTable {
     options: &[
@@ -355,13 +405,16 @@ pub(crate) static CHANNEL: OptionTable = OptionTable {
 
 /// Every table, for tests.
 #[cfg(test)]
-pub(crate) fn all() -> [&'static OptionTable; 11] {
+pub(crate) fn all() -> [&'static OptionTable; 14] {
     [
         &BACKUP,
         &RESTORE,
         &SHOW_BACKUP,
         &VERIFY,
         &CREATE_POINT,
+        &SHOW_CHANGES,
+        &SHOW_ROW,
+        &UNDO,
         &COMPACT,
         &EXPIRE,
         &SHOW_JOBS,

@@ -5,6 +5,7 @@
 
 mod access;
 mod backups;
+mod changes;
 mod expressions;
 mod jobs;
 mod lists;
@@ -99,6 +100,7 @@ impl<'a> Parser<'a> {
             let statement = match () {
                 () if parser.word("BACKUP") => parser.backup(),
                 () if parser.word("RESTORE") => parser.restore(),
+                () if parser.word("UNDO") => parser.undo(),
                 () if parser.word("VERIFY") => parser.verify(),
                 () if parser.word("EXPIRE") => parser.expire(),
                 () if parser.word("SHOW") => parser.show(),

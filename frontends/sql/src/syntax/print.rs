@@ -1,6 +1,7 @@
 //! Prints statements in canonical form: upper-case keywords, a fixed option order, `WITH OPTIONS
 //! (…)`, and no secrets unless requested.
 
+mod changes;
 mod expressions;
 mod secrets;
 mod statements;

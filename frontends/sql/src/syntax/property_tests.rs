@@ -4,6 +4,7 @@
 //! Strategies are boxed, because their types are otherwise large enough to overflow the stack in an
 //! unoptimised build.
 
+mod changes;
 mod schedules;
 
 use proptest::collection::vec;
@@ -495,7 +496,14 @@ fn objects() -> BoxedStrategy<Statement> {
 }
 
 fn statement() -> BoxedStrategy<Statement> {
-    let plain = prop_oneof![backup(), restore(), shows(), schedules(), objects()];
+    let plain = prop_oneof![
+        changes::statements(),
+        backup(),
+        restore(),
+        shows(),
+        schedules(),
+        objects()
+    ];
     (plain, any::<bool>())
         .prop_map(|(statement, is_explained)| {
             if is_explained {

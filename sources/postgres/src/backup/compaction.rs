@@ -244,6 +244,7 @@ impl LayerMerge<'_> {
             versions: Vec::new(),
             truncations: Vec::new(),
             commit_times: Vec::new(),
+            transactions: Vec::new(),
             unplanned: Vec::new(),
             ..newest.clone()
         })

@@ -4,12 +4,14 @@
 //! Definitions are not in the change log. If the description equals a layer's, nothing was altered
 //! between that layer and the round's end, so the log is all that happened.
 
+mod alerts;
 mod feed;
 mod kept_tables;
 mod last_changes;
 mod observer;
 mod partition_watch;
 mod rest;
+pub(super) mod summaries;
 mod visibility;
 pub(super) mod waiting_backup;
 mod window_writer;
@@ -18,12 +20,13 @@ use async_trait::async_trait;
 use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow, PointMaker};
 use holdfast_types::{CompletePoint, Fault, RelationId, Timestamp};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use self::rest::rest;
 use super::PostgresMember;
 use super::point::{DatabasePoints, FollowedServer, read_start_time};
-use crate::layer::catalog::{DatabaseCatalog, split_relation_id};
+use crate::layer::catalog::{DatabaseCatalog, split_relation_id, to_json};
 use crate::layer::gaps::{BaseState, GapReport};
 use crate::log::changes::wait_until_flushed;
 use crate::log::hold;
@@ -33,6 +36,7 @@ use crate::server::session::Session;
 use feed::Feed;
 use kept_tables::KeptTables;
 use observer::Observer;
+use summaries::Summaries;
 use visibility::{OpenWriters, wait_for_logged};
 use window_writer::RoundSummary;
 
@@ -49,6 +53,7 @@ struct Follower {
     feed: Feed,
     observer: Observer,
     kept: KeptTables,
+    summaries: Summaries,
     writers: OpenWriters,
     /// The end of the previous round.
     position: WalPosition,
@@ -85,6 +90,7 @@ pub(crate) async fn start(
     Ok(Box::new(Follower {
         observer: Observer::new(&base.catalog, names, request.job_options.globals),
         kept: KeptTables::default(),
+        summaries: Summaries::new(&base.catalog, position),
         request: request.clone(),
         server: FollowedServer {
             member: member.clone(),
@@ -200,11 +206,15 @@ impl LogFollower for Follower {
 
     fn point_maker(&self, previous: Option<CompletePoint>) -> Option<Box<dyn PointMaker>> {
         let (server, request) = (self.server.clone(), self.request.clone());
-        Some(Box::new(DatabasePoints::new(server, request, previous)))
+        let changes = Arc::clone(&self.summaries.of_points);
+        Some(Box::new(DatabasePoints::new(
+            server, request, previous, changes,
+        )))
     }
 
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
         let (mut read, mut reads) = (RoundSummary::default(), 0);
+        read.alerts.rule = self.request.job_options.alert_rows;
         let read_end = loop {
             let read_end = Box::pin(self.read_log(sink, &mut read)).await?;
             let describing = Box::pin(self.observer.describe(&self.session));
@@ -233,25 +243,43 @@ impl LogFollower for Follower {
             Some(gaps) => gaps,
             None => GapReport::of(&self.base, self.observer.description(), &self.request)?,
         };
+        let until = if read_end.is_behind {
+            // An earlier time ends before one of these commits.
+            Timestamp::from_micros(read.latest.as_micros().saturating_sub(1))
+        } else {
+            read_end.now
+        };
+        let (mut summary, mut details) = (read.changes, observation.details);
+        let mut times = (read_end.now, read_end.now);
+        if observation.has_new_description {
+            times.1 = clock(session).await?;
+        }
+        let schema = observation
+            .has_new_description
+            .then_some(&self.observer.description().schema);
+        self.summaries.add_stand_ins(&mut summary, schema, times);
+        summary.stand_ins.iter().for_each(|it| read.alerts.add(it));
+        details.rollup = self
+            .summaries
+            .roll_up(summary.clone(), self.position, until);
         let is_quiet = read.transactions == 0
             && observation.is_unchanged
+            && summary.stand_ins.is_empty()
+            && details.rollup.is_none()
             && !waiting_backup::is_awaited(session).await?;
+        details.summary = Some(summary);
         let round = LogRound {
             end: self.position.0,
-            until: if read_end.is_behind {
-                // An earlier time ends before one of these commits.
-                Timestamp::from_micros(read.latest.as_micros().saturating_sub(1))
-            } else {
-                read_end.now
-            },
+            until,
             is_behind: read_end.is_behind,
             is_quiet,
             description: observation.description,
-            details: observation.details,
+            details: to_json(&details)?,
             gaps: gaps.objects.clone(),
             dropped: self.observer.dropped(),
             needs_layer: gaps.needs_layer,
             lacks_database: gaps.lacks_database,
+            large_changes: Box::pin(read.alerts.judge(session, until)).await?,
         };
         self.gaps = Some(gaps);
         Ok(round)

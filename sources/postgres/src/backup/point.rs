@@ -18,6 +18,7 @@ mod meter;
 mod sample;
 mod scan;
 mod table_reads;
+mod unlogged_changes;
 mod yielding;
 
 use async_trait::async_trait;
@@ -34,7 +35,9 @@ use self::large_objects::LargeObjectList;
 use self::meter::{Meter, StoredObject};
 use self::sample::Sampler;
 use self::scan::Scanner;
+use self::unlogged_changes::UnloggedChanges;
 use super::PostgresMember;
+use super::follow::summaries::PointChanges;
 use super::late_ddl::check_names;
 use super::unreadable_objects::UnreadRelation;
 use crate::layer::catalog::{from_json, to_json};
@@ -106,6 +109,8 @@ pub(super) struct DatabasePoints {
     contents: StoredObject,
     /// The previous point, if the last attempt made it.
     previous: Option<(PointDetails, PointContents)>,
+    unlogged: UnloggedChanges,
+    changes: PointChanges,
 }
 
 impl DatabasePoints {
@@ -113,6 +118,7 @@ impl DatabasePoints {
         mut server: FollowedServer,
         request: LoggedFollow,
         inherited: Option<CompletePoint>,
+        changes: PointChanges,
     ) -> Self {
         server.dsn.application_name = yielding::application_name(&server.dsn);
         Self {
@@ -131,6 +137,8 @@ impl DatabasePoints {
             catalog: StoredObject::default(),
             contents: StoredObject::default(),
             previous: None,
+            unlogged: UnloggedChanges::default(),
+            changes,
         }
     }
 
@@ -207,6 +215,10 @@ impl DatabasePoints {
             end: end.0,
             details: to_json(&details)?,
         };
+        let catalog = &self.definitions.as_ref().ok_or_else(out_of_order)?.catalog;
+        self.changes
+            .lock()
+            .extend(self.unlogged.find(time, catalog, &contents));
         self.previous = Some((details, contents));
         Ok(point)
     }

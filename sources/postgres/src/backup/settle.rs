@@ -373,6 +373,7 @@ impl SettleContext<'_> {
             versions: Vec::new(),
             truncations: Vec::new(),
             commit_times: Vec::new(),
+            transactions: Vec::new(),
             unplanned: Vec::new(),
             schema,
             schema_digest: None,

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::layer::omissions::Omissions;
+use crate::layer::transactions::TransactionPart;
 use crate::log::changes::{ChangePosition, UnplannedRelation};
 use crate::log::hold::HoldNames;
 use crate::schema::MaterializedView;
@@ -25,7 +26,7 @@ use crate::schema::definition_marks::DefinitionState;
 use crate::schema::expressions::{Expression, join_paths};
 use crate::schema::globals::DatabaseFacts;
 use crate::schema::{PG_CLASS, application_path};
-use crate::server::layout::{DefinitionReason, Handling, Layout, Oid, WalPosition};
+use crate::server::layout::{DefinitionReason, Handling, Layout, Oid, WalPosition, WholeReason};
 pub(crate) use json::{field, from_json, to_json};
 pub use stamp::{NameStamp, RelationStamp};
 
@@ -94,6 +95,10 @@ pub struct DatabaseCatalog {
     pub truncations: Vec<(Oid, ChangePosition)>,
     /// With history, the commit times of the window's transactions.
     pub commit_times: Vec<CommitTimes>,
+    /// With history, what each of the window's transactions changed. Empty in layers from releases
+    /// that did not record this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transactions: Vec<TransactionPart>,
     /// With history, the relations that have changes in the window but were not tracked at its
     /// start, such as new partitions. Empty in layers from releases that did not record this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -266,6 +271,20 @@ pub struct CommitTimes {
 /// The size of one [`CommitTimes`] entry, in bytes.
 pub const COMMIT_TIME_BYTES: usize = 16;
 
+impl CommitTimes {
+    /// Decodes the entries of an object.
+    pub(crate) fn decode(bytes: &[u8]) -> impl Iterator<Item = (WalPosition, Option<Timestamp>)> {
+        let (numbers, _) = bytes.as_chunks();
+        numbers.as_chunks().0.iter().map(|[commit, time]| {
+            let time = Some(u64::from_be_bytes(*time)).filter(|time| *time > 0);
+            (
+                WalPosition(u64::from_be_bytes(*commit)),
+                time.map(Timestamp::from_micros),
+            )
+        })
+    }
+}
+
 /// The objects that store a database's large objects.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LargeObjectParts {
@@ -347,6 +366,16 @@ impl DatabaseCatalog {
     /// Returns the plugin through which the chain's log is read.
     pub(crate) fn plugin(&self) -> Plugin {
         Plugin::of_publication(self.hold.as_ref().and_then(|hold| hold.publication))
+    }
+
+    /// Returns the tables of whose changes the chain's log shows nothing, not even their number.
+    pub(crate) fn unlogged_tables(&self) -> impl Iterator<Item = &Layout> {
+        let is_published = self.plugin() != Plugin::TestDecoding;
+        let layouts = self.relations.iter().map(|entry| &entry.layout);
+        layouts.filter(move |layout| match layout.handling {
+            Handling::Whole(reason) => is_published || reason == WholeReason::Unlogged,
+            Handling::Keyed | Handling::Definition(_) => false,
+        })
     }
 
     /// The entry of a relation.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use crate::layer::catalog::{PublicationMark, RelationStamp, from_json};
+use crate::log::summary::{Rollup, Summary};
 use crate::schema::MaterializedView;
 use crate::schema::definition_marks::{DefinitionMark, ObjectKey};
 use crate::schema::globals::Globals;
@@ -77,6 +78,11 @@ pub(crate) struct Details {
     pub(crate) dropped: BTreeMap<Oid, DroppedTable>,
     #[serde(default, skip_serializing_if = "PartitionState::is_unwatched")]
     pub(crate) partitions: PartitionState,
+    /// The segment's changes. `None` in segments from releases that did not record this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) summary: Option<Summary>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rollup: Option<Rollup>,
 }
 
 /// Whether any table gained or lost a partition since the previous round.
@@ -160,6 +166,23 @@ mod tests {
         assert_eq!(details.dropped[&Oid(16430)].until, until);
         let values = [(Oid(16398), (12, true)), (Oid(16420), (1, false))];
         assert_eq!(description.sequences_with(&details), values.into());
+    }
+
+    #[test]
+    fn summaries_are_read_and_written_as_ever() {
+        let kept = include_str!("../../../../tests/compat/postgres-summary-v1.json");
+        let details: Details = from_json(kept.as_bytes()).expect("details");
+        let summary = details.summary.as_ref().expect("a summary");
+        assert_eq!(summary.largest[0].tables["public.orders"].deleted, 5000);
+        assert_eq!(
+            summary.others.as_ref().map(|it| it.numbers),
+            Some((700, 731))
+        );
+        let written = serde_json::to_value(&details).expect("JSON");
+        let kept: serde_json::Value = serde_json::from_str(kept).expect("JSON");
+        for field in ["summary", "rollup"] {
+            assert_eq!(written[field], kept[field]);
+        }
     }
 
     #[test]

@@ -25,6 +25,7 @@ pub use reader::{
     CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, peek_statement,
     wait_until_flushed,
 };
+pub(crate) use stored_messages::CollectedMessages;
 pub use stored_messages::{MessageFilter, begun_by, erase_time, frame};
 pub use text_decoder::TextDecoder;
 pub(crate) use text_decoder::has_origins;

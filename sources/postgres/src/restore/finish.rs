@@ -16,7 +16,7 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, KeyRange, RowSum};
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::comparison::{compare, compare_with_point};
+use self::comparison::{compare, compare_with_point, sum_kept};
 use self::related_objects::RelatedObjects;
 use super::load::absent_tables::{absent, is_of_extension, is_present};
 use super::load::postponed_rows;
@@ -330,6 +330,10 @@ impl Restorer {
         }
         let differing = postponed_rows::report(database, destination, session, &reporter).await?;
         total.rows.0 = total.rows.0.saturating_sub(differing.missing_rows);
+        if database.condition.is_some() {
+            // Only the server knows which rows it has kept.
+            return sum_kept(database, destination).await;
+        }
         if !is_compared && !restore.options.schema_only {
             let exact =
                 relations().filter(|relation| !differing.tables.contains(&relation.layout.oid));

@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use self::postponed_rows::{postpone, postponed};
 use super::begin::bound;
+use super::plan::condition::check_condition;
 use super::select::relation_changes::{ChangedParts, PartSum, RelationChanges, unchanged};
 use super::select::{BaseObject, SelectedDatabase, SelectedRelation, Selection};
 use super::{Destination, Restorer, lock};
@@ -245,6 +246,7 @@ impl Restorer {
         let mut target = destination.load_target(database, layout)?;
         target.is_lenient = on_rejection == OnRejection::LeaveOut;
         let session = destination.session().await?;
+        check_condition(&session, &target, &layout.display_name()).await?;
         prefer_fast_compression(&session).await?;
         let forms = RowForms::read(&session, layout, &target.schema, &target.table).await?;
         let loader = PartLoader {
@@ -478,9 +480,13 @@ impl PartLoader<'_> {
 
 fn loaded(outcome: Option<LoadOutcome>, read: u64, sum: &Mutex<PartSum>) -> PartTotals {
     match outcome {
-        Some(LoadOutcome::Loaded { .. }) => PartTotals {
+        // A condition keeps fewer rows than are sent.
+        Some(LoadOutcome::Loaded { rows }) => PartTotals {
             read,
-            sum: lock(sum).rows,
+            sum: RowSum {
+                rows: RowCount(rows),
+                ..lock(sum).rows
+            },
         },
         Some(LoadOutcome::AlreadyLoaded) | None => PartTotals::default(),
     }

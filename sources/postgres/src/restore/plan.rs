@@ -2,6 +2,7 @@
 //! selected backup data and the state of the target server. A dry run shows the findings. A restore
 //! fails on the blocking ones, notes the others, and then executes the plan.
 
+pub(super) mod condition;
 mod database;
 pub(super) mod definitions;
 pub(super) mod finding;

@@ -13,6 +13,7 @@ pub(crate) mod relation_changes;
 pub(crate) mod sequence_values;
 pub(crate) mod short_lived_partitions;
 pub(crate) mod skipped_objects;
+pub(crate) mod table_states;
 mod unknown_objects;
 
 use holdfast_source::{LayerReader, LoggedRestore};
@@ -84,6 +85,8 @@ pub(crate) struct SelectedDatabase {
     /// The database's name on the target.
     pub(crate) name: String,
     pub(crate) into: TargetDatabase,
+    /// The SQL condition that selects the rows to restore.
+    pub(crate) condition: Option<String>,
     /// The relations, sorted by OID.
     pub(crate) relations: Vec<SelectedRelation>,
     pub(crate) without: SkippedObjects,
@@ -96,6 +99,24 @@ pub(crate) struct SelectedDatabase {
 }
 
 impl SelectedDatabase {
+    fn new(number: u32, layers: Vec<LayerCatalog>, name: String, into: TargetDatabase) -> Self {
+        Self {
+            number,
+            layers,
+            upto: None,
+            log: None,
+            findings: Vec::new(),
+            new_databases: Vec::new(),
+            name,
+            into,
+            condition: None,
+            relations: Vec::new(),
+            without: SkippedObjects::default(),
+            in_place: OnceCell::new(),
+            existing: OnceLock::new(),
+        }
+    }
+
     pub(crate) fn newest(&self) -> Result<&LayerCatalog, Fault> {
         self.layers.last().ok_or_else(|| broken("it has no layers"))
     }
@@ -263,20 +284,10 @@ impl Selection {
             } else {
                 layers
             };
-            let mut selected = SelectedDatabase {
-                number: u32::try_from(databases.len()).unwrap_or(u32::MAX),
-                layers,
-                upto: None,
-                log: None,
-                findings: Vec::new(),
-                new_databases: Vec::new(),
-                name,
-                into,
-                relations: Vec::new(),
-                without: SkippedObjects::default(),
-                in_place: OnceCell::new(),
-                existing: OnceLock::new(),
-            };
+            let number = u32::try_from(databases.len()).unwrap_or(u32::MAX);
+            let mut selected = SelectedDatabase::new(number, layers, name, into);
+            selected.condition =
+                Some(restore.job_options.condition.clone()).filter(|it| !it.is_empty());
             selected.without =
                 SkippedObjects::find(restore, selected.newest()?, &selected.into, layer_reader)
                     .await?;

@@ -5,6 +5,7 @@
 //! are always taken apart here, so the server never runs the check of a domain for us.
 
 mod containers;
+mod display;
 mod scalars;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -16,6 +17,7 @@ use super::layout::Oid;
 use super::session::Session;
 use super::tuple::take;
 
+pub(crate) use display::{show_bytes, show_value};
 pub(crate) use scalars::{Scalar, parse_timestamp};
 
 /// Converts the array `$1` of the type `$2`. Text in the result stays in the database's encoding.

@@ -8,7 +8,9 @@ use crate::tree::{TextFile, Tree};
 const SOURCES: &str = "sources/postgres/src/";
 
 /// Each part may refer to those before it.
-const PARTS: [&str; 6] = ["server", "schema", "log", "layer", "restore", "backup"];
+const PARTS: [&str; 7] = [
+    "server", "schema", "log", "layer", "restore", "history", "backup",
+];
 
 pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
     Ok(tree.files.iter().flat_map(check_file).collect())

@@ -183,6 +183,10 @@ impl LayerReader for JobLayerReader {
 
     fn log(&self) -> Option<Arc<dyn LogReader>> {
         self.layers.log_point.as_ref()?;
+        self.whole_log()
+    }
+
+    fn whole_log(&self) -> Option<Arc<dyn LogReader>> {
         Some(Arc::new(self.member_log()?))
     }
 

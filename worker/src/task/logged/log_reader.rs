@@ -135,6 +135,12 @@ impl LogReader for MemberLog {
         Ok((log.data(&segment.description).await?, segment.details))
     }
 
+    async fn details(&self, database: RelationId, segment: SegmentId) -> Result<Bytes, Fault> {
+        let details = self.open(database).await?.segment(&segment).await?.details;
+        // A slice would keep the segment's rows in memory.
+        Ok(Bytes::copy_from_slice(&details))
+    }
+
     fn changes(&self, database: RelationId, mut segments: Vec<SegmentId>) -> Changes {
         segments.retain(|id| id.start < id.end);
         let own = self.clone();

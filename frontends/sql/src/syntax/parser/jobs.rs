@@ -20,6 +20,8 @@ impl Parser<'_> {
             () if self.word("BACKUPS") => self.show_backups(),
             () if self.word("BACKUP") => self.show_backup(),
             () if self.phrase("POINTS", "IN")? => self.uris().map(Statement::ShowPoints),
+            () if self.word("CHANGES") => self.show_changes(),
+            () if self.word("ROW") => self.show_row(),
             () if self.word("AUTOMATIC") => {
                 self.expect("JOBS")?;
                 Ok(show_jobs(ShowJobs {

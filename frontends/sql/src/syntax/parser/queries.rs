@@ -263,6 +263,8 @@ fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
         Statement::ShowBackups(_)
             | Statement::ShowBackup(_)
             | Statement::ShowPoints(_)
+            | Statement::ShowChanges(_)
+            | Statement::ShowRow(..)
             | Statement::ShowJobs(_)
             | Statement::ShowSchedules(_)
             | Statement::ShowRestoreTests(_)

@@ -33,7 +33,7 @@ impl Printer<'_, '_> {
         self.with_text(" RECURRING", &create.recurring)
     }
 
-    fn with_text(&mut self, words: &str, text: &Str) -> fmt::Result {
+    pub(super) fn with_text(&mut self, words: &str, text: &Str) -> fmt::Result {
         write!(self.out, "{words} ")?;
         self.text(text)
     }
@@ -106,6 +106,9 @@ impl Printer<'_, '_> {
                 }
                 self.options(&create.options)
             }
+            Statement::ShowChanges(scope) => self.show_changes(scope),
+            Statement::ShowRow(key, scope) => self.show_row(key, scope),
+            Statement::Undo(undo) => self.undo(undo),
             Statement::ShowPoints(collection) => {
                 self.put("SHOW POINTS IN ")?;
                 self.uris(collection)

@@ -22,6 +22,7 @@ use crate::log::changes::{
 use crate::log::hold;
 use crate::log::hold::HoldNames;
 use crate::log::snapshot::log_end;
+use crate::log::summary::TransactionCounter;
 use crate::server::layout::WalPosition;
 use crate::server::replication::{LogStream, ReplicationSession, SystemIdentity};
 use crate::server::session::{Purpose, Session};
@@ -80,6 +81,7 @@ pub(super) struct Feed {
     /// `None` for `pgoutput`.
     pub(super) decoder: Option<TextDecoder>,
     filter: MessageFilter,
+    counter: TransactionCounter,
     pub(super) last_changes: LastChanges,
 }
 
@@ -149,6 +151,7 @@ impl Feed {
                 .then(|| TextDecoder::new(slot, &member.scratch_dirs)),
             names,
             filter: MessageFilter::new(start),
+            counter: TransactionCounter::default(),
             last_changes: LastChanges::default(),
         })
     }
@@ -174,6 +177,7 @@ impl Feed {
             furthest: if is_text { window.end } else { end },
             open,
             filter: &mut self.filter,
+            counter: &mut self.counter,
             sink,
             batch: BytesMut::new(),
             is_in_transaction: false,

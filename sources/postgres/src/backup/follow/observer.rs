@@ -46,10 +46,10 @@ FROM ROWS FROM (pg_catalog.unnest($1::oid[]), pg_catalog.unnest($2::oid[])) AS o
 
 const HAS_LARGE_OBJECTS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_largeobject_metadata)";
 
-/// The encoded state of a database after a round.
+/// The state of a database after a round.
 pub(super) struct Observation {
     pub(crate) description: Bytes,
-    pub(crate) details: Bytes,
+    pub(crate) details: Details,
     /// Whether the description differs from the previous round's.
     pub(super) has_new_description: bool,
     /// Whether the description and the sequences are as in the previous round.
@@ -192,10 +192,12 @@ impl Observer {
             sequences,
             dropped: dropped.collect(),
             partitions,
+            summary: None,
+            rollup: None,
         };
         Ok(Observation {
             description: self.encoded.clone(),
-            details: to_json(&self.details)?,
+            details: self.details.clone(),
             has_new_description: is_new,
             is_unchanged,
         })

@@ -2,13 +2,16 @@
 
 use bytes::{Bytes, BytesMut};
 use holdfast_source::LogSink;
+use holdfast_types::changes::TransactionSummary;
 use holdfast_types::{Fault, Timestamp};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use super::alerts::AlertCandidates;
 use super::last_changes::LastChanges;
 use crate::log::changes::{MessageFilter, SlotMessages, TextDecoder, begun_by, erase_time, frame};
+use crate::log::summary::{Summary, TransactionCounter};
 use crate::server::layout::WalPosition;
 use crate::server::replication::{LogStream, StreamEvent};
 use crate::server::session::Session;
@@ -31,6 +34,8 @@ pub(super) struct RoundSummary {
     pub(super) latest: Timestamp,
     /// The transactions that have committed although they were still open at the window's end.
     pub(super) open_committed: BTreeSet<u32>,
+    pub(super) changes: Summary,
+    pub(super) alerts: AlertCandidates,
 }
 
 /// Passes the messages of a window to a sink.
@@ -41,6 +46,7 @@ pub(super) struct WindowWriter<'a> {
     pub(super) furthest: WalPosition,
     pub(super) open: &'a BTreeSet<u32>,
     pub(super) filter: &'a mut MessageFilter,
+    pub(super) counter: &'a mut TransactionCounter,
     pub(super) sink: &'a mut dyn LogSink,
     pub(super) batch: BytesMut,
     pub(super) is_in_transaction: bool,
@@ -152,6 +158,11 @@ impl WindowWriter<'_> {
         }
         if let Some(last_changes) = &mut self.last_changes {
             last_changes.note(message, self.summary.latest);
+        }
+        let is_new = |it: &TransactionSummary| it.commit >= Some(self.window.start.0);
+        if let Some(counted) = self.counter.count(message)?.filter(is_new) {
+            self.summary.alerts.add(&counted);
+            self.summary.changes.add(counted);
         }
         if message.first() == Some(&b'C') {
             self.is_in_transaction = false;

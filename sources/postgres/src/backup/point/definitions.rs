@@ -248,6 +248,7 @@ async fn read_catalog(
         versions: Vec::new(),
         truncations: Vec::new(),
         commit_times: Vec::new(),
+        transactions: Vec::new(),
         unplanned: Vec::new(),
         schema: String::new(),
         schema_digest: None,

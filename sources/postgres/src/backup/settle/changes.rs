@@ -16,6 +16,7 @@ use crate::backup::plan::LogPlan;
 use crate::backup::settle::fixup::{SnapshotRelation, fix_up, replaced};
 use crate::layer::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog};
 use crate::layer::entry_writer::{EntryForm, EntryWriter};
+use crate::layer::transactions::{TransactionPart, TransactionWriter};
 use crate::log::carry::{AddedValue, can_carry, read_added_values};
 use crate::log::changes::{
     ChangePosition, ChangeStream, Event, RowTally, Transaction, UnplannedRelation,
@@ -42,6 +43,8 @@ pub(super) struct ChangeCollector {
     upto: WalPosition,
     steps: Steps,
     times: Option<Times>,
+    /// Only with history.
+    transactions: Option<TransactionWriter>,
     /// By their OIDs and names.
     unplanned: BTreeMap<(Oid, String, String), UnplannedRelation>,
     tallies: BTreeMap<Oid, RowTally>,
@@ -70,6 +73,7 @@ struct Times {
 pub(super) struct WindowHistory {
     pub(super) history: Option<History>,
     times: Vec<CommitTimes>,
+    transactions: Vec<TransactionPart>,
     pub(super) unplanned: Vec<UnplannedRelation>,
     pub(super) tallies: BTreeMap<Oid, RowTally>,
     /// The reshaped relations whose changed keys are not all known.
@@ -121,6 +125,7 @@ impl ChangeCollector {
             upto: start,
             steps,
             times: history.then(Times::default),
+            transactions: history.then(TransactionWriter::default),
             unplanned: BTreeMap::new(),
             tallies: BTreeMap::new(),
             keyless: BTreeSet::new(),
@@ -156,6 +161,9 @@ impl ChangeCollector {
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         stream.keep_keys();
+        if self.transactions.is_some() {
+            stream.count_changes();
+        }
         self.take(env, stream, &window, layer_writer).await?;
         self.keyless.extend(stream.keyless());
         for (relation, tally) in stream.tallies() {
@@ -190,6 +198,11 @@ impl ChangeCollector {
                 if let Event::Commit(transaction) = &event {
                     debug_assert!(window.contains(&transaction.commit));
                     self.latest = self.latest.max(transaction.time.unwrap_or_default());
+                    if let Some((writer, counted)) =
+                        self.transactions.as_mut().zip(stream.take_counted())
+                    {
+                        writer.add(counted, layer_writer).await?;
+                    }
                     if let Some(times) = &mut self.times {
                         times.add(transaction);
                         if times.is_full() {
@@ -241,6 +254,8 @@ pub(super) async fn end(
         }
         None => Vec::new(),
     };
+    let transactions = gathered.transactions.unwrap_or_default();
+    let transactions = transactions.finish(layer_writer).await?;
     let latest = gathered.latest;
     let folds = gathered.folds.ok_or_else(lost)?;
     let (folded, history) = env
@@ -252,6 +267,7 @@ pub(super) async fn end(
     let rest = WindowHistory {
         history,
         times,
+        transactions,
         unplanned: gathered.unplanned.into_values().collect(),
         tallies: gathered.tallies,
         keyless: gathered.keyless,
@@ -494,6 +510,7 @@ pub(super) async fn write(
     catalog.rows = finals.names;
     catalog.count_changes(&finals.relations);
     catalog.commit_times = rest.times;
+    catalog.transactions = rest.transactions;
     if let Some(history) = rest.history {
         let mut truncations: BTreeMap<_, _> = BTreeMap::new();
         for (relation, position) in history.truncations() {

@@ -113,6 +113,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
         versions: Vec::new(),
         truncations: Vec::new(),
         commit_times: Vec::new(),
+        transactions: Vec::new(),
         unplanned: Vec::new(),
         schema: "1-2-3-3.hfc".to_owned(),
         schema_digest: None,

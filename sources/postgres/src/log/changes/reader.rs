@@ -1,9 +1,11 @@
 //! Reads a window of the change log.
 
 use crate::log::hold::HoldNames;
+use crate::log::summary::TransactionCounter;
 use crate::server::plugin::{Plugin, TEST_DECODING_OPTIONS};
 use bytes::Bytes;
 use futures::stream::BoxStream;
+use holdfast_types::changes::TransactionSummary;
 use holdfast_types::{ErrorCode, Fault, Timestamp};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -276,6 +278,9 @@ enum MessageSource<'a> {
 pub struct ChangeStream<'a> {
     source: MessageSource<'a>,
     translator: Translator,
+    counter: Option<TransactionCounter>,
+    /// The summary of the transaction that ended last.
+    counted: Option<TransactionSummary>,
 }
 
 impl<'a> ChangeStream<'a> {
@@ -302,6 +307,8 @@ impl<'a> ChangeStream<'a> {
         Self {
             source: MessageSource::Slot(messages),
             translator: Translator::new(window, layouts),
+            counter: None,
+            counted: None,
         }
     }
 
@@ -317,6 +324,8 @@ impl<'a> ChangeStream<'a> {
         Self {
             source: MessageSource::Collection(messages),
             translator: Translator::new(window, layouts),
+            counter: None,
+            counted: None,
         }
     }
 
@@ -331,6 +340,8 @@ impl<'a> ChangeStream<'a> {
         Self {
             source: MessageSource::Collection(messages.seen_by(snapshot)),
             translator: Translator::new(window, layouts),
+            counter: None,
+            counted: None,
         }
     }
 
@@ -341,6 +352,16 @@ impl<'a> ChangeStream<'a> {
             MessageSource::Slot(_) => None,
             MessageSource::Collection(messages) => Some(&messages.cut),
         }
+    }
+
+    /// Makes the stream count the changes of all tables, planned or not.
+    pub(crate) fn count_changes(&mut self) {
+        self.counter = Some(TransactionCounter::knowing(self.translator.layouts()));
+    }
+
+    /// After [`Event::Commit`], returns that transaction's counts.
+    pub(crate) fn take_counted(&mut self) -> Option<TransactionSummary> {
+        self.counted.take()
     }
 
     /// See [`Translator::keep_keys`].
@@ -383,6 +404,9 @@ impl<'a> ChangeStream<'a> {
     /// [`ErrorCode::Corrupted`] if the stream is malformed.
     pub async fn next(&mut self) -> Result<Option<Event>, Fault> {
         while let Some(message) = self.message().await? {
+            if let Some(counter) = &mut self.counter {
+                self.counted = counter.count(&message)?;
+            }
             if let Some(event) = self.translator.translate(decode(message)?)? {
                 return Ok(Some(event));
             }

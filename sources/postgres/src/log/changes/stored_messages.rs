@@ -137,7 +137,7 @@ impl MessageFilter {
 }
 
 /// Reads the messages of a window from consecutive segments, which may overlap.
-pub(super) struct CollectedMessages {
+pub(crate) struct CollectedMessages {
     source: BoxStream<'static, Result<Bytes, Fault>>,
     buffer: BytesMut,
     filter: MessageFilter,
@@ -155,7 +155,7 @@ impl fmt::Debug for CollectedMessages {
 }
 
 impl CollectedMessages {
-    pub(super) fn new(
+    pub(crate) fn new(
         source: BoxStream<'static, Result<Bytes, Fault>>,
         window: Range<WalPosition>,
         until: Timestamp,
@@ -178,7 +178,7 @@ impl CollectedMessages {
     }
 
     /// Returns the next message, or `None` at the end of the window. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
         while self.ahead.is_none() && !self.is_over {
             let Some(message) = self.stored().await? else {
                 break;

@@ -96,6 +96,10 @@ impl Translator {
         }
     }
 
+    pub(super) fn layouts(&self) -> impl Iterator<Item = &Layout> {
+        self.layouts.values().map(AsRef::as_ref)
+    }
+
     /// Makes a reshaped relation yield its changes too, as far as their keys can be found. All other
     /// values are marked as unchanged.
     pub(super) fn keep_keys(&mut self) {

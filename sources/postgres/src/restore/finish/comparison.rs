@@ -200,6 +200,19 @@ async fn count(
     Ok(u64::try_from(row.get::<_, i64>(0)).ok())
 }
 
+/// Sums up the rows that a condition has kept.
+pub(super) async fn sum_kept(
+    database: &SelectedDatabase,
+    destination: &Destination,
+) -> Result<RowSum, Fault> {
+    let (session, mut total) = (destination.data_session().await?, RowSum::default());
+    for relation in &database.relations {
+        let target = destination.load_target(database, &relation.layout)?;
+        total.merge(&fingerprint(&session, &relation.layout, &target.schema, &target.table).await?);
+    }
+    Ok(total)
+}
+
 /// Compares the loaded rows with the backup's count and checksum, if it has them.
 pub(crate) fn compare(
     database: &SelectedDatabase,

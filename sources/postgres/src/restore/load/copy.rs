@@ -3,12 +3,13 @@
 use super::rejected_rows::copy_leniently;
 use crate::restore::destination::marks::{Marks, leave_transaction};
 use crate::restore::destination::search_paths::set_path;
+use crate::restore::plan::condition::enclose;
 use crate::schema::globals::DatabaseFacts;
 use crate::server::copy::CopyWriter;
 use crate::server::identifier::{Spelling, literal, qualified, quote};
 use crate::server::layout::{Column, Layout};
 use crate::server::session::{Session, fault as session_fault, sql_state};
-use crate::server::text_row::{query_rows, run};
+use crate::server::text_row::{LONG_DEADLINE, query_rows, run};
 use bytes::Bytes;
 use futures::{SinkExt, Stream, TryStreamExt};
 use holdfast_types::{ErrorCode, Fault};
@@ -40,6 +41,8 @@ pub struct LoadTarget {
     pub search_path: Option<String>,
     /// Whether rows that the server rejects are left out and counted. Otherwise their part fails.
     pub is_lenient: bool,
+    /// The checked SQL condition that selects the rows to keep.
+    pub condition: Option<String>,
 }
 
 impl LoadTarget {
@@ -53,6 +56,7 @@ impl LoadTarget {
             encoding: facts.locale.encoding.clone(),
             search_path: None,
             is_lenient: false,
+            condition: None,
         }
     }
 }
@@ -186,14 +190,26 @@ pub(crate) async fn copy(
     context: &str,
 ) -> Result<u64, Fault> {
     let table = qualified(&target.schema, &target.table);
-    if target.columns.iter().any(|column| column.as_text) {
+    // The statement of a `COPY` is read in the rows' encoding.
+    let is_foreign =
+        |it: &String| !it.is_ascii() && Spelling::of(&target.encoding) == Spelling::Escaped;
+    if target.columns.iter().any(|column| column.as_text)
+        || target.condition.as_ref().is_some_and(is_foreign)
+    {
         run(session, context, &halfway_statement(target, &table)).await?;
         let halfway = format!("pg_temp.{}", quote(HALFWAY));
-        let count = copy_into(session, &halfway, target, rows, context).await?;
+        let all = LoadTarget {
+            condition: None,
+            ..target.clone()
+        };
+        copy_into(session, &halfway, &all, rows, context).await?;
         let sql = onward_statement(session, target, &table, context).await?;
         // An error from a text cast quotes the value.
-        run(session, context, &sql).await.map_err(without_values)?;
-        run(session, context, &format!("TRUNCATE {halfway}")).await?;
+        let moving = session.within(LONG_DEADLINE, session.client().execute(&sql, &[]));
+        let count = moving
+            .await
+            .map_err(|fault| without_values(fault.context(context)))?;
+        run(session, context, &format!("DROP TABLE {halfway}")).await?;
         return Ok(count);
     }
     copy_into(session, &table, target, rows, context).await
@@ -231,8 +247,9 @@ async fn copy_into(
     let settings = format!("{path}SET LOCAL client_encoding = {encoding}");
     run(session, context, &settings).await?;
     let sql = format!(
-        "COPY {place} ({}) FROM STDIN (FORMAT binary)",
-        names.join(", ")
+        "COPY {place} ({}) FROM STDIN (FORMAT binary){}",
+        names.join(", "),
+        where_clause(target)
     );
     let sink = session.client().copy_in::<_, Bytes>(&sql);
     let sink = sink.await.map_err(fault)?;
@@ -269,6 +286,11 @@ async fn insert_empty(
     Ok(count)
 }
 
+fn where_clause(target: &LoadTarget) -> String {
+    let condition = target.condition.as_deref();
+    condition.map_or(String::new(), |it| format!(" WHERE {}", enclose(it)))
+}
+
 fn names(columns: &[Column]) -> String {
     let names: Vec<String> = columns.iter().map(|column| quote(&column.name)).collect();
     names.join(", ")
@@ -290,7 +312,7 @@ fn halfway_statement(target: &LoadTarget, table: &str) -> String {
         })
         .collect();
     format!(
-        "CREATE TEMPORARY TABLE IF NOT EXISTS {} ON COMMIT DROP AS SELECT {} FROM ONLY {table} WITH NO DATA",
+        "CREATE TEMPORARY TABLE {} ON COMMIT DROP AS SELECT {} FROM ONLY {table} WITH NO DATA",
         quote(HALFWAY),
         columns.join(", ")
     )
@@ -321,22 +343,25 @@ async fn onward_statement(
             let name = quote(&column.name);
             match types.get(&column.name) {
                 // `text` has its own cast to `regclass`, which rejects a dropped table's number.
-                Some(own) if column.as_text => format!("{name}::pg_catalog.bpchar::{own}"),
+                Some(own) if column.as_text => {
+                    format!("{name}::pg_catalog.bpchar::{own} AS {name}")
+                }
                 _ => name,
             }
         })
         .collect();
     Ok(format!(
-        "INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM pg_temp.{}",
+        "INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE SELECT * FROM (SELECT {} FROM pg_temp.{}) AS loaded{}",
         names(&target.columns),
         values.join(", "),
-        quote(HALFWAY)
+        quote(HALFWAY),
+        where_clause(target)
     ))
 }
 
 /// Removes row values from an error. A failed cast to a reference type quotes the value, and user
 /// code may put anything from a row in its message.
-pub(super) fn without_values(fault: Fault) -> Fault {
+pub(crate) fn without_values(fault: Fault) -> Fault {
     let Some(state) = sql_state(&fault) else {
         return fault;
     };

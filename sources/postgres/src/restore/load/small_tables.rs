@@ -101,7 +101,7 @@ impl SelectedDatabase {
     /// * it is not known to be small;
     /// * a server crash empties it;
     /// * an extension creates it, and may add rows; or
-    /// * its columns need more than one statement.
+    /// * its columns need more than one statement, or a condition selects its rows.
     fn small_bytes(&self, relation: &SelectedRelation) -> Option<u64> {
         let layout = &relation.layout;
         let takes_more = layout.columns.is_empty() || layout.has_text_columns();
@@ -114,6 +114,7 @@ impl SelectedDatabase {
             entry(*place).is_some_and(|it| matches!(it.content, Content::Carried { .. }))
         };
         if takes_more
+            || self.condition.is_some()
             || is_apart
             || self.has_scanned_rows(relation)
             || relation.changes.iter().any(is_carried)

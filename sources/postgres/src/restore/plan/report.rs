@@ -5,6 +5,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::RestorePlan;
+use super::condition::try_condition;
 use super::patterns;
 use crate::restore::Restorer;
 use crate::restore::select::{Selection, TargetDatabase};
@@ -204,6 +205,22 @@ impl Restorer {
         let plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
         check.mode = plan.summary(restore);
         check.findings = plan.report();
+        for database in selection
+            .databases
+            .iter()
+            .filter(|it| it.condition.is_some())
+        {
+            // The plan has reported a missing database.
+            let Ok(session) = self.target.session(&database.name).await else {
+                continue;
+            };
+            if let Err(fault) = try_condition(&session, database).await {
+                check.findings.push(check_finding(
+                    None,
+                    Finding::of_fault("the condition", fault)?,
+                ));
+            }
+        }
         Ok(check)
     }
 }

@@ -4,7 +4,7 @@ use holdfast_source::LayerReader;
 use holdfast_types::{Fault, Position, Timestamp};
 
 use super::{LayerCatalog, broken};
-use crate::layer::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog, end_after};
+use crate::layer::catalog::{CommitTimes, DatabaseCatalog, end_after};
 use crate::log::changes::TimeCut;
 use crate::server::layout::WalPosition;
 
@@ -140,17 +140,9 @@ async fn first_after(
     let mut cut = TimeCut::new(instant);
     for part in times.iter().skip(first) {
         let bytes = layer_reader.blob(layer, &part.object).await?;
-        for entry in bytes.chunks_exact(COMMIT_TIME_BYTES) {
-            let mut rest = entry;
-            let mut number = || crate::server::tuple::take::<8>(&mut rest).map(u64::from_be_bytes);
-            let (Some(lsn), Some(time)) = (number(), number()) else {
-                break;
-            };
-            if !cut.take(
-                WalPosition(lsn),
-                (time > 0).then_some(Timestamp::from_micros(time)),
-            ) {
-                return Ok((Some(WalPosition(lsn)), cut));
+        for (commit, time) in CommitTimes::decode(&bytes) {
+            if !cut.take(commit, time) {
+                return Ok((Some(commit), cut));
             }
         }
         if part.latest > instant {

@@ -33,8 +33,8 @@ pub(super) enum Extension {
 pub(super) struct LogSelection {
     pub(super) as_of: Position,
     /// The last one contains the restore point.
-    segments: Vec<SegmentId>,
-    state: SegmentState,
+    pub(super) segments: Vec<SegmentId>,
+    pub(super) state: SegmentState,
 }
 
 /// A restore's use of the collected log.
@@ -338,7 +338,7 @@ impl LogRestore<'_> {
 
     /// Folds the log up to the restore point, and adds it to the database as a layer unless it
     /// reveals `unknown` objects.
-    async fn apply_log(
+    pub(super) async fn apply_log(
         &self,
         selected: &mut SelectedDatabase,
         plan: LogSelection,
@@ -399,6 +399,7 @@ impl LogRestore<'_> {
             shared: Vec::new(),
             versions: Vec::new(),
             commit_times: Vec::new(),
+            transactions: Vec::new(),
             unplanned: Vec::new(),
             matviews: state.description.schema.matviews.clone(),
             ..base.clone()

@@ -39,14 +39,14 @@ pub(super) struct UsablePoint {
     pub(super) layers: usize,
     end: WalPosition,
     details: PointDetails,
-    layer: LayerCatalog,
-    into: TargetDatabase,
+    pub(super) layer: LayerCatalog,
+    pub(super) into: TargetDatabase,
     /// The log from the end of those layers.
     segments: Vec<SegmentId>,
 }
 
 /// Whether the point that a segment names can be used. If not, on which side those lie that can.
-enum Probe {
+pub(super) enum Probe {
     TooEarly,
     Usable(Box<UsablePoint>),
     TooLate,
@@ -81,7 +81,11 @@ impl LogRestore<'_> {
         Ok(found)
     }
 
-    async fn probe(&self, selected: &SelectedDatabase, segment: SegmentId) -> Result<Probe, Fault> {
+    pub(super) async fn probe(
+        &self,
+        selected: &SelectedDatabase,
+        segment: SegmentId,
+    ) -> Result<Probe, Fault> {
         let base = &selected.newest()?.catalog;
         let database = base.relation_id(Oid(0));
         let point = self.log.point(database, segment).await?;

@@ -272,17 +272,40 @@ impl RelationChanges {
             if let Some(balance) = &self.balance {
                 *surplus += balance.weigh_base_row(self.layout.oid, &key)?;
             }
-            if let Some(origins) = &self.origins
-                && let Some(Op::Put {
-                    row: incomplete, ..
-                }) = origins.find(self.layout.oid, &key)?
-            {
-                let row = incomplete.filled_from(&row)?;
+            if let Some(row) = self.complete_from(&key, &row)? {
                 forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
                 kept.put(row.bytes());
             }
         }
         Ok(kept.into_block())
+    }
+
+    /// Returns the changed row whose missing values an obsolete base row has. Blocking.
+    fn complete_from(&self, key: &Key, row: &Tuple) -> Result<Option<Tuple>, Fault> {
+        let Some(origins) = &self.origins else {
+            return Ok(None);
+        };
+        match origins.find(self.layout.oid, key)? {
+            Some(Op::Put {
+                row: incomplete, ..
+            }) => incomplete.filled_from(row).map(Some),
+            Some(Op::Delete) | None => Ok(None),
+        }
+    }
+
+    /// Like [`Self::filter`], for one base row.
+    pub(crate) fn filter_row(&self, row: Tuple) -> Result<Option<Tuple>, Fault> {
+        let key = Key::of_base_row(&row, &self.layout)?;
+        if self.touched.lock().contains(self.layout.oid, &key)? {
+            self.complete_from(&key, &row)
+        } else {
+            Ok(Some(row))
+        }
+    }
+
+    /// Returns the last change of each changed row, sorted by key. One with an origin is incomplete.
+    pub(crate) fn entries(&self) -> FoldedRows {
+        self.rows.rows()
     }
 
     /// Returns the final changed rows, split into parts of about `part_size` bytes.

@@ -5,13 +5,13 @@ use jiff::civil::{Date, DateTime, date};
 use std::str::FromStr;
 
 /// The day from which PostgreSQL counts.
-const EPOCH: Date = date(2000, 1, 1);
+pub(super) const EPOCH: Date = date(2000, 1, 1);
 
 /// The decimal digits in one digit of a `numeric`.
 const GROUP: usize = 4;
 
 /// The sign of a negative `numeric`.
-const NEGATIVE: u16 = 0x4000;
+pub(super) const NEGATIVE: u16 = 0x4000;
 
 /// The binary form of a base type or an enum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Scalar {
     }
 
     /// Appends a value. Returns `None` if the server must convert it.
-    pub(super) fn put(self, text: &[u8], out: &mut BytesMut) -> Option<()> {
+    pub(crate) fn put(self, text: &[u8], out: &mut BytesMut) -> Option<()> {
         match self {
             Self::Bool => out.put_u8(u8::from(*text.first()? == b't')),
             Self::Int2 => out.put_i16(parse(text)?),

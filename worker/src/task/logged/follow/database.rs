@@ -18,7 +18,8 @@ use holdfast_collection::DatabaseLog;
 use holdfast_format::{SegmentGaps, SegmentPoints};
 use holdfast_source::{LogFollower, LogRound, LoggedFollow};
 use holdfast_types::{
-    ByteCount, DatabaseName, ErrorCode, Fault, LogReport, Party, RelationId, SegmentId, fail_point,
+    ByteCount, DatabaseName, ErrorCode, Fault, LargeChange, LogReport, Millis, Party, RelationId,
+    SegmentId, fail_point,
 };
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -48,6 +49,9 @@ const SPOOLED_ROUNDS: u32 = 2;
 
 /// The number of gaps that a segment names.
 const STORED_GAPS: usize = 100;
+
+/// How long reports repeat a large change, because one may be replaced by the next before it is sent.
+const REPEAT_LARGE_CHANGES: Millis = Millis(10 * 60_000);
 
 /// The first wait after an error. It doubles up to [`MAX_BACKOFF`].
 const FIRST_BACKOFF: Duration = Duration::from_millis(500);
@@ -99,6 +103,7 @@ pub(super) async fn follow<'a>(
         error: None,
         complete_until: None,
         hindrance: None,
+        large_changes: Vec::new(),
     };
     let queue = UploadQueue::new(member.context, report.clone());
     let mut own = DatabaseFollower {
@@ -343,6 +348,11 @@ impl<'a> DatabaseFollower<'a> {
         let hindrance = points.and_then(|points| points.hindrance(self.base.until, segment.until));
 
         self.gap_times.record(round, &gaps, segment.until);
+        let large_changes = &mut self.report.large_changes;
+        LargeChange::merge(large_changes, &round.large_changes);
+        large_changes.retain(|it| {
+            round.large_changes.contains(it) || segment.until.since(it.time) < REPEAT_LARGE_CHANGES
+        });
         self.report = LogReport {
             end: segment.end,
             until: segment.until,

@@ -166,6 +166,7 @@ impl LogFollower for VersionFollower {
             gaps,
             dropped: Vec::new(),
             lacks_database: false,
+            large_changes: Vec::new(),
         })
     }
 

@@ -1,0 +1,137 @@
+//! The request to undo changes in a live database, and its plan.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::str::FromStr;
+
+use crate::changes::{ChangeScope, RowCounts, RowDifference, TransactionId};
+use crate::error::Fault;
+use crate::source::DatabaseName;
+
+/// What an undo does with a row that it cannot simply set back.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OnConflict {
+    /// It changes nothing at all.
+    #[default]
+    Stop,
+    /// It leaves that row as it is.
+    Skip,
+    /// It sets the row back, unless that would break a constraint.
+    Overwrite,
+}
+
+impl OnConflict {
+    /// Every choice.
+    pub const ALL: [Self; 3] = [Self::Stop, Self::Skip, Self::Overwrite];
+
+    /// The name that users type.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Stop => "stop",
+            Self::Skip => "skip",
+            Self::Overwrite => "overwrite",
+        }
+    }
+}
+
+impl FromStr for OnConflict {
+    type Err = Fault;
+
+    fn from_str(text: &str) -> Result<Self, Fault> {
+        let found = Self::ALL
+            .into_iter()
+            .find(|it| it.as_str().eq_ignore_ascii_case(text));
+        found.ok_or_else(|| {
+            let message = format!(
+                "\"{}\" is not a way to treat conflicts",
+                text.escape_debug()
+            );
+            Fault::invalid(message).hint("use stop, skip or overwrite")
+        })
+    }
+}
+
+/// The changes to undo in one database, and how.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undo {
+    /// The changes, or where to look for the transaction.
+    pub scope: ChangeScope,
+    /// The commit of the only transaction to undo. `None` undoes the whole period.
+    pub commit: Option<u64>,
+    /// Patterns of tables to leave alone.
+    pub exclude_tables: Vec<String>,
+    /// What to do with conflicts.
+    pub on_conflict: OnConflict,
+    /// Whether the triggers and rules of the tables act on the undo's own changes.
+    pub fires_triggers: bool,
+    /// The live database, if it has another name than in the backup.
+    pub into_db: Option<DatabaseName>,
+}
+
+impl fmt::Display for Undo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scope = &self.scope;
+        match self.commit {
+            Some(commit) => write!(f, "UNDO TRANSACTION '{}'", TransactionId::Commit(commit))?,
+            None => write!(
+                f,
+                "UNDO CHANGES SINCE '{}' UNTIL '{}'",
+                scope.since, scope.until
+            )?,
+        }
+        if !scope.tables.is_empty() {
+            write!(f, " OF TABLE {}", scope.tables.join(", "))?;
+        }
+        if !self.exclude_tables.is_empty() {
+            write!(f, " EXCEPT {}", self.exclude_tables.join(", "))?;
+        }
+        match self.into_db.as_ref().or(scope.database.as_ref()) {
+            Some(database) => write!(f, " IN DATABASE {database}"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// What an undo does to one table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableUndo {
+    /// Its present `schema.table`.
+    pub table: String,
+    /// The rows that the undo inserts, updates and deletes.
+    pub rows: RowCounts,
+    /// The number of its conflicts.
+    pub conflicts: u64,
+    /// A few of those rows, from their present values to their former ones.
+    pub samples: Vec<RowDifference>,
+}
+
+/// A row that was changed again, or whose key or parent is taken or gone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Conflict {
+    /// Its present `schema.table`.
+    pub table: String,
+    /// Its key, or its values if it has none.
+    pub key: String,
+    /// What is in the way.
+    pub reason: String,
+    /// Whether the undo sets it back all the same.
+    pub is_overwritten: bool,
+}
+
+/// What an undo would do to the live rows as they are now.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UndoPlan {
+    /// The live database.
+    pub database: DatabaseName,
+    /// The tables with rows to change, or with conflicts.
+    pub tables: Vec<TableUndo>,
+    /// The first conflicts.
+    pub conflicts: Vec<Conflict>,
+    /// What would make the undo fail, apart from conflicts, each with the way out.
+    pub blockers: Vec<String>,
+    /// What else the user should know.
+    pub notes: Vec<String>,
+    /// The undo as a script, if that was asked for.
+    pub script: String,
+}

@@ -1,0 +1,112 @@
+//! Arguments of `changes` and `undo`.
+
+use clap::{ArgGroup, Args, ValueHint};
+use holdfast_types::AsOf;
+use holdfast_types::changes::{ChangeKind, TransactionId};
+use holdfast_types::undo::OnConflict;
+use std::num::NonZeroU64;
+
+use super::help::{CLUSTER, HERE};
+use super::{CollectionArg, KeyArgs, RawAddress, times};
+
+/// Selects changes in a collection.
+#[derive(Debug, Args)]
+pub struct ScopeArgs {
+    /// A registered source or one of its databases, or else a collection: a directory or a URI
+    #[arg(value_name = "SOURCE|COLLECTION", required_unless_present = "from", value_hint = ValueHint::AnyPath)]
+    pub what: Option<String>,
+    /// The collection; repeat to list all its stores, the default store first
+    #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
+    pub from: Vec<CollectionArg>,
+    /// Only this transaction, by its number or the LSN of its commit
+    #[arg(long, value_name = "ID", conflicts_with_all = ["since", "until"])]
+    pub transaction: Option<TransactionId>,
+    /// After this time, such as "2 hours ago" or 06:00, in this machine's time zone
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
+    pub since: Option<AsOf>,
+    /// Up to this time
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
+    pub until: Option<AsOf>,
+    /// Only tables that match TABLE, SCHEMA.TABLE or DATABASE.SCHEMA.TABLE, with their partitions;
+    /// may be repeated
+    #[arg(long, short_alias = 't', value_name = "PATTERN")]
+    pub table: Vec<String>,
+    /// Only this database
+    #[arg(long, value_name = "NAME")]
+    pub database: Option<String>,
+    /// Only this member of the backup
+    #[arg(long, value_name = "NAME")]
+    pub member: Option<String>,
+    #[command(flatten)]
+    pub keys: KeyArgs,
+    /// Open encrypted chains with the keys that this schedule stores. Default: the source's schedule
+    #[arg(long, value_name = "ID", conflicts_with_all = ["passphrase", "passphrase_file", "kms", "kms_file"], help_heading = CLUSTER)]
+    pub schedule_keys: Option<NonZeroU64>,
+}
+
+/// Arguments of `changes`.
+#[derive(Debug, Args)]
+pub struct ChangesArgs {
+    /// Only changes of this kind: insert, update, delete, truncate or schema; may be repeated
+    #[arg(long, value_name = "KIND", value_delimiter = ',')]
+    pub kind: Vec<ChangeKind>,
+    /// Only transactions with at least this many such rows, truncations and dropped tables
+    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    pub min_rows: u64,
+    /// List the largest first, instead of the newest
+    #[arg(long)]
+    pub largest: bool,
+    /// Show the versions of one row of --table; repeat for each column of its key
+    #[arg(long, value_name = "COLUMN=VALUE", requires = "table", conflicts_with_all = ["kind", "min_rows", "largest", "transaction"])]
+    pub key: Vec<String>,
+    /// The most transactions or versions to show
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub limit: u32,
+    /// With --key: a server that shows the values of rare types. A cluster asks the source
+    #[arg(long, value_name = "postgres://ROLE@HOST", requires = "key", help_heading = HERE)]
+    pub server: Option<RawAddress>,
+    /// Use the collection from this process, without a cluster
+    #[arg(long, help_heading = HERE)]
+    pub local: bool,
+    #[command(flatten, next_help_heading = None)]
+    pub scope: ScopeArgs,
+}
+
+/// Arguments of `undo`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("changes").args(["transaction", "since"]).required(true)))]
+#[command(mut_arg("since", |flag| flag.requires("until").requires("table")))]
+pub struct UndoArgs {
+    /// Write the rows, after showing the plan. Without this, a terminal is asked
+    #[arg(long)]
+    pub apply: bool,
+    /// Instead, write a script for review and for psql; - is standard output
+    #[arg(long, value_name = "FILE", conflicts_with = "apply", value_hint = ValueHint::FilePath)]
+    pub sql: Option<String>,
+    /// What to do if rows were changed again since: stop, skip or overwrite
+    #[arg(long, value_name = "WHAT", default_value = "stop")]
+    pub on_conflict: OnConflict,
+    /// Let triggers and rules act on the undo's own changes
+    #[arg(long)]
+    pub fire_triggers: bool,
+    /// Leave tables alone that match a pattern; may be repeated
+    #[arg(long, short_alias = 'T', value_name = "PATTERN")]
+    pub exclude_table: Vec<String>,
+    /// The live database, if it has another name than in the backup
+    #[arg(long, value_name = "NAME")]
+    pub into_db: Option<String>,
+    /// Write to this PostgreSQL server from this process, without a cluster
+    #[arg(long, value_name = "postgres://ROLE@HOST/DATABASE", conflicts_with_all = ["into_source", "request_key", "detach", "schedule_keys"], help_heading = HERE)]
+    pub to: Option<RawAddress>,
+    /// The registered source whose credentials write the rows. Default: the one that was backed up
+    #[arg(long, value_name = "SOURCE", help_heading = CLUSTER)]
+    pub into_source: Option<String>,
+    /// Repeating a request with the same key gives the same job
+    #[arg(long, value_name = "KEY", requires = "apply", help_heading = CLUSTER)]
+    pub request_key: Option<String>,
+    /// Return as soon as the job is accepted
+    #[arg(long, requires = "apply", help_heading = CLUSTER)]
+    pub detach: bool,
+    #[command(flatten, next_help_heading = None)]
+    pub scope: ScopeArgs,
+}

@@ -1,0 +1,96 @@
+//! `holdfast changes`.
+
+use holdfast_client::changes::{list_changes, show_row};
+use holdfast_client::{ControlApi, v1};
+use holdfast_types::Fault;
+
+use crate::args::ChangesArgs;
+use crate::collection_api::CollectionApi;
+use crate::context::{AccessMode, Context};
+use crate::exit::Exit;
+use crate::server_identity::LOCAL_SOURCE;
+use crate::views::{transactions_text, versions_text};
+
+pub(super) async fn run(context: &Context, arguments: ChangesArgs) -> Result<Exit, Fault> {
+    if let Some(server) = &arguments.server {
+        let (one_shot, stores, _) = arguments.scope.start_here(context, server).await?;
+        let shown = show(context, one_shot.cluster().api(), &arguments, stores).await;
+        one_shot.abandon(context).await;
+        return shown;
+    }
+    let mut collection = arguments.scope.collection(context);
+    if arguments.local && collection.is_empty() {
+        collection.extend(arguments.scope.what.clone().map(Into::into));
+    }
+    let access = if collection.is_empty() {
+        AccessMode::OfCluster
+    } else {
+        AccessMode::Read
+    };
+    let api = CollectionApi::choose(context, &collection, arguments.local, access).await?;
+    let shown = async {
+        show(
+            context,
+            api.api(),
+            &arguments,
+            api.uris(context, &collection)?,
+        )
+        .await
+    };
+    let shown = shown.await;
+    api.end(context).await;
+    shown
+}
+
+async fn show(
+    context: &Context,
+    api: &dyn ControlApi,
+    arguments: &ChangesArgs,
+    stores: Vec<String>,
+) -> Result<Exit, Fault> {
+    let (output, scope) = (
+        context.output,
+        Some(arguments.scope.wire(context, api, stores).await?),
+    );
+    if !arguments.key.is_empty() {
+        let source = if arguments.server.is_some() {
+            LOCAL_SOURCE
+        } else {
+            ""
+        };
+        let request = v1::ShowRowRequest {
+            scope,
+            key: arguments.key.clone(),
+            source: source.to_owned(),
+            limit: arguments.limit,
+        };
+        let row = show_row(api, request).await?;
+        output.result(&row, || versions_text(&row.versions));
+        row.notes
+            .iter()
+            .for_each(|note| output.note(format!("note: {note}")));
+        return Ok(Exit::Ok);
+    }
+    let request = v1::ListChangesRequest {
+        scope,
+        kinds: arguments
+            .kind
+            .iter()
+            .map(|kind| kind.as_str().to_owned())
+            .collect(),
+        min_rows: arguments.min_rows,
+        largest: arguments.largest,
+        limit: arguments.limit,
+        buckets: 0,
+    };
+    let list = list_changes(api, request).await?;
+    output.result(&list, || transactions_text(&list));
+    list.notes
+        .iter()
+        .for_each(|note| output.note(format!("note: {note}")));
+    if list.has_more {
+        output.note("there are more: raise --limit, or narrow the period, the tables or the kinds");
+    }
+    let is_missing = arguments.scope.transaction.is_some() && list.transactions.is_empty();
+    Ok(if is_missing { Exit::NotFound } else { Exit::Ok })
+}

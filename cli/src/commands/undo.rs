@@ -1,0 +1,140 @@
+//! `holdfast undo`.
+
+use holdfast_client::changes::{count_conflicts, count_rows, pin_to_plan, plan_undo};
+use holdfast_client::{ControlApi, v1};
+use holdfast_types::Fault;
+use holdfast_types::undo::OnConflict;
+use std::io::{BufRead, Write, stderr, stdin, stdout};
+
+use super::backup::announce;
+use crate::args::UndoArgs;
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::follow::follow_to_end;
+use crate::server_address::MAINTENANCE;
+use crate::server_identity::LOCAL_SOURCE;
+use crate::views::undo_plan_text;
+
+const NO_CLUSTER_HINT: &str = "to undo without a cluster, name the collection and the server: --to postgres://ROLE@HOST/DATABASE";
+
+/// How far the command has got.
+enum Progress {
+    Ended(Exit),
+    Submitted(u64),
+}
+
+pub(super) async fn run(context: &Context, mut arguments: UndoArgs) -> Result<Exit, Fault> {
+    let Some(server) = &arguments.to else {
+        let without_cluster = |fault| context.add_cluster_hint(fault, NO_CLUSTER_HINT);
+        let api = context.client().map_err(without_cluster)?;
+        let stores = context.cluster_uris(&arguments.scope.collection(context))?;
+        return match plan_and_submit(context, &api, &arguments, stores)
+            .await
+            .map_err(without_cluster)?
+        {
+            Progress::Ended(exit) => Ok(exit),
+            Progress::Submitted(_) if arguments.detach => Ok(Exit::Ok),
+            Progress::Submitted(job) => follow_to_end(context, &api, job).await,
+        };
+    };
+    // A killed undo leaves nothing to resume, so no state is kept.
+    let (mut one_shot, stores, database) = arguments.scope.start_here(context, server).await?;
+    arguments.into_source = Some(LOCAL_SOURCE.to_owned());
+    arguments.into_db = arguments
+        .into_db
+        .or(database.filter(|it| it != MAINTENANCE));
+    let ended = match plan_and_submit(context, one_shot.cluster().api(), &arguments, stores).await {
+        Ok(Progress::Submitted(job)) => one_shot.follow(context, job).await,
+        Ok(Progress::Ended(exit)) => Ok(exit),
+        Err(fault) => Err(fault),
+    };
+    one_shot.abandon(context).await;
+    ended
+}
+
+async fn plan_and_submit(
+    context: &Context,
+    api: &dyn ControlApi,
+    arguments: &UndoArgs,
+    stores: Vec<String>,
+) -> Result<Progress, Fault> {
+    let output = context.output;
+    let mut request = v1::UndoRequest {
+        request_key: arguments.request_key.clone().unwrap_or_default(),
+        scope: Some(arguments.scope.wire(context, api, stores).await?),
+        exclude_tables: arguments.exclude_table.clone(),
+        on_conflict: arguments.on_conflict.as_str().to_owned(),
+        fire_triggers: arguments.fire_triggers,
+        into_source: arguments.into_source.clone().unwrap_or_default(),
+        into_db: arguments.into_db.clone().unwrap_or_default(),
+        script: arguments.sql.is_some(),
+    };
+    let mut plan = plan_undo(api, request.clone()).await?;
+    let obstacle = find_obstacle(&plan, arguments.on_conflict);
+    let will_run = arguments.apply && obstacle.is_none() && !plan.tables.is_empty();
+    // Standard output has one document: the script, the job, or else the plan.
+    if arguments.sql.as_deref() == Some("-") || will_run && output.is_json() {
+        output.note(undo_plan_text(&plan));
+    } else {
+        output.result(&plan, || undo_plan_text(&plan));
+    }
+    if let Some(path) = &arguments.sql {
+        write_script(context, path, std::mem::take(&mut plan.script)).await?;
+        return Ok(Progress::Ended(Exit::Ok));
+    }
+    obstacle.map_or(Ok(()), Err)?;
+    if plan.tables.is_empty() {
+        return Ok(Progress::Ended(Exit::Ok));
+    }
+    if !will_run && !confirm(context, count_rows(&plan)).await {
+        output.note("nothing was changed: add --apply to undo this, or --sql FILE for a script");
+        return Ok(Progress::Ended(Exit::Ok));
+    }
+    pin_to_plan(&mut request, &plan);
+    let submitted = api.submit_undo(request).await?;
+    let job = submitted.job;
+    announce(context, submitted, arguments.detach);
+    Ok(Progress::Submitted(job))
+}
+
+fn find_obstacle(plan: &v1::UndoPlan, on_conflict: OnConflict) -> Option<Fault> {
+    if count_conflicts(plan) > 0 && on_conflict == OnConflict::Stop {
+        let hint = "leave those rows as they are with --on-conflict skip, or set them back with --on-conflict overwrite";
+        return Some(
+            Fault::precondition("conflicts stop the undo; nothing was changed").hint(hint),
+        );
+    }
+    let blocker = plan.blockers.first().filter(|_| !plan.tables.is_empty())?;
+    Some(Fault::precondition(format!(
+        "nothing was changed: {blocker}"
+    )))
+}
+
+async fn write_script(context: &Context, path: &str, script: String) -> Result<(), Fault> {
+    let (disk, file) = (context.env.disk.clone(), path.to_owned());
+    let writing = move || match file.as_str() {
+        "-" => stdout().lock().write_all(script.as_bytes()),
+        file => disk.write_atomically(file, script.as_bytes()),
+    };
+    let written = context.env.blocking(writing).await;
+    written.map_err(|error| {
+        Fault::precondition(format!("cannot write the script to {path}: {error}"))
+    })?;
+    context
+        .output
+        .note("nothing was changed: review the script, and run it with psql");
+    Ok(())
+}
+
+async fn confirm(context: &Context, rows: u64) -> bool {
+    let asking = move || {
+        let mut line = String::new();
+        let _ = write!(
+            stderr().lock(),
+            "Write these {rows} rows to the live database? [y/N] "
+        );
+        stdin().lock().read_line(&mut line).is_ok()
+            && ["y", "yes"].contains(&line.trim().to_lowercase().as_str())
+    };
+    context.output.can_ask() && context.env.blocking(asking).await
+}

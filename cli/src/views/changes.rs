@@ -1,0 +1,243 @@
+//! Transactions, the versions of a row, and the plan of an undo.
+
+use holdfast_client::changes::{count_conflicts, describe_action, describe_column};
+use holdfast_client::{Zone, v1};
+use holdfast_types::printable;
+
+use super::nonzero;
+use crate::output::Table;
+
+/// The lines that one of several transactions gets.
+const MAX_LINES: usize = 8;
+
+/// The columns of a sample that the text shows.
+const MAX_SAMPLE_COLUMNS: usize = 6;
+
+/// A cell that continues the one above.
+const SAME: &str = " ";
+
+/// Shows a time exactly, so that it can be typed again.
+fn show_time(time: &str) -> String {
+    time.parse()
+        .map(|time| Zone::of_machine().show(time))
+        .unwrap_or_default()
+}
+
+fn head_of(transaction: &v1::Transaction, has_members: bool) -> [String; 3] {
+    let member = if has_members {
+        format!("{}/", transaction.member)
+    } else {
+        String::new()
+    };
+    [
+        show_time(&transaction.time),
+        transaction.id.clone(),
+        member + &transaction.database,
+    ]
+}
+
+fn has_members<'a>(mut transactions: impl Iterator<Item = &'a v1::Transaction>) -> bool {
+    let first = transactions.next().map(|it| &it.member);
+    transactions.any(|it| Some(&it.member) != first)
+}
+
+pub(crate) fn transactions_text(list: &v1::ListChangesResponse) -> String {
+    if list.transactions.is_empty() {
+        return match list.kept_until.as_str() {
+            "" => "the collection has kept no changes of that time: they need a recovery point, or revision history".to_owned(),
+            until => format!("nothing matches; the collection has the changes until {}", show_time(until)),
+        };
+    }
+    let has_members = has_members(list.transactions.iter());
+    let mut table = Table::new(&[
+        "time",
+        "transaction",
+        "database",
+        "table",
+        "inserted",
+        "updated",
+        "deleted",
+        "other",
+    ]);
+    for transaction in &list.transactions {
+        let since = Some(&transaction.since)
+            .filter(|it| !it.is_empty())
+            .map(|it| format!("since {}", show_time(it)));
+        let other = |what: &str| {
+            [what, since.as_deref().unwrap_or_default()]
+                .join(" ")
+                .trim()
+                .to_owned()
+        };
+        let mut tables = Vec::from_iter(&transaction.tables);
+        tables.sort_by_key(|it| {
+            std::cmp::Reverse((it.truncated, it.inserted + it.updated + it.deleted))
+        });
+        let rows = tables.into_iter().map(|it| {
+            let what = match (it.truncated, transaction.id.is_empty()) {
+                (true, _) => "truncated",
+                (false, true) => "net change",
+                (false, false) => "",
+            };
+            [
+                it.table.clone(),
+                nonzero(it.inserted),
+                nonzero(it.updated),
+                nonzero(it.deleted),
+                other(what),
+            ]
+        });
+        let objects = transaction.schema_changes.iter().map(|it| {
+            [
+                it.object.clone(),
+                String::new(),
+                String::new(),
+                String::new(),
+                other(&it.change),
+            ]
+        });
+        let mut lines = Vec::from_iter(rows.chain(objects));
+        if list.transactions.len() > 1 && lines.len() > MAX_LINES {
+            let more = lines.split_off(MAX_LINES - 1).len();
+            lines.push([
+                format!("and {more} more"),
+                SAME.into(),
+                SAME.into(),
+                SAME.into(),
+                SAME.into(),
+            ]);
+        }
+        let mut head = head_of(transaction, has_members);
+        for line in lines {
+            table.cells(
+                std::mem::replace(&mut head, [SAME; 3].map(String::from))
+                    .into_iter()
+                    .chain(line),
+            );
+        }
+    }
+    table.to_string()
+}
+
+pub(crate) fn versions_text(versions: &[v1::RowVersion]) -> String {
+    if versions.is_empty() {
+        return "no transaction changed that row in the period; the default is the last day"
+            .to_owned();
+    }
+    let has_members = has_members(versions.iter().flat_map(|it| &it.transaction));
+    let mut table = Table::new(&["time", "transaction", "database", "change", "column"]);
+    for (transaction, change) in versions
+        .iter()
+        .filter_map(|it| it.transaction.as_ref().zip(it.change.as_ref()))
+    {
+        let mut head = Vec::from_iter(
+            head_of(transaction, has_members)
+                .into_iter()
+                .chain([change.kind.clone()]),
+        );
+        let columns = change
+            .columns
+            .iter()
+            .map(|column| describe_column(&change.kind, column));
+        for column in columns.chain(change.columns.is_empty().then(String::new)) {
+            table.cells(
+                std::mem::replace(&mut head, vec![SAME.to_owned(); 4])
+                    .into_iter()
+                    .chain([column]),
+            );
+        }
+    }
+    table.to_string()
+}
+
+fn describe_sample(sample: &v1::RowChange) -> String {
+    let cut = |text: String| match text.char_indices().nth(80) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    };
+    let mut columns = Vec::from_iter(
+        sample
+            .columns
+            .iter()
+            .take(MAX_SAMPLE_COLUMNS)
+            .map(|it| cut(describe_column(&sample.kind, it))),
+    );
+    if sample.columns.len() > MAX_SAMPLE_COLUMNS {
+        columns.push("…".to_owned());
+    }
+    columns.join(", ")
+}
+
+pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
+    let database = printable(&plan.database);
+    let mut parts = vec![match &plan.transaction {
+        Some(it) => format!(
+            "undo of transaction {} of {}, in database {database}",
+            it.id,
+            show_time(&it.time)
+        ),
+        None => format!("undo of a period, in database {database}"),
+    }];
+    let mut counts = Table::new(&["table", "put back", "set back", "remove", "conflicts"]);
+    let mut samples = Table::new(&["sample", "table", "row", "values"]);
+    for table in &plan.tables {
+        counts.row([
+            table.table.clone(),
+            nonzero(table.put_back),
+            nonzero(table.set_back),
+            nonzero(table.removed),
+            nonzero(table.conflicts),
+        ]);
+        for sample in &table.samples {
+            samples.row([
+                describe_action(&sample.kind).to_owned(),
+                table.table.clone(),
+                sample.key.chars().take(40).collect(),
+                describe_sample(sample),
+            ]);
+        }
+    }
+    let mut conflicts = Table::new(&["conflict in", "row", "reason", "then"]);
+    for conflict in &plan.conflicts {
+        let then = if conflict.overwritten {
+            "overwritten"
+        } else {
+            "left as it is"
+        };
+        conflicts.row([
+            conflict.table.clone(),
+            conflict.key.clone(),
+            conflict.reason.clone(),
+            then.to_owned(),
+        ]);
+    }
+    parts.extend(
+        [counts, samples, conflicts]
+            .into_iter()
+            .filter(|it| !it.is_empty())
+            .map(|it| it.to_string()),
+    );
+    let unlisted = count_conflicts(plan).saturating_sub(plan.conflicts.len() as u64);
+    let lines = (unlisted > 0)
+        .then(|| format!("{unlisted} more conflicts are not listed: a script lists all"))
+        .into_iter();
+    let lines = lines.chain(
+        plan.tables
+            .is_empty()
+            .then(|| "nothing to undo: every row is as it was before".to_owned()),
+    );
+    let lines = lines.chain(
+        plan.notes
+            .iter()
+            .map(|it| format!("note: {}", printable(it))),
+    );
+    let lines = Vec::from_iter(
+        lines.chain(
+            plan.blockers
+                .iter()
+                .map(|it| format!("BLOCKS: {}", printable(it))),
+        ),
+    );
+    parts.extend((!lines.is_empty()).then(|| lines.join("\n")));
+    parts.join("\n\n")
+}

@@ -1,0 +1,99 @@
+//! Calls about the changes in a collection. They go through the leader, because only it has the
+//! workers' streams.
+
+use holdfast_proto::v1;
+use holdfast_types::Fault;
+
+use super::coordinator::Coordinator;
+use super::forwarding::CHECK_TIMEOUT;
+use crate::access::call;
+use crate::changes::{self, Continuation};
+
+impl Coordinator {
+    pub(super) async fn answer_changes(
+        &self,
+        request: v1::ListChangesRequest,
+    ) -> Result<v1::ListChangesResponse, Fault> {
+        let forwarding = self.forward_to_leader(
+            CHECK_TIMEOUT,
+            request.clone(),
+            |mut client, it| async move { client.list_changes(it).await },
+        );
+        if let Some(answer) = forwarding.await {
+            return answer;
+        }
+        let own = Continuation::of(self.core(), request.scope.as_ref())?;
+        let pending = |continuation| {
+            Ok(v1::ListChangesResponse {
+                continuation,
+                ..Default::default()
+            })
+        };
+        own.limit(changes::list_changes(self.core(), request, own), pending)
+            .await
+    }
+
+    pub(super) async fn answer_row(
+        &self,
+        request: v1::ShowRowRequest,
+    ) -> Result<v1::ShowRowResponse, Fault> {
+        let forwarding = self.forward_to_leader(
+            CHECK_TIMEOUT,
+            request.clone(),
+            |mut client, it| async move { client.show_row(it).await },
+        );
+        if let Some(answer) = forwarding.await {
+            return answer;
+        }
+        let own = Continuation::of(self.core(), request.scope.as_ref())?;
+        let pending = |continuation| {
+            Ok(v1::ShowRowResponse {
+                continuation,
+                ..Default::default()
+            })
+        };
+        own.limit(changes::show_row(self.core(), request, own), pending)
+            .await
+    }
+
+    pub(super) async fn answer_plan(
+        &self,
+        request: v1::UndoRequest,
+    ) -> Result<v1::UndoPlan, Fault> {
+        let forwarding = self.forward_to_leader(
+            CHECK_TIMEOUT,
+            request.clone(),
+            |mut client, it| async move { client.plan_undo(it).await },
+        );
+        if let Some(answer) = forwarding.await {
+            return answer;
+        }
+        let own = Continuation::of(self.core(), request.scope.as_ref())?;
+        let pending = |continuation| {
+            Ok(v1::UndoPlan {
+                continuation,
+                ..Default::default()
+            })
+        };
+        own.limit(changes::plan_undo(self.core(), request, own), pending)
+            .await
+    }
+
+    pub(super) async fn accept_undo(
+        &self,
+        mut request: v1::UndoRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        self.ensure_key(&mut request.request_key);
+        let forwarding = self.forward_to_leader(
+            CHECK_TIMEOUT,
+            request.clone(),
+            |mut client, it| async move { client.submit_undo(it).await },
+        );
+        if let Some(answer) = forwarding.await {
+            // The leader's command carries the audit entry.
+            return answer.inspect(|_| call::note_recorded());
+        }
+        let own = Continuation::of(self.core(), request.scope.as_ref())?;
+        Box::pin(changes::submit_undo(self.core(), request, own)).await
+    }
+}

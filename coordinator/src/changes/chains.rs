@@ -1,0 +1,326 @@
+//! Opens the chains that may have the changes of a period, and asks workers about them.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
+use holdfast_format::ManifestMember;
+use holdfast_proto::{ChangeOrder, ChangeQuery, CheckWhat, from_json, to_json};
+use holdfast_types::{
+    Digest, Fault, JobOptions, JobSpec, Locality, MemberLimits, MemberName, MemberRecord,
+    RestoreMember, RestoreOptions, RestoreSpec, SourceName, Target, Timestamp,
+};
+use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::request::ChangeRequest;
+use crate::core::Core;
+use crate::location::for_worker;
+use crate::submit::{catch_up, identify};
+use crate::worker_requests::ask_member;
+use crate::worker_requests::member_checks::no_leader;
+
+/// The number of the newest chains that are searched.
+const MAX_CHAINS: usize = 32;
+
+/// The number of members that are asked at once.
+const AT_ONCE: usize = 8;
+
+/// One member of one chain.
+#[derive(Debug, Clone)]
+pub(super) struct ChainMember {
+    /// It names all the chain's own layers, and this member. That has no address at first.
+    pub(super) spec: RestoreSpec,
+    /// The end of the chain's full.
+    pub(super) start: Timestamp,
+    is_only_member: bool,
+}
+
+impl ChainMember {
+    pub(super) fn name(&self) -> &MemberName {
+        &self.spec.members[0].from
+    }
+
+    /// Gives the member the address of its counterpart in a source, or in the one that was backed up.
+    pub(super) fn connect_to(
+        &mut self,
+        core: &Core,
+        source: &str,
+        check_right: fn(&SourceName) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let name = if source.is_empty() {
+            self.spec.source.clone()
+        } else {
+            source.parse()?
+        };
+        check_right(&name)?;
+        let (_, source) = core.replica.read(|ledger| identify(ledger, &name))?;
+        let is_only = self.is_only_member && source.members.len() == 1;
+        let mut members = source
+            .members
+            .into_iter()
+            .filter(|_| source.kind == self.spec.kind);
+        let Some(member) = members.find(|it| is_only || it.name == *self.name()) else {
+            let message = format!(
+                "source {name} has no {} member named {}",
+                self.spec.kind,
+                self.name()
+            );
+            return Err(Fault::precondition(message)
+                .hint("register the server under the name that it has in the backup"));
+        };
+        (self.spec.source, self.spec.members[0].member) = (name, member);
+        Ok(())
+    }
+}
+
+/// Goes through the chains of a request, from the newest backwards.
+pub(super) struct ChainSearch<'a> {
+    core: &'a Core,
+    pub(super) request: &'a ChangeRequest,
+    store: CollectionStore,
+    /// Oldest first.
+    remaining: Vec<ChainSummary>,
+    /// Why chains could not be read.
+    failures: Vec<Fault>,
+    has_opened: bool,
+    /// The names of the members and databases in the opened chains.
+    members: BTreeSet<MemberName>,
+    databases: BTreeSet<String>,
+}
+
+impl<'a> ChainSearch<'a> {
+    pub(super) async fn begin(core: &'a Core, request: &'a ChangeRequest) -> Result<Self, Fault> {
+        catch_up(core).await?;
+        let store = core.open_existing(&request.collection).await?;
+        let what = format!("reading the chains in {}", request.collection);
+        let mut remaining = core.bounded(what, store.summaries()).await?;
+        if remaining.is_empty() {
+            return Err(Fault::not_found(format!(
+                "{} has no backup",
+                request.collection
+            )));
+        }
+        remaining.retain(|chain| chain.start.wall <= request.scope.until);
+        remaining.drain(..remaining.len().saturating_sub(MAX_CHAINS));
+        Ok(Self {
+            core,
+            request,
+            store,
+            remaining,
+            failures: Vec::new(),
+            has_opened: false,
+            members: BTreeSet::new(),
+            databases: BTreeSet::new(),
+        })
+    }
+
+    /// Returns the requested members of the next chain.
+    pub(super) async fn next_chain(&mut self) -> Result<Option<Vec<ChainMember>>, Fault> {
+        while let Some(chain) = self.remaining.pop() {
+            let what = format!("listing the collected log in {}", self.request.collection);
+            let since = self.request.scope.since;
+            if self.has_opened
+                && chain.end.wall < since
+                && self
+                    .core
+                    .bounded(what, self.store.log_until(&chain.full))
+                    .await?
+                    < Some(since)
+            {
+                continue;
+            }
+            match Box::pin(self.open(&chain)).await {
+                Ok(members) => return Ok(Some(members)),
+                Err(fault) if fault.is_retryable() => return Err(fault),
+                Err(fault) => self
+                    .failures
+                    .push(fault.context(format_args!("chain {}", chain.full))),
+            }
+        }
+        Ok(None)
+    }
+
+    async fn open(&mut self, summary: &ChainSummary) -> Result<Vec<ChainMember>, Fault> {
+        let (core, request) = (self.core, self.request);
+        let open = request
+            .keys
+            .open(core, &request.collection, &self.store, &summary.full)
+            .await?;
+        let chosen = ChainSelection {
+            full: summary.full.clone(),
+            last: None,
+        };
+        let chain = core
+            .bounded("reading the manifests", open.store.load_chosen(&chosen))
+            .await?;
+        let newest = &chain
+            .last()
+            .ok_or_else(|| Fault::not_found("it has no layer"))?
+            .manifest;
+        if !newest.kind.is_logged() {
+            let message = format!(
+                "a source of kind {} has no transactions to list or undo",
+                newest.kind
+            );
+            return Err(Fault::unsupported(message).hint("restore it as of a time instead"));
+        }
+        self.has_opened = true;
+        let mut members = Vec::new();
+        for ManifestMember { name, locality, .. } in newest
+            .members
+            .iter()
+            .filter(|member| self.note_member(member))
+        {
+            let member = MemberRecord {
+                name: name.clone(),
+                locality: locality.clone(),
+                address: String::new(),
+                secret: None,
+                limits: MemberLimits::default(),
+            };
+            let spec = RestoreSpec {
+                source: newest.source.clone(),
+                kind: newest.kind,
+                members: vec![RestoreMember {
+                    member,
+                    from: name.clone(),
+                }],
+                target: Target::Source,
+                collection: request.collection.to_string(),
+                access: request.collection.access(&core.config.cluster_key),
+                layers: chain
+                    .layers()
+                    .map(|layer| (layer.manifest.path.clone(), layer.digest))
+                    .collect(),
+                as_of: newest.end.into(),
+                renamed: BTreeMap::new(),
+                tables: BTreeMap::new(),
+                options: RestoreOptions::default(),
+                into_existing: true,
+                execution_locality: Locality::default(),
+                part_size: 1,
+                encryption: open.key.clone(),
+                job_options: JobOptions::default(),
+            };
+            members.push(ChainMember {
+                spec,
+                start: summary.start.wall,
+                is_only_member: newest.members.len() == 1,
+            });
+        }
+        Ok(members)
+    }
+
+    /// Remembers a member's names, and returns whether the request is about it.
+    fn note_member(&mut self, member: &ManifestMember) -> bool {
+        let databases = BTreeSet::from_iter(member.databases().map(|it| it.name.database.clone()));
+        let has_database = self
+            .request
+            .scope
+            .database
+            .as_ref()
+            .map_or(!databases.is_empty(), |it| databases.contains(it));
+        self.members.insert(member.name.clone());
+        self.databases.extend(databases);
+        has_database
+            && self
+                .request
+                .member
+                .as_ref()
+                .is_none_or(|it| *it == member.name)
+    }
+
+    /// Returns notes on the chains that could not be read.
+    ///
+    /// # Errors
+    /// If that is all of them, or if none has the requested member or database.
+    pub(super) fn finish(&mut self) -> Result<Vec<String>, Fault> {
+        if !self.has_opened {
+            return self.failures.drain(..).next().map_or(Ok(Vec::new()), Err);
+        }
+        let lacks = |what: &str, name: String, names: Vec<&str>| {
+            Err(Fault::not_found(format!("the backup has no {what} {name}"))
+                .hint(format!("it has {}", names.join(", "))))
+        };
+        match (&self.request.member, &self.request.scope.database) {
+            (Some(name), _) if !self.members.contains(name) => lacks(
+                "member",
+                name.to_string(),
+                self.members.iter().map(MemberName::as_str).collect(),
+            ),
+            (_, Some(name)) if !self.databases.contains(name) => lacks(
+                "database",
+                name.clone(),
+                self.databases.iter().map(String::as_str).collect(),
+            ),
+            _ => Ok(self
+                .failures
+                .iter()
+                .map(|fault| format!("not read: {}", fault.message))
+                .collect()),
+        }
+    }
+
+    /// Has a worker near a member answer a question, however long that takes.
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        member: &ChainMember,
+        query: &ChangeQuery,
+    ) -> Result<T, Fault> {
+        let core = self.core;
+        let present = core.current_term.handle().ok_or_else(no_leader)?;
+        let spec = JobSpec::Restore(member.spec.clone());
+        // Resolve external connections, because workers do not know them.
+        let JobSpec::Restore(spec) = core
+            .replica
+            .read(|ledger| for_worker(ledger, &core.config.cluster_key, &spec))?
+        else {
+            return Err(Fault::internal("expected the specification of a restore"));
+        };
+        // A layer that is added meanwhile must not start the work again.
+        let question = (
+            self.request.continuation.to_string(),
+            &spec.collection,
+            spec.layers.first(),
+            &spec.source,
+            member.name(),
+            query,
+        );
+        let (id, kind, record) = (
+            Digest::of(&to_json(&question)),
+            spec.kind,
+            spec.members[0].member.clone(),
+        );
+        let what = CheckWhat::Changes(Box::new(ChangeOrder {
+            id,
+            spec,
+            query: query.clone(),
+        }));
+        loop {
+            let (worker, outcome) =
+                ask_member(core, &present.term, kind, &record, what.clone()).await;
+            let report = outcome?.report;
+            if report.is_empty() {
+                return Err(Fault::unsupported(format!(
+                    "worker {worker} is of a release that cannot read changes"
+                ))
+                .hint("upgrade it"));
+            }
+            if let Some(answer) = from_json(&report, "check_done.report")? {
+                return Ok(answer);
+            }
+        }
+    }
+
+    pub(super) async fn ask_all<T: DeserializeOwned>(
+        &self,
+        members: Vec<ChainMember>,
+        query: &ChangeQuery,
+    ) -> Result<Vec<(ChainMember, T)>, Fault> {
+        let asking = stream::iter(members).map(|member| async move {
+            self.ask(&member, query)
+                .await
+                .map(|answer| (member, answer))
+        });
+        asking.buffered(AT_ONCE).try_collect().await
+    }
+}

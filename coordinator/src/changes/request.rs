@@ -1,0 +1,137 @@
+//! Reads the scope of a question about changes, and lets it outlast one call.
+
+use holdfast_proto::v1;
+use holdfast_types::changes::{ChangeScope, TransactionId};
+use holdfast_types::{AsOf, Exclusions, Fault, MemberName, Millis, Timestamp};
+use std::fmt;
+use std::time::Duration;
+
+use crate::core::Core;
+use crate::location::Collection;
+use crate::read_keys::ReadKeys;
+
+/// The length of a period without a start.
+const DEFAULT_PERIOD: Millis = Millis(24 * 3_600_000);
+
+/// How far ahead of this coordinator's clock a member's may be, so that a period until now has its
+/// newest commits.
+const CLOCK_LEAD: Millis = Millis(5 * 60_000);
+
+/// How long one call works before it returns a continuation. The timeouts of clients are longer.
+const CALL_TIME: Duration = Duration::from_secs(35);
+
+/// Makes the calls of one request ask the workers the same.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Continuation {
+    /// The time of the first call.
+    now: Timestamp,
+    /// Nobody else can guess it, and fetch the answers.
+    secret: u64,
+}
+
+impl Continuation {
+    /// Reads the continuation of a scope, or begins one.
+    pub(crate) fn of(core: &Core, scope: Option<&v1::ChangeScope>) -> Result<Self, Fault> {
+        let Some(text) = scope
+            .map(|it| it.continuation.as_str())
+            .filter(|it| !it.is_empty())
+        else {
+            return Ok(Self {
+                now: core.env.clock.now(),
+                secret: core.env.entropy.next_u64(),
+            });
+        };
+        let read = |(now, secret): (&str, &str)| {
+            Some(Self {
+                now: Timestamp::from_micros(now.parse().ok()?),
+                secret: secret.parse().ok()?,
+            })
+        };
+        text.split_once('-')
+            .and_then(read)
+            .ok_or_else(|| Fault::invalid("the continuation is none that a response had"))
+    }
+
+    /// Runs the work of one call. If it takes too long, `pending` builds the response.
+    pub(crate) async fn limit<T>(
+        self,
+        work: impl Future<Output = Result<T, Fault>>,
+        pending: impl FnOnce(String) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        tokio::time::timeout(CALL_TIME, Box::pin(work))
+            .await
+            .unwrap_or_else(|_| pending(self.to_string()))
+    }
+}
+
+impl fmt::Display for Continuation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.now.as_micros(), self.secret)
+    }
+}
+
+/// A parsed [`v1::ChangeScope`].
+pub(super) struct ChangeRequest {
+    pub(super) collection: Collection,
+    pub(super) keys: ReadKeys,
+    pub(super) member: Option<MemberName>,
+    pub(super) scope: ChangeScope,
+    /// Whether the caller has given both ends of the period.
+    pub(super) has_period: bool,
+    pub(super) transaction: Option<TransactionId>,
+    pub(super) continuation: Continuation,
+}
+
+/// Checks patterns of tables.
+pub(super) fn check_patterns(tables: &[String]) -> Result<(), Fault> {
+    Exclusions {
+        tables: tables.to_vec(),
+        ..Exclusions::default()
+    }
+    .read()
+    .map(drop)
+}
+
+impl ChangeRequest {
+    pub(super) fn read(
+        core: &Core,
+        wire: Option<v1::ChangeScope>,
+        continuation: Continuation,
+    ) -> Result<Self, Fault> {
+        let wire = wire.unwrap_or_default();
+        let given = |text: &'_ str| Some(text.to_owned()).filter(|it| !it.is_empty());
+        let time = |text: &str| {
+            given(text)
+                .map(|it| Ok::<_, Fault>(it.parse::<AsOf>()?.instant(continuation.now)?.wall))
+                .transpose()
+        };
+        let (since, until) = (time(&wire.since)?, time(&wire.until)?);
+        let transaction = given(&wire.transaction).map(|it| it.parse()).transpose()?;
+        let default_since = match transaction {
+            Some(_) => Timestamp::default(),
+            None => until.unwrap_or(continuation.now).minus(DEFAULT_PERIOD),
+        };
+        check_patterns(&wire.tables)?;
+        let scope = ChangeScope {
+            database: given(&wire.database),
+            tables: wire.tables,
+            since: since.unwrap_or(default_since),
+            until: until.unwrap_or(continuation.now.plus(CLOCK_LEAD)),
+        };
+        if scope.until <= scope.since {
+            return Err(Fault::invalid(format!(
+                "the period starts at {}, which is not before its end",
+                scope.since
+            )));
+        }
+        Ok(Self {
+            collection: Collection::to_restore(core, &wire.collection, &wire.more_collections)?,
+            keys: ReadKeys::parse(wire.encryption)?,
+            member: given(&wire.member).map(|it| it.parse()).transpose()?,
+            scope,
+            has_period: since.and(until).is_some(),
+            transaction,
+            continuation,
+        })
+    }
+}

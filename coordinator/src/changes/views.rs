@@ -1,0 +1,101 @@
+//! Converts the answers of workers to those of the control API.
+
+use holdfast_proto::v1;
+use holdfast_types::changes::{
+    ChangeBucket, ChangeScope, ListedTransaction, RowDifference, TransactionId,
+};
+use holdfast_types::undo::UndoPlan;
+use holdfast_types::{MemberName, Timestamp};
+
+fn text(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+pub(super) fn transaction(member: &MemberName, listed: &ListedTransaction) -> v1::Transaction {
+    let summary = &listed.summary;
+    let tables = summary
+        .tables
+        .iter()
+        .map(|(table, counts)| v1::TableChanges {
+            table: table.clone(),
+            inserted: counts.inserted,
+            updated: counts.updated,
+            deleted: counts.deleted,
+            truncated: counts.truncations > 0,
+        });
+    let objects = summary
+        .schema
+        .iter()
+        .map(|(object, change)| v1::ObjectChange {
+            object: object.clone(),
+            change: change.as_str().to_owned(),
+        });
+    v1::Transaction {
+        id: text(summary.id()),
+        commit: text(summary.commit.map(TransactionId::Commit)),
+        time: summary.time.to_string(),
+        since: text(summary.since),
+        member: member.to_string(),
+        database: listed.database.clone(),
+        tables: tables.collect(),
+        schema_changes: objects.collect(),
+    }
+}
+
+pub(super) fn buckets(scope: &ChangeScope, buckets: &[ChangeBucket]) -> Vec<v1::ChangeBucket> {
+    let (since, count) = (scope.since.as_micros(), buckets.len() as u128);
+    let bound = |number: u128| {
+        let offset = u128::from(scope.until.as_micros() - since) * number / count;
+        Timestamp::from_micros(since + u64::try_from(offset).unwrap_or_default()).to_string()
+    };
+    let view = |(bucket, number): (&ChangeBucket, u128)| v1::ChangeBucket {
+        since: bound(number),
+        until: bound(number + 1),
+        inserted: bucket.rows.inserted,
+        updated: bucket.rows.updated,
+        deleted: bucket.rows.deleted,
+        truncations: bucket.rows.truncations,
+        schema_changes: bucket.schema_changes,
+    };
+    buckets.iter().zip(0..).map(view).collect()
+}
+
+pub(super) fn row_change(row: RowDifference) -> v1::RowChange {
+    let columns = row.columns.into_iter().map(|it| v1::ColumnChange {
+        name: it.name,
+        before: it.before,
+        after: it.after,
+    });
+    v1::RowChange {
+        kind: row.kind.as_str().to_owned(),
+        key: row.key,
+        columns: columns.collect(),
+    }
+}
+
+/// Converts the part of a plan that the worker knows.
+pub(super) fn plan(plan: UndoPlan) -> v1::UndoPlan {
+    let tables = plan.tables.into_iter().map(|it| v1::TableUndo {
+        table: it.table,
+        put_back: it.rows.inserted,
+        set_back: it.rows.updated,
+        removed: it.rows.deleted,
+        conflicts: it.conflicts,
+        samples: it.samples.into_iter().map(row_change).collect(),
+    });
+    let conflicts = plan.conflicts.into_iter().map(|it| v1::UndoConflict {
+        table: it.table,
+        key: it.key,
+        reason: it.reason,
+        overwritten: it.is_overwritten,
+    });
+    v1::UndoPlan {
+        database: plan.database,
+        tables: tables.collect(),
+        conflicts: conflicts.collect(),
+        blockers: plan.blockers,
+        notes: plan.notes,
+        script: plan.script,
+        ..v1::UndoPlan::default()
+    }
+}

@@ -1,0 +1,105 @@
+//! Finding an accident, and undoing it: a chart leads to transactions, and one of them to its plan.
+//!
+//! The state of these pages is their address, so they work without the script. Only a typed key needs
+//! it: the script then posts that key with each step, and it never appears in an address or a page.
+
+mod chart;
+mod list;
+mod plan;
+mod scope;
+
+use axum::Router;
+use axum::extract::Path;
+use axum::response::Response;
+use axum::routing::{get, post};
+use holdfast_types::Fault;
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::layout::Section;
+use crate::reply::{self, Reply};
+use crate::ui::{self, Tone};
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/sources/{name}/changes", get(show_list).post(show_list))
+        .route("/sources/{name}/activity", get(show_activity))
+        .route("/sources/{name}/undo", get(show_plan).post(show_plan))
+        .route("/sources/{name}/undo/apply", post(plan::apply))
+}
+
+fn path_of(source: &str, page: &str) -> String {
+    format!("/sources/{}/{page}", ui::segment(source))
+}
+
+/// The card on a source's page. The script fills it, because a worker must read the changes first.
+pub(crate) fn render_activity(source: &str) -> Markup {
+    html! {
+        section.card {
+            div.step-title {
+                h2 { "Changes in the last day" }
+                a.button href=(path_of(source, "changes")) { "Find an accident" }
+            }
+            div.needs-script id="activity" data-load=(path_of(source, "activity")) { p.pad.muted { "Reading the changes…" } }
+        }
+    }
+}
+
+async fn show_activity(cx: Context, Path(name): Path<String>) -> Reply {
+    let chart = list::render_chart(&cx, &name).await;
+    let chart =
+        chart.unwrap_or_else(|fault| html! { p.pad.muted { (ui::sentence(&fault.message)) } });
+    Ok(reply::html(html! { div id="activity" { (chart) } }))
+}
+
+async fn show_list(cx: Context, Path(name): Path<String>) -> Reply {
+    let content = list::render(&cx, &name).await;
+    Ok(frame(&cx, &name, content))
+}
+
+async fn show_plan(cx: Context, Path(name): Path<String>) -> Reply {
+    let content = plan::render(&cx, &name).await;
+    Ok(frame(&cx, &name, content))
+}
+
+/// Puts a step above the fields for keys, which may be what an error asks for.
+fn frame(cx: &Context, source: &str, content: Result<Markup, Fault>) -> Response {
+    let status = content.as_ref().err().map(reply::status_of);
+    let subtitle =
+        html! { "What happened in " (ui::source_link(source)) ", from its backups alone" };
+    let page = html! {
+        (ui::heading("Changes", subtitle, html! {}))
+        div.stack id="changes" { (content.unwrap_or_else(|fault| ui::fault(&fault))) }
+        form.card id="change-keys" method="post" action=(cx.browser.return_path()) autocomplete="off" {
+            (cx.csrf())
+            details.more open[status.is_some()] {
+                summary { "Keys" }
+                div.stack.pad {
+                    div.fields {
+                        (ui::field("Passphrase", "", html! { input type="password" name="passphrase" autocomplete="off"; }))
+                        (ui::field("Or the URI of a KMS key", "", html! { input type="password" name="kms" autocomplete="off"; }))
+                    }
+                    div { button.button { "Read the changes" } }
+                }
+            }
+        }
+    };
+    let mut response = cx.page(Section::Restore, &format!("Changes of {source}"), page);
+    if let Some(status) = status {
+        *response.status_mut() = status;
+    }
+    response
+}
+
+/// Takes the place of an answer that a worker is still working on.
+fn render_waiting(href: &str) -> Markup {
+    ui::callout(
+        Tone::Busy,
+        "A worker is still reading",
+        html! { a href=(href) data-step data-follow { "Keep waiting" } },
+    )
+}
+
+fn render_notes(notes: &[String]) -> Markup {
+    html! { @if !notes.is_empty() { (ui::card("Notes", html! { ul.lines { @for note in notes { li { (ui::sentence(note)) } } } })) } }
+}

@@ -1,0 +1,213 @@
+//! The chart of a period, and its transactions.
+
+use holdfast_client::v1;
+use holdfast_types::changes::ChangeKind;
+use holdfast_types::{Fault, Millis, Role, Timestamp};
+use maud::{Markup, html};
+
+use super::scope::SourceChanges;
+use super::{chart, path_of, render_notes, render_waiting};
+use crate::context::Context;
+use crate::restore::without_secrets;
+use crate::ui::{self, Tone};
+
+const BUCKETS: u32 = 60;
+const TRANSACTIONS: u32 = 20;
+
+/// The tables that a line of the list names.
+const MAX_TABLES: usize = 6;
+
+/// The periods that take one click, in hours.
+const RANGES: [(u64, &str); 4] = [(1, "Last hour"), (6, "6 hours"), (24, "Day"), (168, "Week")];
+
+/// The fields that narrow the list.
+const FILTERS: [&str; 4] = ["from", "table", "kind", "order"];
+
+/// A period, and what a worker has answered about it.
+struct Listing {
+    changes: SourceChanges,
+    period: [String; 2],
+    answer: v1::ListChangesResponse,
+}
+
+impl Listing {
+    async fn ask(cx: &Context, source: &str, limit: u32) -> Result<Self, Fault> {
+        let changes = SourceChanges::find(cx, source).await?;
+        let time = |name| cx.param(name).parse::<Timestamp>().ok();
+        let hours = cx.param("hours").parse().unwrap_or(24_u64);
+        let until = time("until").unwrap_or(cx.now);
+        let since = time("since").unwrap_or(until.minus(Millis(hours.saturating_mul(3_600_000))));
+        let given = |name| Vec::from_iter(cx.flag(name).then(|| cx.param(name).to_owned()));
+        let period = [since, until].map(|it| it.to_string());
+        let request = v1::ListChangesRequest {
+            scope: Some(v1::ChangeScope {
+                tables: given("table"),
+                since: period[0].clone(),
+                until: period[1].clone(),
+                ..changes.scope.clone()
+            }),
+            kinds: given("kind"),
+            min_rows: 0,
+            largest: !cx.flag("order"),
+            limit,
+            buckets: BUCKETS,
+        };
+        Ok(Self {
+            changes,
+            period,
+            answer: cx.api.list_changes(request).await?,
+        })
+    }
+
+    fn render_chart(&self, cx: &Context, source: &str) -> Markup {
+        if self.answer.kept_until.is_empty() {
+            return ui::empty(
+                "No changes of this time were kept",
+                html! { "They need a recovery point, or backups with revision history." },
+            );
+        }
+        chart::render(cx, &self.answer.buckets, |it| {
+            link(cx, source, &[("since", &it.since), ("until", &it.until)])
+        })
+    }
+}
+
+/// Returns the address of the list, with the present filters.
+fn link(cx: &Context, source: &str, fields: &[(&str, &str)]) -> String {
+    ui::href(
+        &path_of(source, "changes"),
+        &[&FILTERS.map(|name| (name, cx.param(name))), fields].concat(),
+    )
+}
+
+pub(super) async fn render_chart(cx: &Context, source: &str) -> Result<Markup, Fault> {
+    let listing = Listing::ask(cx, source, 1).await?;
+    if !listing.answer.continuation.is_empty() {
+        return Err(Fault::unavailable("reading the changes takes long"));
+    }
+    Ok(listing.render_chart(cx, source))
+}
+
+pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> {
+    let listing = Listing::ask(cx, source, TRANSACTIONS).await?;
+    let ([since, until], answer) = (&listing.period, &listing.answer);
+    if !answer.continuation.is_empty() {
+        return Ok(render_waiting(&link(
+            cx,
+            source,
+            &[
+                ("since", since),
+                ("until", until),
+                ("continuation", &answer.continuation),
+            ],
+        )));
+    }
+    let current = if cx.flag("since") {
+        0
+    } else {
+        cx.param("hours").parse().unwrap_or(24)
+    };
+    let kinds = ChangeKind::ALL.map(|kind| (kind.as_str(), kind.as_str()));
+    let rows = html! { @for transaction in &answer.transactions { (render_row(cx, source, transaction)) } };
+    Ok(html! {
+        nav.tabs aria-label="Period" {
+            @for (hours, label) in RANGES {
+                a href=(link(cx, source, &[("hours", &hours.to_string())])) data-step aria-current=[(hours == current).then_some("page")] { (label) }
+            }
+        }
+        (ui::card("Click a bar to look closer", listing.render_chart(cx, source)))
+        form.filters method="get" action=(path_of(source, "changes")) data-step {
+            @for name in ["since", "until", "hours"].into_iter().filter(|it| cx.flag(it)) { input type="hidden" name=(name) value=(cx.param(name)); }
+            input type="search" name="table" value=(cx.param("table")) placeholder="Table, such as orders" aria-label="Table";
+            label { span.visually-hidden { "Kind" } (ui::select("kind", cx.param("kind"), [("", "Any kind")].into_iter().chain(kinds))) }
+            label { span.visually-hidden { "Order" } (ui::select("order", cx.param("order"), [("", "Largest first"), ("newest", "Newest first")])) }
+            @if listing.changes.collections.len() > 1 {
+                @let chosen = without_secrets(&listing.changes.scope.collection);
+                label { span.visually-hidden { "Collection" } (ui::select("from", chosen, listing.changes.collections.iter().map(|it| (it.as_str(), it.as_str())))) }
+            }
+            button.button { "Filter" }
+        }
+        div.card { (ui::list("Transactions", &["Time", "Transaction", "Changes", "Actions|unseen"], rows)) }
+        (render_notes(&answer.notes))
+    })
+}
+
+/// Lists what a transaction has changed, the most first.
+pub(super) fn render_changes(transaction: &v1::Transaction) -> Markup {
+    let mut tables = Vec::from_iter(&transaction.tables);
+    tables
+        .sort_by_key(|it| std::cmp::Reverse((it.truncated, it.inserted + it.updated + it.deleted)));
+    let more = tables.len().saturating_sub(MAX_TABLES)
+        + transaction.schema_changes.len().saturating_sub(MAX_TABLES);
+    html! {
+        ul.lines.changed {
+            @for table in tables.into_iter().take(MAX_TABLES) {
+                li {
+                    span.mono { (table.table) }
+                    @for (count, tone, word) in [(table.inserted, Tone::Ok, "inserted"), (table.updated, Tone::Busy, "updated"), (table.deleted, Tone::Bad, "deleted")] {
+                        @if count > 0 { (ui::status(tone, &format!("{} {word}", ui::count(count)))) }
+                    }
+                    @if table.truncated { (ui::status(Tone::Warn, "truncated")) }
+                    @if transaction.id.is_empty() { span.muted { "net change" } }
+                }
+            }
+            @for object in transaction.schema_changes.iter().take(MAX_TABLES) {
+                li { span.mono { (object.object) } (ui::status(Tone::Warn, &object.change)) }
+            }
+            @if more > 0 { li.muted { "and " (more) " more" } }
+        }
+    }
+}
+
+fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Markup {
+    let just_before = |time: Timestamp| Timestamp::from_micros(time.as_micros().saturating_sub(1));
+    let before = transaction
+        .since
+        .parse()
+        .or(transaction.time.parse().map(just_before));
+    let (before, database) = (
+        before.map(|it| it.to_string()).unwrap_or_default(),
+        format!("database:{}", transaction.database),
+    );
+    let restore = ui::href(
+        &format!("/sources/{}", ui::segment(source)),
+        &[
+            ("at", &before),
+            ("object", &database),
+            ("from", cx.param("from")),
+        ],
+    );
+    let mut undo = vec![
+        ("from", cx.param("from")),
+        ("member", &transaction.member),
+        ("database", &transaction.database),
+        ("transaction", &transaction.commit),
+    ];
+    let patterns = Vec::from_iter(transaction.tables.iter().map(|it| quote_pattern(&it.table)));
+    if transaction.commit.is_empty() {
+        undo.extend([
+            ("since", transaction.since.as_str()),
+            ("until", &transaction.time),
+        ]);
+        undo.extend(patterns.iter().map(|it| ("table", it.as_str())));
+    }
+    html! {
+        tr {
+            td { (cx.time(&transaction.time)) @if !transaction.since.is_empty() { small { "or since " (cx.time(&transaction.since)) } } }
+            td.wrap { (ui::text(&transaction.id)) small { (transaction.database) } }
+            td { (render_changes(transaction)) }
+            td { @if cx.may(Role::Restorer, source) { div.actions {
+                a.button href=(restore) { "Restore to before" }
+                @if !transaction.tables.is_empty() { a.button href=(ui::href(&path_of(source, "undo"), &undo)) data-step { "Undo" } }
+            } } }
+        }
+    }
+}
+
+/// Returns the pattern that matches only this `schema.table`.
+fn quote_pattern(table: &str) -> String {
+    let parts = table
+        .splitn(2, '.')
+        .map(|part| format!("\"{}\"", part.replace('"', "\"\"")));
+    Vec::from_iter(parts).join(".")
+}

@@ -1,0 +1,188 @@
+//! The plan of an undo as a readable difference, and the form that applies it.
+
+use axum::extract::Path;
+use holdfast_client::changes::{count_conflicts, count_rows, describe_action};
+use holdfast_client::v1;
+use holdfast_types::{Fault, Role};
+use maud::{Markup, html};
+
+use super::list::render_changes;
+use super::scope::SourceChanges;
+use super::{path_of, render_notes, render_waiting};
+use crate::context::Context;
+use crate::reply::Reply;
+use crate::ui::{self, Tone};
+
+/// The fields that name the changes.
+const SCOPE: [&str; 7] = [
+    "from",
+    "member",
+    "database",
+    "transaction",
+    "since",
+    "until",
+    "table",
+];
+
+/// The fields that say how they are undone.
+const CHOICES: [&str; 3] = ["on_conflict", "fire_triggers", "into_source"];
+
+const ON_CONFLICT: [(&str, &str); 3] = [
+    ("stop", "Change nothing"),
+    ("skip", "Leave those rows as they are"),
+    ("overwrite", "Overwrite those rows"),
+];
+
+fn fields<'a>(cx: &'a Context, names: &'a [&'a str]) -> impl Iterator<Item = (&'a str, &'a str)> {
+    names
+        .iter()
+        .flat_map(|name| cx.params(name).into_iter().map(|value| (*name, value)))
+}
+
+fn read_request(cx: &Context, source: &str, changes: &SourceChanges) -> v1::UndoRequest {
+    let text = |name| cx.raw_param(name).to_owned();
+    v1::UndoRequest {
+        request_key: text("request_key"),
+        scope: Some(v1::ChangeScope {
+            member: text("member"),
+            database: text("database"),
+            tables: cx.params("table").into_iter().map(str::to_owned).collect(),
+            since: text("since"),
+            until: text("until"),
+            transaction: text("transaction"),
+            ..changes.scope.clone()
+        }),
+        on_conflict: text("on_conflict"),
+        fire_triggers: cx.flag("fire_triggers"),
+        into_source: if cx.flag("into_source") {
+            text("into_source")
+        } else {
+            source.to_owned()
+        },
+        ..v1::UndoRequest::default()
+    }
+}
+
+pub(super) async fn apply(cx: Context, Path(name): Path<String>) -> Reply {
+    let changes = SourceChanges::find(&cx, &name).await?;
+    let submitted = cx
+        .api
+        .submit_undo(read_request(&cx, &name, &changes))
+        .await?;
+    Ok(cx.redirect(&format!("/jobs/{}", submitted.job), "The undo has started"))
+}
+
+pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> {
+    let changes = SourceChanges::find(cx, source).await?;
+    let request = read_request(cx, source, &changes);
+    let plan = cx.api.plan_undo(request.clone()).await?;
+    let own = Vec::from_iter(fields(cx, &SCOPE).chain(fields(cx, &CHOICES)));
+    if !plan.continuation.is_empty() {
+        return Ok(render_waiting(&ui::href(
+            &path_of(source, "undo"),
+            &[&own[..], &[("continuation", &plan.continuation)]].concat(),
+        )));
+    }
+    let (rows, conflicts) = (count_rows(&plan), count_conflicts(&plan));
+    let is_stopped = conflicts > 0 && ["", "stop"].contains(&request.on_conflict.as_str());
+    let title = match &plan.transaction {
+        Some(transaction) => format!(
+            "Undo transaction {} in database {}",
+            transaction.id, plan.database
+        ),
+        None => format!("Undo a period in database {}", plan.database),
+    };
+    let targets = changes.targets.iter().map(|it| (it.as_str(), it.as_str()));
+    let choices = html! {
+        form.stack.pad method="get" action=(path_of(source, "undo")) data-step {
+            @for (name, value) in fields(cx, &SCOPE) { input type="hidden" name=(name) value=(value); }
+            div.fields {
+                (ui::field("If rows were changed again since", "", ui::select("on_conflict", &request.on_conflict, ON_CONFLICT)))
+                (ui::field("Write with the credentials of source", "", ui::select("into_source", &request.into_source, targets)))
+            }
+            (ui::checkbox("fire_triggers", "Let triggers and rules fire", request.fire_triggers))
+            div { button.button { "Plan again" } }
+        }
+    };
+    Ok(html! {
+        (ui::card(&title, html! {
+            @if let Some(it) = &plan.transaction { (ui::facts([("Committed", cx.time(&it.time)), ("It changed", render_changes(it))])) }
+            @else { (ui::facts([("Since", cx.time(cx.param("since"))), ("Until", cx.time(cx.param("until")))])) }
+        }))
+        @for blocker in &plan.blockers { (ui::callout(Tone::Bad, "The undo would fail", html! { (ui::sentence(blocker)) })) }
+        @if plan.tables.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
+        @if is_stopped { (ui::callout(Tone::Warn, "Conflicts stop the undo", html! { "Choose below whether to leave or to overwrite those rows." })) }
+        @for table in &plan.tables { (render_table(table)) }
+        @if conflicts > 0 { (render_conflicts(&plan, conflicts)) }
+        (render_notes(&plan.notes))
+        div.card { details.more open[conflicts > 0 || !plan.blockers.is_empty()] { summary { "Options" } (choices) } }
+        form.actions method="post" action=(path_of(source, "undo/apply")) data-step {
+            (cx.csrf())
+            input type="hidden" name="request_key" value=(cx.request_key());
+            @for (name, value) in &own { input type="hidden" name=(name) value=(value); }
+            @if cx.may(Role::Undoer, &plan.source) {
+                button.button.primary.danger disabled[rows == 0 || is_stopped || !plan.blockers.is_empty()] { "Write " (ui::count(rows)) " rows to the live database" }
+            } @else {
+                span.muted { "Only the role undoer on " (plan.source) " may apply this." }
+            }
+            a.button href=(ui::href(&path_of(source, "changes"), &[("from", cx.param("from"))])) data-step { "Back to the changes" }
+        }
+    })
+}
+
+fn render_value(value: Option<&String>) -> Markup {
+    html! { @if let Some(text) = value { (text) } @else { em { "null" } } }
+}
+
+fn render_table(table: &v1::TableUndo) -> Markup {
+    let counts = [
+        (table.put_back, Tone::Ok, "to put back"),
+        (table.set_back, Tone::Busy, "to set back"),
+        (table.removed, Tone::Bad, "to remove"),
+        (table.conflicts, Tone::Warn, "in conflict"),
+    ];
+    let samples = html! {
+        @for sample in &table.samples {
+            tr {
+                td.nowrap { (ui::sentence(describe_action(&sample.kind))) }
+                td.wrap.mono { (sample.key) }
+                td.grow { ul.lines.difference { @for column in &sample.columns { li {
+                    span.muted { (column.name) }
+                    @if sample.kind != "insert" { del { (render_value(column.before.as_ref())) } }
+                    @if sample.kind != "delete" { ins { (render_value(column.after.as_ref())) } }
+                } } } }
+            }
+        }
+    };
+    html! {
+        section.card {
+            div.step-title {
+                h2.wrap { (table.table) }
+                div.actions { @for (count, tone, words) in counts { @if count > 0 { (ui::status(tone, &format!("{} {words}", ui::count(count)))) } } }
+            }
+            @if !table.samples.is_empty() { (ui::table(&format!("Samples of {}", table.table), &["Sample", "Row", "Difference"], samples)) }
+        }
+    }
+}
+
+fn render_conflicts(plan: &v1::UndoPlan, total: u64) -> Markup {
+    let rows = html! {
+        @for conflict in &plan.conflicts {
+            tr {
+                td.wrap { (conflict.table) }
+                td.wrap.mono { (conflict.key) }
+                td.wrap { (ui::sentence(&conflict.reason)) }
+                td.nowrap { @if conflict.overwritten { "Overwritten" } @else { "Left as it is" } }
+            }
+        }
+    };
+    let title = if total > plan.conflicts.len() as u64 {
+        format!("The first of {} conflicts", ui::count(total))
+    } else {
+        "Conflicts".to_owned()
+    };
+    ui::card(
+        &title,
+        ui::table("Conflicts", &["Table", "Row", "Reason", "Then"], rows),
+    )
+}

@@ -1,0 +1,79 @@
+//! Finds the collection and the keys with which a source's changes are read.
+
+use holdfast_client::{has_recovery_point, v1};
+use holdfast_types::{Fault, Role};
+
+use crate::context::Context;
+use crate::restore::{first_and_others, keys, known_collections, without_secrets};
+use crate::source;
+
+/// A source's changes.
+pub(super) struct SourceChanges {
+    /// It has the collection and the keys.
+    pub(super) scope: v1::ChangeScope,
+    /// The addresses of all the source's collections, for the field `from`.
+    pub(super) collections: Vec<String>,
+    /// The sources that an undo can write to. The first is this one.
+    pub(super) targets: Vec<String>,
+}
+
+impl SourceChanges {
+    /// Chooses the collection that the address names, or else one that is followed.
+    pub(super) async fn find(cx: &Context, name: &str) -> Result<Self, Fault> {
+        let (sources, schedules) =
+            tokio::try_join!(cx.api.list_sources(), cx.api.list_schedules())?;
+        let (source, mut schedules) = (source::find(&sources.sources, name)?, schedules.schedules);
+        schedules.retain(|schedule| schedule.source == name);
+        let known = known_collections(source, &schedules);
+        let address = |stores: &Vec<String>| {
+            stores
+                .first()
+                .map_or("", |it| without_secrets(it))
+                .to_owned()
+        };
+        let writers = |stores: &Vec<String>| {
+            Vec::from_iter(
+                schedules
+                    .iter()
+                    .filter(|it| stores.first() == Some(&it.into)),
+            )
+        };
+        let chosen = known.iter().max_by_key(|stores| {
+            let is_followed = source
+                .protection
+                .iter()
+                .flat_map(|it| &it.log)
+                .any(|log| log.collection == address(stores));
+            (
+                address(stores) == cx.param("from"),
+                is_followed,
+                writers(stores)
+                    .into_iter()
+                    .any(|it| has_recovery_point(it) || it.revision_history),
+            )
+        });
+        let stores =
+            chosen.ok_or_else(|| Fault::not_found(format!("source {name} has no backup yet")))?;
+        let with_keys = writers(stores)
+            .into_iter()
+            .find(|it| it.keys.is_some() && cx.may(Role::Admin, name));
+        let (collection, more_collections) = first_and_others(stores);
+        let others = sources.sources.iter().filter(|it| {
+            it.name != name && it.kind == source.kind && cx.may(Role::Restorer, &it.name)
+        });
+        Ok(Self {
+            scope: v1::ChangeScope {
+                collection,
+                more_collections,
+                encryption: keys(cx, with_keys.map_or(0, |it| it.id)),
+                continuation: cx.param("continuation").to_owned(),
+                ..v1::ChangeScope::default()
+            },
+            collections: known.iter().map(address).collect(),
+            targets: std::iter::once(source)
+                .chain(others)
+                .map(|it| it.name.clone())
+                .collect(),
+        })
+    }
+}

@@ -1,0 +1,139 @@
+//! Looks into the changes that a chain has kept, and undoes them.
+//!
+//! * `windows` finds what has a database's changes: the collected log, or layers with history.
+//! * `walk` passes their summaries to a `listing`, and `row_versions` follows one key through them.
+//! * `states` selects the rows at a moment as a restore does, and `difference` compares two states.
+//! * `undo` turns that difference around, and writes it to the live database.
+
+mod difference;
+mod listing;
+mod patterns;
+mod row_versions;
+mod states;
+mod table_rows;
+mod undo;
+mod values;
+mod walk;
+mod windows;
+
+use async_trait::async_trait;
+use holdfast_env::Env;
+use holdfast_source::{ChangeHistory, LayerReader, LogReader, Notes, Steps};
+use holdfast_types::changes::{ChangeFilter, ChangeList, RowHistory, RowQuery};
+use holdfast_types::undo::{Undo, UndoPlan};
+use holdfast_types::{Fault, RowCount};
+use std::sync::Arc;
+
+use self::undo::PreparedUndo;
+use self::windows::DatabaseHistory;
+use crate::log::scratch_dirs::ScratchDirs;
+use crate::restore::select::table_states::ChainReader;
+use crate::server::dsn::Dsn;
+
+/// Reads the changes of one server from a chain.
+#[derive(Debug)]
+pub struct PostgresHistory {
+    env: Env,
+    /// `None` if there is only the collection.
+    server: Option<Dsn>,
+    scratch_dirs: Arc<ScratchDirs>,
+}
+
+impl PostgresHistory {
+    /// Creates a reader. Rows that do not fit in memory go into `scratch_dirs`.
+    #[must_use]
+    pub fn new(env: Env, server: Option<Dsn>, scratch_dirs: Arc<ScratchDirs>) -> Self {
+        Self {
+            env,
+            server,
+            scratch_dirs,
+        }
+    }
+
+    fn chain<'a>(
+        &'a self,
+        layer_reader: &'a dyn LayerReader,
+        log: Option<&'a dyn LogReader>,
+    ) -> Result<ChainReader<'a>, Fault> {
+        let log = log.ok_or_else(|| Fault::internal("the chain has no layers"))?;
+        Ok(ChainReader {
+            layer_reader,
+            log,
+            scratch_dirs: &self.scratch_dirs,
+        })
+    }
+
+    async fn prepare(
+        &self,
+        undo: &Undo,
+        layer_reader: &dyn LayerReader,
+        steps: &Steps,
+    ) -> Result<PreparedUndo, Fault> {
+        let server = self
+            .server
+            .as_ref()
+            .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
+        let log = layer_reader.whole_log();
+        let databases =
+            DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &undo.scope)
+                .await?;
+        Box::pin(PreparedUndo::new(
+            &self.env, server, undo, &databases, steps,
+        ))
+        .await
+    }
+}
+
+#[async_trait]
+impl ChangeHistory for PostgresHistory {
+    async fn list(
+        &self,
+        filter: &ChangeFilter,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<ChangeList, Fault> {
+        let log = layer_reader.whole_log();
+        let databases =
+            DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &filter.scope)
+                .await?;
+        Box::pin(listing::list(&databases, filter)).await
+    }
+
+    async fn show_row(
+        &self,
+        query: &RowQuery,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowHistory, Fault> {
+        let log = layer_reader.whole_log();
+        let databases =
+            DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &query.scope)
+                .await?;
+        Box::pin(row_versions::find(
+            &self.env,
+            self.server.as_ref(),
+            &databases,
+            query,
+        ))
+        .await
+    }
+
+    async fn plan_undo(
+        &self,
+        undo: &Undo,
+        with_script: bool,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<UndoPlan, Fault> {
+        let prepared = self.prepare(undo, layer_reader, &Steps::default()).await?;
+        Box::pin(prepared.plan(with_script)).await
+    }
+
+    async fn undo(
+        &self,
+        undo: &Undo,
+        layer_reader: &dyn LayerReader,
+        notes: &Notes,
+        steps: &Steps,
+    ) -> Result<RowCount, Fault> {
+        let prepared = self.prepare(undo, layer_reader, steps).await?;
+        Box::pin(prepared.apply(notes, steps)).await
+    }
+}

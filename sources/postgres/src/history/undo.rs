@@ -1,0 +1,298 @@
+//! Undoes changes in the live database.
+//!
+//! The rows that differ between the states before and after the changes go into temporary tables.
+//! The server then compares them with the live rows. A row that is still as after the changes is set
+//! back, one that is as before them needs nothing, and any other is a conflict. So running an undo
+//! twice changes nothing, and no record of the first run is needed.
+//!
+//! The plan, the job and the script all run the same statements (`checks`, `writes`).
+
+mod checks;
+mod columns;
+mod live_tables;
+mod report;
+mod script;
+mod staging;
+mod state_pairs;
+mod writes;
+
+use holdfast_env::Env;
+use holdfast_source::{Notes, Steps};
+use holdfast_types::undo::{OnConflict, Undo, UndoPlan};
+use holdfast_types::{Fault, RowCount};
+
+use self::columns::ColumnMatch;
+use self::live_tables::{ForeignKey, LiveTable, is_same_database, read_foreign_keys};
+use self::state_pairs::{TablePair, UndoneChanges};
+use super::difference::TableDifference;
+use super::table_rows::TableRows;
+use super::windows::DatabaseHistory;
+use crate::restore::{Target, set_path, without_values};
+use crate::schema::application_path;
+use crate::schema::expressions::join_paths;
+use crate::server::dsn::Dsn;
+use crate::server::session::{LockBackoff, Session, name_holders, sql_state};
+use crate::server::text_row::run;
+
+const CONTEXT: &str = "cannot undo the changes";
+
+/// Keeps triggers, rules and foreign keys from acting in this transaction.
+const SILENCE_TRIGGERS: &str = "SET LOCAL session_replication_role = replica;";
+
+/// One table with rows to compare.
+struct UndoTable {
+    /// It names the temporary tables.
+    number: usize,
+    live: LiveTable,
+    columns: ColumnMatch,
+    difference: TableDifference,
+}
+
+/// All that the statements are made from.
+struct UndoWork {
+    tables: Vec<UndoTable>,
+    foreign_keys: Vec<ForeignKey>,
+    on_conflict: OnConflict,
+    fires_triggers: bool,
+    /// Under it, the functions of defaults, constraints and indexes find their objects.
+    search_path: String,
+}
+
+impl UndoWork {
+    /// Whether the server must be told not to fire triggers. It then checks no foreign key either.
+    fn silences_triggers(&self) -> bool {
+        !self.fires_triggers && self.tables.iter().any(|table| table.live.has_triggers)
+    }
+}
+
+/// An undo whose rows the live server has in temporary tables.
+pub(super) struct PreparedUndo {
+    session: Session,
+    work: UndoWork,
+    /// It has only the database, the blockers and the notes so far.
+    plan: UndoPlan,
+}
+
+impl PreparedUndo {
+    pub(super) async fn new(
+        env: &Env,
+        server: &Dsn,
+        undo: &Undo,
+        databases: &[DatabaseHistory<'_>],
+        steps: &Steps,
+    ) -> Result<Self, Fault> {
+        steps.begin("reading the changes", 0, 0);
+        let mut changes = Box::pin(UndoneChanges::find(databases, undo)).await?;
+        let history = changes.history;
+        let database = choose_database(history, undo)?;
+        let session = Target::new(env.clone(), server.clone())
+            .session(&database)
+            .await?;
+        if session.info().in_recovery {
+            return Err(Fault::precondition("the server is a standby").hint("name its primary"));
+        }
+        let is_same = is_same_database(&session, history.newest()).await?;
+        let mut plan = UndoPlan {
+            database,
+            notes: std::mem::take(&mut changes.notes),
+            ..UndoPlan::default()
+        };
+        let (mut tables, mut refused) = (Vec::new(), std::mem::take(&mut changes.refused));
+        for pair in &changes.pairs {
+            steps.begin(
+                format!("comparing the rows of {}", pair.name.escape_debug()),
+                0,
+                0,
+            );
+            match Box::pin(compare_table(
+                &session,
+                is_same,
+                &changes,
+                pair,
+                tables.len(),
+            ))
+            .await?
+            {
+                Ok(table) => tables.extend(table),
+                Err(why) => drop(refused.insert(pair.name.clone(), why)),
+            }
+        }
+        changes.refuse(&refused)?;
+        let ancestors = Vec::from_iter(
+            tables
+                .iter()
+                .flat_map(|table| &table.live.ancestors)
+                .copied(),
+        );
+        let facts = &history.newest().facts;
+        let work = UndoWork {
+            foreign_keys: read_foreign_keys(&session, &ancestors).await?,
+            tables,
+            on_conflict: undo.on_conflict,
+            fires_triggers: undo.fires_triggers,
+            search_path: join_paths(["pg_catalog".to_owned(), application_path(facts)], []),
+        };
+        report::describe_tables(&session, &work, &mut plan).await?;
+        steps.begin("sending the rows", 0, 0);
+        for table in &work.tables {
+            Box::pin(staging::send_rows(
+                env,
+                &session,
+                table,
+                &facts.locale.encoding,
+                &work.search_path,
+            ))
+            .await?;
+        }
+        Ok(Self {
+            session,
+            work,
+            plan,
+        })
+    }
+
+    /// Begins the transaction in which the rows are compared. It yields to the application's locks,
+    /// and ends if this process freezes.
+    async fn begin(&self) -> Result<(), Fault> {
+        let (wait, path) = (
+            self.session.wait_briefly(),
+            set_path(&self.work.search_path),
+        );
+        let sql =
+            format!("BEGIN; {wait} SET LOCAL idle_in_transaction_session_timeout = '15s'; {path}");
+        run(&self.session, CONTEXT, &sql).await
+    }
+
+    /// Compares the rows without locking any.
+    pub(super) async fn plan(mut self, with_script: bool) -> Result<UndoPlan, Fault> {
+        let mut backoff = LockBackoff::default();
+        loop {
+            self.begin().await?;
+            match run(
+                &self.session,
+                CONTEXT,
+                &checks::compare_rows(&self.work, false),
+            )
+            .await
+            {
+                Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
+                Ok(()) => break,
+            }
+        }
+        self.plan.tables = report::count_rows(&self.session, &self.work).await?;
+        report::add_rows(&self.session, &self.work, &mut self.plan).await?;
+        run(&self.session, CONTEXT, "ROLLBACK").await?;
+        if with_script {
+            self.plan.script = script::write(&self.session, &self.work, &self.plan).await?;
+        }
+        Ok(self.plan)
+    }
+
+    /// Compares the rows under locks, and writes them in the same transaction.
+    pub(super) async fn apply(self, notes: &Notes, steps: &Steps) -> Result<RowCount, Fault> {
+        if !self.plan.blockers.is_empty() {
+            return Err(Fault::precondition(format!(
+                "{CONTEXT}: {}",
+                self.plan.blockers.join("; ")
+            )));
+        }
+        steps.begin("setting the rows back", 0, 0);
+        let mut backoff = LockBackoff::default();
+        let outcome = loop {
+            match Box::pin(self.write()).await {
+                Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
+                Ok(outcome) => break outcome,
+            }
+        };
+        steps.clear();
+        self.plan.notes.iter().for_each(|note| notes.add(note));
+        outcome.note(notes)
+    }
+
+    async fn write(&self) -> Result<report::Outcome, Fault> {
+        let (session, work) = (&self.session, &self.work);
+        self.begin().await?;
+        if work.silences_triggers() {
+            run(session, CONTEXT, SILENCE_TRIGGERS).await?;
+        }
+        run(session, CONTEXT, &checks::compare_rows(work, true)).await?;
+        let outcome = report::Outcome::read(session, work).await?;
+        if work.on_conflict == OnConflict::Stop {
+            outcome.refuse_conflicts()?;
+        }
+        let writing = format!("{} COMMIT", writes::write_rows(work));
+        run(session, CONTEXT, &writing)
+            .await
+            .map_err(without_values)?;
+        Ok(outcome)
+    }
+
+    /// Rolls back. Returns after a pause if the application was in the way, and that may pass.
+    async fn yield_or_fail(&self, fault: Fault, backoff: &mut LockBackoff) -> Result<(), Fault> {
+        let is_contention = matches!(sql_state(&fault), Some("55P03" | "40001" | "40P01"));
+        if self.session.execute("ROLLBACK").await.is_err() || !is_contention {
+            return Err(fault);
+        }
+        if backoff.pause().await {
+            return Ok(());
+        }
+        let tables = Vec::from_iter(self.work.tables.iter().map(|table| table.live.oid.0));
+        Err(name_holders(&self.session, &tables, fault).await)
+    }
+}
+
+fn choose_database(history: &DatabaseHistory<'_>, undo: &Undo) -> Result<String, Fault> {
+    match &undo.into_db {
+        // Databases of one server often have the same tables.
+        Some(other) if history.others.contains(other) => {
+            let message = format!(
+                "the changes are those of database {}, and {other} is another database of the backup",
+                history.name
+            );
+            Err(Fault::invalid(message).hint(format!("name database {}", history.name)))
+        }
+        other => Ok(other.as_ref().unwrap_or(&history.name).clone()),
+    }
+}
+
+/// Finds the rows of a table that differ, if any. The inner error says why it cannot be undone.
+async fn compare_table(
+    session: &Session,
+    is_same: bool,
+    changes: &UndoneChanges<'_, '_>,
+    pair: &TablePair,
+    number: usize,
+) -> Result<Result<Option<UndoTable>, String>, Fault> {
+    let [(earlier, before), (later, after)] = changes.relations_of(pair)?;
+    let Some(live) = LiveTable::read(session, &before.layout, is_same).await? else {
+        return Ok(Err("the live database does not have it".to_owned()));
+    };
+    let columns = match ColumnMatch::find([&before.layout, &after.layout], &live) {
+        Ok(columns) => columns,
+        Err(why) => return Ok(Err(why)),
+    };
+    let chain = changes.history.chain;
+    let before = TableRows::open(chain, earlier, before).await?;
+    let after = if pair.is_emptied {
+        None
+    } else {
+        Some(TableRows::open(chain, later, after).await?)
+    };
+    let scratch = chain.scratch_dirs.take().await?;
+    let difference = Box::pin(TableDifference::find(
+        scratch,
+        (&before, after.as_ref()),
+        &columns.projection,
+        pair.only_deleted,
+    ))
+    .await?;
+    if let Some(why) = pair.check_counts(difference.counts) {
+        return Ok(Err(why));
+    }
+    Ok(Ok((difference.counts.weight() > 0).then_some(UndoTable {
+        number,
+        live,
+        columns,
+        difference,
+    })))
+}

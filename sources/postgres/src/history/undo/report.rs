@@ -1,0 +1,386 @@
+//! Tells the user what an undo does. Only a plan has values, because more people may see a job.
+
+use holdfast_source::Notes;
+use holdfast_types::changes::{ChangeKind, ColumnChange, RowCounts, RowDifference};
+use holdfast_types::undo::{Conflict, TableUndo, UndoPlan};
+use holdfast_types::{Fault, RowCount};
+
+use super::staging::text_of;
+use super::writes::Action;
+use super::{CONTEXT, SILENCE_TRIGGERS, UndoTable, UndoWork};
+use crate::history::values::{MAX_SHOWN, shorten};
+use crate::layer::catalog::from_json;
+use crate::server::identifier::{literal, quote};
+use crate::server::session::Session;
+use crate::server::text_row::{LONG_DEADLINE, TextRow, ask_within, run};
+
+/// The number of conflicts that a plan lists.
+const MAX_CONFLICTS: usize = 1000;
+
+/// The number of sample rows for each action on a table, and for a whole plan.
+const SAMPLES_PER_ACTION: usize = 3;
+const MAX_SAMPLES: usize = 60;
+
+/// Adds what follows from the definitions of the tables alone.
+pub(super) async fn describe_tables(
+    session: &Session,
+    work: &UndoWork,
+    plan: &mut UndoPlan,
+) -> Result<(), Fault> {
+    let role = &session.info().user;
+    for table in &work.tables {
+        let live = &table.live;
+        // Locking a row needs the right to update it.
+        let is_needed = |name: &&String| {
+            let mut actions = [Action::Insert, Action::Delete].into_iter();
+            *name == Action::Update.privilege()
+                || actions.any(|it| *name == it.privilege() && table.may(it, work.on_conflict))
+        };
+        let missing = Vec::from_iter(
+            live.missing_privileges
+                .iter()
+                .filter(is_needed)
+                .map(String::as_str),
+        )
+        .join(", ");
+        if !missing.is_empty() {
+            plan.blockers.push(format!(
+                "role {role} lacks {missing} on {}: grant that, or use other credentials",
+                live.name
+            ));
+        }
+        if !table.columns.dropped.is_empty() {
+            plan.notes.push(format!(
+                "{} no longer has these columns: {}",
+                live.name,
+                table.columns.dropped.join(", ")
+            ));
+        }
+        if live.has_triggers {
+            let fire = if work.fires_triggers {
+                "fire"
+            } else {
+                "do not fire, because what they wrote is undone too"
+            };
+            plan.notes
+                .push(format!("the triggers and rules of {} {fire}", live.name));
+        }
+        if live.has_replica_triggers && !work.fires_triggers {
+            plan.notes.push(format!(
+                "{} has triggers or rules that are enabled ALWAYS or for REPLICA, and may fire",
+                live.name
+            ));
+        }
+        if table.may(Action::Insert, work.on_conflict) {
+            describe_new_columns(table, work, plan);
+        }
+    }
+    if work.silences_triggers() {
+        let silencing = format!("BEGIN; {SILENCE_TRIGGERS}");
+        let silenced = run(session, CONTEXT, &silencing).await;
+        run(session, CONTEXT, "ROLLBACK").await?;
+        if silenced.is_err() {
+            plan.blockers.push(format!(
+                "role {role} may not keep triggers from firing: let them fire, use other credentials, or GRANT SET ON PARAMETER session_replication_role TO {}",
+                quote(role)
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Describes the columns for which the rows that come back have no values.
+fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan) {
+    let own = &table.live.name;
+    for new in table
+        .live
+        .columns
+        .iter()
+        .filter(|it| table.columns.place_of(&it.column.name).is_none())
+    {
+        let name = &new.column.name;
+        let mut keys = work
+            .foreign_keys
+            .iter()
+            .filter(|key| table.is_at(&key.child));
+        if new.has_default
+            && work.silences_triggers()
+            && keys.any(|key| key.child.columns.contains(name))
+        {
+            plan.blockers.push(format!("the foreign key on column {name} of {own} can only be checked if triggers fire: let them"));
+        } else if new.column.not_null && !new.has_default {
+            plan.blockers.push(format!("column {name} of {own} is new, and has neither a default nor nulls: give it a default"));
+        } else if !new.is_generated {
+            plan.notes.push(format!(
+                "column {name} of {own} is new: rows that come back get its default"
+            ));
+        }
+    }
+}
+
+async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fault> {
+    ask_within(LONG_DEADLINE, session, CONTEXT, sql).await
+}
+
+/// Counts the target rows of the tables that have any.
+pub(super) async fn count_rows(
+    session: &Session,
+    work: &UndoWork,
+) -> Result<Vec<TableUndo>, Fault> {
+    let mut tables = Vec::new();
+    for table in &work.tables {
+        let counts = ["insert", "update", "delete"].map(|it| {
+            format!("count(*) FILTER (WHERE holdfast_applies AND holdfast_action = '{it}')")
+        });
+        let sql = format!(
+            "SELECT {}, count(holdfast_conflict) FROM {} HAVING count(*) > 0",
+            counts.join(", "),
+            table.target()
+        );
+        for row in ask(session, &sql).await? {
+            let rows = RowCounts {
+                inserted: row.number(0)?,
+                updated: row.number(1)?,
+                deleted: row.number(2)?,
+                truncations: 0,
+            };
+            tables.push(TableUndo {
+                table: table.live.name.clone(),
+                rows,
+                conflicts: row.number(3)?,
+                samples: Vec::new(),
+            });
+        }
+    }
+    Ok(tables)
+}
+
+/// Makes text fit for the connection, even if the database does not know its encoding.
+fn readable(session: &Session, text: &str) -> String {
+    let text = format!("left({text}, {})", MAX_SHOWN + 1);
+    match session.info().server_encoding.as_str() {
+        "SQL_ASCII" => format!("encode(convert_to({text}, 'SQL_ASCII'), 'escape')"),
+        _ => text,
+    }
+}
+
+impl UndoTable {
+    /// Returns the text that names the target row `t`.
+    pub(super) fn row_name(&self) -> String {
+        let parts = self
+            .key_names()
+            .map(|name| format!("format('%s=%s', {}, t.{})", literal(name), quote(name)));
+        if self.columns.has_key() {
+            format!("concat_ws(', ', {})", Vec::from_iter(parts).join(", "))
+        } else {
+            text_of("t.", self.names())
+        }
+    }
+
+    async fn read_samples(
+        &self,
+        session: &Session,
+        kind: ChangeKind,
+    ) -> Result<Vec<RowDifference>, Fault> {
+        let values = |alias: &str| {
+            let value = |name: &String| {
+                format!(
+                    "CASE WHEN num_nulls({alias}.{0}) = 0 THEN format('%s', {alias}.{0}) END",
+                    quote(name)
+                )
+            };
+            format!(
+                "to_json(ARRAY[{}])",
+                Vec::from_iter(self.names().map(|name| readable(session, &value(name)))).join(", ")
+            )
+        };
+        let sql = format!(
+            "SELECT {}, {}, {} FROM (SELECT * FROM {} WHERE holdfast_applies AND holdfast_action = '{}' ORDER BY holdfast_row LIMIT {SAMPLES_PER_ACTION}) t
+            LEFT JOIN ONLY {} l ON l.ctid = t.holdfast_place ORDER BY holdfast_row",
+            readable(session, &self.row_name()),
+            values("l"),
+            values("t"),
+            self.target(),
+            kind.as_str(),
+            self.live.quoted
+        );
+        let read = |row: TextRow| {
+            let [live, target]: [Vec<Option<String>>; 2] = [
+                from_json(row.text(1).as_bytes())?,
+                from_json(row.text(2).as_bytes())?,
+            ];
+            let columns = self
+                .names()
+                .zip(live)
+                .zip(target)
+                .map(|((name, before), after)| ColumnChange {
+                    name: name.clone(),
+                    before: before.map(shorten),
+                    after: after.filter(|_| kind != ChangeKind::Delete).map(shorten),
+                });
+            Ok(RowDifference {
+                kind,
+                key: shorten(row.text(0)),
+                columns: columns.filter(|it| it.before != it.after).collect(),
+            })
+        };
+        ask(session, &sql).await?.into_iter().map(read).collect()
+    }
+}
+
+/// Adds samples and conflicts to a plan that has its tables.
+pub(super) async fn add_rows(
+    session: &Session,
+    work: &UndoWork,
+    plan: &mut UndoPlan,
+) -> Result<(), Fault> {
+    let mut samples = 0;
+    for counted in &mut plan.tables {
+        let Some(table) = work
+            .tables
+            .iter()
+            .find(|table| table.live.name == counted.table)
+        else {
+            continue;
+        };
+        let kinds = [
+            (ChangeKind::Insert, counted.rows.inserted),
+            (ChangeKind::Update, counted.rows.updated),
+            (ChangeKind::Delete, counted.rows.deleted),
+        ];
+        for (kind, _) in kinds
+            .into_iter()
+            .filter(|(_, rows)| *rows > 0 && samples < MAX_SAMPLES)
+        {
+            counted
+                .samples
+                .extend(table.read_samples(session, kind).await?);
+        }
+        samples += counted.samples.len();
+        let sql = format!(
+            "SELECT {}, holdfast_conflict, holdfast_applies FROM {} t WHERE holdfast_conflict IS NOT NULL ORDER BY holdfast_row LIMIT {}",
+            readable(session, &table.row_name()),
+            table.target(),
+            MAX_CONFLICTS - plan.conflicts.len()
+        );
+        let conflict = |row: TextRow| Conflict {
+            table: counted.table.clone(),
+            key: shorten(row.text(0)),
+            reason: row.text(1),
+            is_overwritten: row.flag(2),
+        };
+        plan.conflicts
+            .extend(ask(session, &sql).await?.into_iter().map(conflict));
+    }
+    Ok(())
+}
+
+/// What one attempt of a job is about to write.
+pub(super) struct Outcome {
+    tables: Vec<TableUndo>,
+    /// The conflicts by table and reason, each with whether they are overwritten.
+    conflicts: Vec<(String, bool)>,
+    /// Whether some rows need nothing.
+    is_partly_done: bool,
+}
+
+impl Outcome {
+    pub(super) async fn read(session: &Session, work: &UndoWork) -> Result<Self, Fault> {
+        let (tables, mut conflicts) = (count_rows(session, work).await?, Vec::new());
+        for table in &work.tables {
+            let sql = format!(
+                "SELECT holdfast_conflict, holdfast_applies, count(*) FROM {} WHERE holdfast_conflict IS NOT NULL GROUP BY 1, 2 ORDER BY 1",
+                table.target()
+            );
+            let describe = |row: TextRow| {
+                (
+                    format!(
+                        "{} of {} ({})",
+                        count_noun(row.number(2).unwrap_or_default()),
+                        table.live.name,
+                        row.text(0)
+                    ),
+                    row.flag(1),
+                )
+            };
+            conflicts.extend(ask(session, &sql).await?.into_iter().map(describe));
+        }
+        let changed: u64 = work
+            .tables
+            .iter()
+            .map(|table| table.difference.counts.weight())
+            .sum();
+        let is_partly_done = tables
+            .iter()
+            .map(|it| it.rows.weight() + it.conflicts)
+            .sum::<u64>()
+            < changed;
+        Ok(Self {
+            tables,
+            conflicts,
+            is_partly_done,
+        })
+    }
+
+    pub(super) fn refuse_conflicts(&self) -> Result<(), Fault> {
+        if self.conflicts.is_empty() {
+            return Ok(());
+        }
+        let conflicts = Vec::from_iter(
+            self.conflicts
+                .iter()
+                .take(20)
+                .map(|(text, _)| text.as_str()),
+        )
+        .join(", ");
+        let done = if self.is_partly_done {
+            "; other rows were already as before, perhaps by an earlier attempt"
+        } else {
+            ""
+        };
+        Err(Fault::precondition(format!(
+            "conflicts have stopped the undo: {conflicts}{done}"
+        ))
+        .hint("its plan lists them; skip or overwrite them"))
+    }
+
+    /// Reports what was committed, and returns the number of rows.
+    pub(super) fn note(self, notes: &Notes) -> Result<RowCount, Fault> {
+        for TableUndo { table, rows, .. } in self.tables.iter().filter(|it| it.rows.weight() > 0) {
+            let parts = [
+                (rows.inserted, "put back"),
+                (rows.updated, "set back"),
+                (rows.deleted, "removed"),
+            ];
+            let parts = parts
+                .into_iter()
+                .filter(|(count, _)| *count > 0)
+                .map(|(count, what)| format!("{} {what}", count_noun(count)));
+            notes.add(format!("{table}: {}", Vec::from_iter(parts).join(", ")));
+        }
+        if self.tables.is_empty() {
+            notes.add("every row is already as it was before the changes");
+        }
+        for (conflicts, is_overwritten) in self.conflicts {
+            if is_overwritten {
+                notes.add(format!("overwritten: {conflicts}"));
+            } else {
+                notes.problem(
+                    format!("not undone: {conflicts}"),
+                    Some("a new plan lists each"),
+                )?;
+            }
+        }
+        Ok(RowCount(
+            self.tables.iter().map(|it| it.rows.weight()).sum(),
+        ))
+    }
+}
+
+fn count_noun(rows: u64) -> String {
+    if rows == 1 {
+        "1 row".to_owned()
+    } else {
+        format!("{rows} rows")
+    }
+}

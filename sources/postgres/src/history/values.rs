@@ -1,0 +1,173 @@
+//! Converts between a stored value and its text. A server is only asked for the rarer types.
+
+use bytes::BytesMut;
+use holdfast_env::Env;
+use holdfast_types::Fault;
+use std::collections::BTreeSet;
+use std::error::Error;
+use tokio::sync::OnceCell;
+use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
+
+use crate::server::dsn::Dsn;
+use crate::server::layout::Column;
+use crate::server::session::{Purpose, Session};
+use crate::server::text_form::{Scalar, show_bytes, show_value};
+
+/// The number of characters of a value that are shown.
+pub(super) const MAX_SHOWN: usize = 500;
+
+/// Cuts a long value, and marks that.
+pub(super) fn shorten(mut text: String) -> String {
+    if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN) {
+        text.replace_range(end.., "…");
+    }
+    text
+}
+
+/// A value of any type, in its binary form.
+#[derive(Debug)]
+struct Binary<'a>(&'a [u8]);
+
+impl ToSql for Binary<'_> {
+    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
+        out.extend_from_slice(self.0);
+        Ok(IsNull::No)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    to_sql_checked!();
+}
+
+impl<'a> FromSql<'a> for Binary<'a> {
+    fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn Error + Sync + Send>> {
+        Ok(Self(raw))
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+}
+
+/// Converts the values of one database.
+pub(super) struct ValueConverter<'a> {
+    env: &'a Env,
+    server: Option<Dsn>,
+    session: OnceCell<Result<Session, Fault>>,
+    is_utf8: bool,
+    /// The types of which a value was shown as bytes.
+    unshown: BTreeSet<String>,
+}
+
+impl<'a> ValueConverter<'a> {
+    pub(super) fn new(env: &'a Env, server: Option<Dsn>, encoding: &str) -> Self {
+        Self {
+            env,
+            server,
+            session: OnceCell::new(),
+            is_utf8: encoding == "UTF8",
+            unshown: BTreeSet::new(),
+        }
+    }
+
+    async fn session(&self) -> Option<&Session> {
+        let connect = async |dsn| {
+            let session = Session::connect(self.env, dsn, Purpose::Data).await?;
+            // The check of a domain may call any function.
+            session
+                .execute("SET default_transaction_read_only = on")
+                .await?;
+            Ok(session)
+        };
+        let server = self.server.as_ref()?;
+        self.session
+            .get_or_init(|| Box::pin(connect(server)))
+            .await
+            .as_ref()
+            .ok()
+    }
+
+    /// Returns a value's text, or else its bytes.
+    pub(super) async fn show(&mut self, column: &Column, value: &[u8]) -> String {
+        let text = match show_value(column.type_oid, value, self.is_utf8) {
+            _ if column.as_text => Some(String::from_utf8_lossy(value).into_owned()),
+            Some(text) => Some(text),
+            None => self.ask_for_text(column, value).await,
+        };
+        shorten(text.unwrap_or_else(|| {
+            self.unshown.insert(column.type_name.clone());
+            show_bytes(value)
+        }))
+    }
+
+    async fn ask_for_text(&self, column: &Column, value: &[u8]) -> Option<String> {
+        let sql = format!(
+            "SELECT pg_catalog.convert_to(pg_catalog.format('%s', $1::{}), 'UTF8')",
+            column.type_name
+        );
+        let row = self
+            .session()
+            .await?
+            .query_one(&sql, &[&Binary(value)])
+            .await
+            .ok()?;
+        String::from_utf8(row.try_get(0).ok()?).ok()
+    }
+
+    /// Returns the stored form of a key's value.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the text is no such value, or if only a server could tell.
+    pub(super) async fn read(&self, column: &Column, text: &str) -> Result<Vec<u8>, Fault> {
+        let invalid = |why: &str| {
+            Fault::invalid(format!(
+                "cannot read the value of column {} as {}: {why}",
+                column.name, column.type_name
+            ))
+        };
+        let mut value = BytesMut::new();
+        // Anything else may be a spelling that only the server knows, or lack the column's scale.
+        let is_canonical = |value: &[u8]| {
+            show_value(column.type_oid, value, self.is_utf8).is_some_and(|it| it == text)
+        };
+        let own = Scalar::of_type(column.type_oid)
+            .put(text.as_bytes(), &mut value)
+            .filter(|()| is_canonical(&value));
+        let session = if own.is_some() && column.typmod < 0 {
+            None
+        } else {
+            self.session().await
+        };
+        match (session, own) {
+            (None, Some(())) => Ok(value.to_vec()),
+            (None, None) => Err(invalid(
+                "it is not written as PostgreSQL prints it, or its type takes a server",
+            )
+            .hint("name a server that has the type")),
+            (Some(session), _) => {
+                let sql = format!(
+                    "SELECT pg_catalog.convert_from($1, 'UTF8')::{}",
+                    column.type_name
+                );
+                let row = session
+                    .query_one(&sql, &[&text.as_bytes()])
+                    .await
+                    .map_err(|fault| invalid(&fault.message))?;
+                Ok(row.get::<_, Binary<'_>>(0).0.to_vec())
+            }
+        }
+    }
+
+    /// Says which values were shown as bytes, and why.
+    pub(super) fn describe_unshown(&self) -> Option<String> {
+        let why = match self.session.get() {
+            None => "name a server that has the type".to_owned(),
+            Some(Err(fault)) => fault.message.clone(),
+            Some(Ok(_)) => "this one cannot read them".to_owned(),
+        };
+        let types = Vec::from_iter(self.unshown.iter().map(String::as_str)).join(", ");
+        (!types.is_empty()).then(|| format!("some values of type {types} are shown as bytes, because their text takes a server: {why}"))
+    }
+}

@@ -1,0 +1,122 @@
+//! Checks the condition that selects the rows of restored tables.
+//!
+//! The server runs it with the rights of the restoring role, which the user may lack. It also runs it
+//! for each part anew. So it must be what the server accepts as the condition of an index: one
+//! expression over the row alone, with immutable functions only.
+
+use holdfast_types::Fault;
+
+use crate::restore::select::SelectedDatabase;
+use crate::restore::{LoadTarget, set_path};
+use crate::schema::application_path;
+use crate::server::identifier::{qualified, quote};
+use crate::server::layout::Oid;
+use crate::server::session::{STATEMENT_DEADLINE, Session, sql_state};
+
+const HINT: &str = "write one expression over the table's stored columns, with constants for times, and without subqueries";
+
+/// Puts a condition in parentheses that a comment at its end cannot hide.
+pub(crate) fn enclose(condition: &str) -> String {
+    format!("({condition}\n)")
+}
+
+/// Checks the condition of a table that is ready to be loaded. `session` must be outside a transaction.
+///
+/// # Errors
+/// `InvalidArgument` with the server's reason, or any other error of the server.
+pub(crate) async fn check_condition(
+    session: &Session,
+    target: &LoadTarget,
+    name: &str,
+) -> Result<(), Fault> {
+    let Some(condition) = &target.condition else {
+        return Ok(());
+    };
+    let columns = Vec::from_iter(target.columns.iter().map(|column| quote(&column.name)));
+    let loaded = qualified(&target.schema, &target.table);
+    let table = format!(
+        "AS SELECT {} FROM ONLY {loaded} WITH NO DATA",
+        columns.join(", ")
+    );
+    session
+        .execute(&create_table(&table, target.search_path.as_deref()))
+        .await?;
+    create_index(session, condition, name).await
+}
+
+/// Checks the condition against the stored columns of a database's tables, for a dry run.
+///
+/// # Errors
+/// As [`check_condition`].
+pub(crate) async fn try_condition(
+    session: &Session,
+    database: &SelectedDatabase,
+) -> Result<(), Fault> {
+    let Some(condition) = &database.condition else {
+        return Ok(());
+    };
+    for relation in &database.relations {
+        let layout = &relation.layout;
+        let columns = layout
+            .columns
+            .iter()
+            .map(|it| format!("{} {}", quote(&it.name), it.type_name));
+        let table = format!("({})", Vec::from_iter(columns).join(", "));
+        // The restore itself may bring a type.
+        if session
+            .execute(&create_table(
+                &table,
+                database.load_path(layout.oid)?.as_deref(),
+            ))
+            .await
+            .is_err()
+        {
+            session.execute("ROLLBACK").await?;
+            continue;
+        }
+        create_index(session, condition, &layout.display_name()).await?;
+    }
+    Ok(())
+}
+
+fn create_table(definition: &str, path: Option<&str>) -> String {
+    let path = path.map_or(String::new(), set_path);
+    format!("BEGIN; {path}CREATE TEMPORARY TABLE holdfast_condition {definition}")
+}
+
+/// Tries the condition, and rolls the transaction back.
+async fn create_index(session: &Session, condition: &str, name: &str) -> Result<(), Fault> {
+    // A prepared statement is always a single one.
+    let index = format!(
+        "CREATE INDEX ON pg_temp.holdfast_condition ((1)) WHERE {}",
+        enclose(condition)
+    );
+    let checked = session
+        .within(STATEMENT_DEADLINE, session.client().execute(&index, &[]))
+        .await;
+    session.execute("ROLLBACK").await?;
+    match checked {
+        Err(fault) if sql_state(&fault).is_some() && !fault.is_retryable() => {
+            let why = fault.message.replace("index predicate", "the condition");
+            Err(Fault::invalid(format!(
+                "the condition does not fit table {}: {why}",
+                name.escape_debug()
+            ))
+            .hint(HINT))
+        }
+        other => other.map(drop),
+    }
+}
+
+impl SelectedDatabase {
+    /// Returns the search path under which a table's rows are loaded.
+    pub(crate) fn load_path(&self, table: Oid) -> Result<Option<String>, Fault> {
+        let catalog = &self.newest()?.catalog;
+        let of_condition = || {
+            self.condition
+                .as_ref()
+                .map(|_| application_path(&catalog.facts))
+        };
+        Ok(catalog.running_path(table).or_else(of_condition))
+    }
+}

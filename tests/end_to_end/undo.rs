@@ -1,0 +1,83 @@
+//! Finding an accident in the collected changes, and undoing it in the live database.
+
+mod crashes;
+mod definitions;
+mod listing;
+mod one_shot;
+mod random;
+mod rows;
+
+use holdfast_tests::Output;
+use serde_json::Value;
+
+use crate::exactness::follow_scene::Scene;
+
+/// Customers whose orders go with them.
+const SHOP: &str = "
+CREATE TABLE customers (id serial PRIMARY KEY, name text NOT NULL, email text UNIQUE);
+INSERT INTO customers (name, email) SELECT 'c' || n, n || '@example.org' FROM generate_series(1, 20) n;
+CREATE TABLE sales (id int8 GENERATED ALWAYS AS IDENTITY PRIMARY KEY, customer int REFERENCES customers ON DELETE CASCADE,
+    state text, total numeric, twice numeric GENERATED ALWAYS AS (total * 2) STORED);
+INSERT INTO sales (customer, state, total) SELECT n % 20 + 1, 'new', n FROM generate_series(1, 200) n";
+
+/// Wraps statements in a transaction that prints its number.
+fn numbered(sql: &str) -> String {
+    format!("BEGIN; {sql}; SELECT pg_current_xact_id(); COMMIT")
+}
+
+/// Returns the query for all rows of some tables.
+fn select_all(tables: &[&str]) -> String {
+    let select = |table: &&str| format!("SELECT t::text FROM {table} t ORDER BY 1;");
+    tables.iter().map(select).collect()
+}
+
+/// Asserts that a command failed for a reason.
+#[track_caller]
+fn assert_refused(output: &Output, reason: &str) {
+    let Output {
+        code,
+        stdout,
+        stderr,
+    } = output;
+    assert!(
+        *code != 0 && stderr.contains(reason),
+        "{code}: {stdout}\n{stderr}"
+    );
+}
+
+impl Scene {
+    fn psql(&self, sql: &str) -> String {
+        self.server.psql(&self.database, sql)
+    }
+
+    fn rows(&self, tables: &[&str]) -> String {
+        self.psql(&select_all(tables))
+    }
+
+    /// Runs one transaction, waits until it is collected, and returns its number.
+    async fn commit(&self, sql: &str) -> String {
+        let number = self.psql(&numbered(sql));
+        self.run("").await;
+        number
+    }
+
+    /// Runs a command on the collection.
+    fn holdfast(&self, command: &str, more: &[&str]) -> Output {
+        let cluster = &self.followed.world.cluster;
+        cluster.command(&[&[command, &cluster.collection()], more].concat())
+    }
+
+    fn undo(&self, transaction: &str, more: &[&str]) -> Output {
+        self.holdfast("undo", &[&["--transaction", transaction], more].concat())
+    }
+
+    /// Returns the transactions that `changes` lists.
+    fn list(&self, more: &[&str]) -> Vec<Value> {
+        let output = self.holdfast("changes", &[more, &["--json"]].concat());
+        output.assert_ok();
+        output.json()["transactions"]
+            .as_array()
+            .expect("a list")
+            .clone()
+    }
+}

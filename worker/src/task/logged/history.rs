@@ -1,0 +1,70 @@
+//! Answers questions about a chain's changes, and runs the tasks of an undo.
+
+use bytes::Bytes;
+use holdfast_proto::{ChangeOrder, ChangeQuery, Work, to_json};
+use holdfast_source::Notes;
+use holdfast_types::undo::Undo;
+use holdfast_types::{Fault, RestoreSpec, RowSum};
+
+use super::layer_reader::restore_of;
+use super::notes::noting;
+use super::restore_check::open_without_job;
+use super::unknown;
+use crate::bounds::LOGGED_DEADLINE;
+use crate::core::Core;
+use crate::task::context::TaskContext;
+use crate::task::halt::Halt;
+use crate::task::plan_batches::PlanBatches;
+use crate::task::restore_plan::restore_member;
+
+/// Returns the JSON of the answer.
+pub(crate) async fn answer_change_order(
+    shared: &Core,
+    order: &ChangeOrder,
+) -> Result<Bytes, Fault> {
+    let member = Some(&restore_member(&order.spec, 0)?.member).filter(|it| !it.address.is_empty());
+    let history = shared.sources.history(order.spec.kind, member)?;
+    let layer_reader = open_without_job(shared, &order.spec, 0).await?;
+    Ok(match &order.query {
+        ChangeQuery::List(filter) => to_json(&history.list(filter, &layer_reader).await?),
+        ChangeQuery::Row(query) => to_json(&history.show_row(query, &layer_reader).await?),
+        ChangeQuery::Plan { undo, with_script } => {
+            to_json(&history.plan_undo(undo, *with_script, &layer_reader).await?)
+        }
+    })
+}
+
+/// Runs a task of an undo. It is one transaction, so it has no spans, and nothing to revert.
+pub(super) async fn undo(
+    context: &TaskContext,
+    spec: &RestoreSpec,
+    undo: &Undo,
+    work: &Work,
+) -> Result<(), Halt> {
+    match work {
+        Work::Plan { .. } => PlanBatches::new(context).finish().await,
+        Work::Span(_) => Err(unknown("undo")),
+        Work::Finish { member, .. } => {
+            let (restore, layer_reader) = restore_of(context, spec, *member).await?;
+            let member = context.member(*member)?;
+            let history = context.shared.sources.history(spec.kind, Some(member))?;
+            let doing = format!("undoing the changes on member {}", member.name);
+            let undoing = history.undo(undo, &layer_reader, &restore.notes, &restore.steps);
+            // The server rolls an abandoned transaction back, so a stop need not wait for it.
+            let undoing = context.read(&doing, LOGGED_DEADLINE, undoing);
+            let rows = noting(context, &restore.notes, &doing, undoing).await?;
+            context
+                .report_done(Some(RowSum {
+                    rows,
+                    ..RowSum::default()
+                }))
+                .await
+        }
+        Work::Revert { .. } => {
+            let notes = Notes::default();
+            notes.add("an undo is one transaction, so it has changed all its rows or none: a new plan shows what is left");
+            noting(context, &notes, "ending the undo", async { Ok(()) }).await?;
+            context.report_done(None).await
+        }
+    }
+}
