@@ -13,9 +13,10 @@ mod redact;
 use std::error::Error;
 use std::path::PathBuf;
 
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
     "control.proto",
     "changes.proto",
+    "copies.proto",
     "worker.proto",
     "raft.proto",
     "mvcc.proto",

@@ -3,12 +3,16 @@
 mod access;
 mod backups;
 mod bench;
+mod calendar;
 mod cert;
 mod changes;
+mod choice;
 mod cluster_key;
 mod collection;
 mod config;
 mod connection;
+mod copy;
+mod export;
 mod help;
 mod jobs;
 mod keys;
@@ -24,14 +28,23 @@ mod user;
 mod words;
 
 pub use access::{AuditArgs, CredentialArgs, LoginArgs, RoleCommand, StoreCommand, TokenCommand};
-pub use backups::{BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, VerifyArgs};
+pub use backups::{
+    BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, NamedChainArgs, RemoveArgs,
+    VerifyArgs,
+};
 pub use bench::{BenchCommand, FollowBenchArgs};
+pub use calendar::CalendarArgs;
 pub use cert::{CertCommand, IssueArgs};
 pub use changes::{ChangesArgs, ScopeArgs, UndoArgs};
+pub use choice::CollectionChoice;
 pub use cluster_key::{ClusterKeyArgs, ClusterKeyCommand};
 pub use collection::CollectionArg;
 pub use config::ConfigCommand;
 pub use connection::{ConnectionArgs, ConnectionCommand};
+pub use copy::{CopyArgs, ScheduleCopyArgs};
+pub use export::{
+    ExportArgs, ExportFormat, OpenArgs, QueryArgs, QueryFormat, StateArgs, TableChoice,
+};
 pub use help::command;
 pub use jobs::{
     AppendTo, BackupArgs, DEFAULT_STREAMS, JobCommand, OneShotArgs, RestoreArgs, TargetArgs,
@@ -114,6 +127,18 @@ pub enum Command {
     /// Undo a transaction or a period in the live database
     #[command(after_help = help::UNDO)]
     Undo(Box<UndoArgs>),
+    /// Run a statement on a backup
+    #[command(after_help = help::QUERY)]
+    Query(Box<QueryArgs>),
+    /// Open a backup in psql, or for any client
+    #[command(after_help = help::OPEN)]
+    Open(Box<OpenArgs>),
+    /// Write a backup as an archive for pg_restore, as SQL, or as CSV
+    #[command(after_help = help::EXPORT)]
+    Export(Box<ExportArgs>),
+    /// Copy backups into a second collection
+    #[command(after_help = help::COPY)]
+    Copy(CopyArgs),
     /// Inspect the backups in a collection, and remove old ones
     #[command(arg_required_else_help = true, after_help = help::BACKUPS)]
     Backups(BackupsArgs),

@@ -6,6 +6,8 @@ use holdfast_types::Fault;
 
 use crate::args::CollectionArg;
 use crate::context::{AccessMode, Context};
+use crate::exit::Exit;
+use crate::follow::follow_to_end;
 use crate::local_cluster::LocalCluster;
 
 /// The cluster, or this process.
@@ -64,6 +66,14 @@ impl CollectionApi {
         match self {
             Self::Cluster(_) => context.cluster_uris(collection),
             Self::Here(_) => collection.iter().map(CollectionArg::uri).collect(),
+        }
+    }
+
+    /// Follows a job to its end, and reports it. Only a cluster's job outlives Ctrl-C.
+    pub(crate) async fn follow(&mut self, context: &Context, job: u64) -> Result<Exit, Fault> {
+        match self {
+            Self::Cluster(client) => follow_to_end(context, client, job).await,
+            Self::Here(cluster) => cluster.follow(context, job).await,
         }
     }
 

@@ -5,13 +5,17 @@ mod access;
 mod backup;
 mod backups;
 
+mod backup_state;
 mod cert;
 mod change_scope;
 mod changes;
 mod cluster;
 mod cluster_key;
+mod collection_choice;
 mod config;
 mod connection;
+mod copy;
+mod export;
 mod health;
 mod hold;
 mod job;
@@ -21,12 +25,14 @@ mod login;
 mod mvcc;
 mod notify;
 mod point;
+mod query;
 mod restore;
 mod schedule;
 mod sibling_programs;
 mod source;
 mod sql;
 mod start;
+mod table_names;
 mod undo;
 mod user;
 mod verify;
@@ -67,6 +73,10 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Restore(arguments) => restore::run(context, arguments).await,
         Command::Changes(arguments) => Box::pin(changes::run(context, *arguments)).await,
         Command::Undo(arguments) => Box::pin(undo::run(context, *arguments)).await,
+        Command::Query(arguments) => Box::pin(query::run(context, *arguments)).await,
+        Command::Open(arguments) => Box::pin(query::open(context, *arguments)).await,
+        Command::Export(arguments) => Box::pin(export::run(context, *arguments)).await,
+        Command::Copy(arguments) => Box::pin(copy::run(context, arguments)).await,
         Command::Verify(arguments) => verify::run(context, arguments).await,
         Command::Point(command) => point::run(context, command).await,
         Command::Backups(arguments) => backups::run(context, arguments).await,

@@ -3,6 +3,7 @@
 use holdfast_client::GrpcClient;
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault};
+use std::io::{BufRead, Write, stderr, stdin};
 use std::time::Duration;
 
 use crate::args::{CollectionArg, CredentialArgs, DEFAULT_COORDINATOR};
@@ -99,6 +100,17 @@ impl Context {
     /// Whether the command presents anything that identifies it.
     pub fn has_identity(&self) -> bool {
         self.connector.as_ref().is_ok_and(|it| it.has_identity)
+    }
+
+    /// Asks a question at the terminal. Without one, the answer is no.
+    pub async fn confirm(&self, question: String) -> bool {
+        let asking = move || {
+            let mut line = String::new();
+            let _ = write!(stderr().lock(), "{question} [y/N] ");
+            stdin().lock().read_line(&mut line).is_ok()
+                && ["y", "yes"].contains(&line.trim().to_lowercase().as_str())
+        };
+        self.output.can_ask() && self.env.blocking(asking).await
     }
 
     /// Creates a client for the cluster.

@@ -5,7 +5,7 @@ mod progress;
 mod table;
 
 pub use progress::ProgressDisplay;
-pub(crate) use progress::{large_change_lines, title};
+pub(crate) use progress::{StepDisplay, large_change_lines, title};
 pub use table::Table;
 
 use holdfast_types::{Fault, printable};

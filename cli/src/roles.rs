@@ -8,7 +8,7 @@ mod sources;
 
 pub use audit_log::audit_sink;
 pub use security::{Security, keyed_net};
-pub use signals::interrupted;
+pub use signals::{interrupted, terminated};
 
 use holdfast_client::{ControlApi, Logins};
 use holdfast_collection::{StoreOptions, SystemStores};

@@ -16,6 +16,7 @@
 
 pub(crate) mod committer;
 pub(crate) mod compactor;
+pub(crate) mod copy_clock;
 pub(crate) mod dispatcher;
 pub(crate) mod effect_runner;
 pub(crate) mod expirer;

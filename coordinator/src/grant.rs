@@ -46,7 +46,10 @@ pub(crate) fn task_grant(
             frontier: sealed_to_wire(frontier),
             relation_record: match job.spec().as_ref() {
                 // A verification's spans refer to layers, which the specification lists.
-                JobSpec::Verify(_) | JobSpec::CheckFiles(_) | JobSpec::Expire(_) => None,
+                JobSpec::Verify(_)
+                | JobSpec::CheckFiles(_)
+                | JobSpec::Expire(_)
+                | JobSpec::Copy(_) => None,
                 JobSpec::Backup(_) | JobSpec::Restore(_) | JobSpec::Follow(_) => {
                     job.relation_of_task(task.id)
                 }

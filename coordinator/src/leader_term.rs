@@ -16,6 +16,8 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::actors::committer::Committer;
+use crate::copies::CopyStandings;
+use crate::exports::Exports;
 use crate::hold_statuses::HoldStatuses;
 use crate::notes::Notes;
 use crate::plan::{Score, may_run};
@@ -58,6 +60,9 @@ pub(crate) struct LeaderTerm {
     pub(crate) store_checks: Questions<StoreCheckOutcome>,
     /// The status of holds.
     pub(crate) hold_statuses: HoldStatuses,
+    /// How current the schedules' second collections are.
+    pub(crate) copies: CopyStandings,
+    pub(crate) exports: Exports,
     /// The workers in backoff, whose tasks should go to others.
     pub(crate) worker_backoffs: WorkerBackoffs,
     cluster_keys: Mutex<Option<v1::ClusterKeys>>,
@@ -77,6 +82,8 @@ impl LeaderTerm {
             checks: Questions::default(),
             store_checks: Questions::default(),
             hold_statuses: HoldStatuses::default(),
+            copies: CopyStandings::default(),
+            exports: Exports::default(),
             worker_backoffs: WorkerBackoffs::default(),
             cluster_keys: Mutex::default(),
             holds: Mutex::default(),

@@ -161,14 +161,22 @@ fn as_known(ledger: &Ledger, key: &ClusterKey, text: &str) -> String {
         Ok(Reference::Store(uri)) if uri.scheme().is_cloud() && uri.is_address() => uri.to_string(),
         _ => return text.to_owned(),
     };
-    let schedules = ledger.schedules().map(|schedule| {
+    let schedules = ledger.schedules().flat_map(|schedule| {
         let template = &*schedule.template;
-        (template.collection.as_str(), &template.access)
+        let copy = template
+            .copy
+            .as_ref()
+            .map(|it| (it.to.collection.as_str(), &it.to.access));
+        copy.into_iter()
+            .chain([(template.collection.as_str(), &template.access)])
     });
     // The newest job comes first.
-    let jobs = ledger.jobs().rev().map(|job| {
+    let jobs = ledger.jobs().rev().flat_map(|job| {
         let spec: &JobSpec = job.spec();
-        (spec.collection(), spec.access())
+        let copy = spec
+            .copy_target()
+            .map(|to| (to.collection.as_str(), &to.access));
+        copy.into_iter().chain([(spec.collection(), spec.access())])
     });
     let leads_there = |line: &String| {
         let reference = line.parse::<Reference>().ok();
@@ -251,14 +259,18 @@ pub(crate) fn for_worker(
             member.limits = now.limits;
         }
     }
-    if spec.access().connections.is_empty() {
-        return Ok(resolved);
+    let resolve = |address: &str, access: &mut CollectionAccess| {
+        if !access.connections.is_empty() {
+            let location = location_of(ledger, key, address, access)?;
+            access.sealed = (location.expose()).map(|text| key.seal_secret(address, &text));
+            access.connections.clear();
+        }
+        Ok::<_, Fault>(())
+    };
+    resolve(spec.collection(), resolved.access_mut())?;
+    if let JobSpec::Copy(copy) = &mut resolved {
+        resolve(&copy.to.collection, &mut copy.to.access)?;
     }
-    let address = spec.collection();
-    let location = location_of(ledger, key, address, spec.access())?;
-    let access = resolved.access_mut();
-    access.sealed = (location.expose()).map(|text| key.seal_secret(address, &text));
-    access.connections.clear();
     Ok(resolved)
 }
 

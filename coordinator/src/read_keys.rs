@@ -9,6 +9,7 @@ use holdfast_types::{Fault, ScheduleId};
 use crate::core::Core;
 use crate::encryption::{OpenChain, open_chain, read_ring};
 use crate::location::Collection;
+use crate::retention::lineage_of_schedule;
 use crate::schedule::{former_rings, open_keys};
 use crate::submit::open_by_any;
 
@@ -53,16 +54,33 @@ impl ReadKeys {
                 "a schedule's keys open only its source's backups in its collection: give a passphrase or KMS key",
             )
         };
-        if template.collection != collection.to_string() {
+        let address = collection.to_string();
+        let is_copy = template
+            .copy
+            .as_ref()
+            .is_some_and(|it| it.to.collection == address);
+        if template.collection != address && !is_copy {
             return Err(refused(format!(
                 "schedule {id} does not write to {collection}"
             )));
         }
         // Another source may use the same key. Its backups must stay closed to this source's admin.
-        let is_own = core.replica.read(|ledger| {
-            let layers = ledger.catalogue().chain(&template.collection, full);
-            !layers.is_empty() && layers.iter().all(|layer| layer.source == template.source)
-        });
+        let is_own = if is_copy {
+            let recorded = core
+                .bounded(format!("listing {collection}"), store.recorded_lineages())
+                .await?;
+            recorded.get(full)
+                == Some(
+                    &core
+                        .replica
+                        .read(|ledger| lineage_of_schedule(ledger, &schedule)),
+                )
+        } else {
+            core.replica.read(|ledger| {
+                let layers = ledger.catalogue().chain(&template.collection, full);
+                !layers.is_empty() && layers.iter().all(|layer| layer.source == template.source)
+            })
+        };
         if !is_own {
             return Err(refused(format!(
                 "{full} is not a backup that this cluster took of source {}",

@@ -3,26 +3,31 @@
 //! The chains are read from the collection each time. The ledger records which are in use, and what
 //! this cluster's encrypted chains contain, so no key is needed.
 
+mod calendar;
 mod decide;
 pub(crate) mod forecast;
+mod pins;
 mod rule;
 mod schedules;
 
 use futures::{StreamExt, TryStreamExt};
+use holdfast_client::Zone;
 use holdfast_collection::{CollectionStore, UnfinishedLayer};
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{ChainUse, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::{
-    ClusterId, ErrorCode, ExpireSpec, Fault, JobSpec, LayerPath, Locality, Millis, RequestKey,
-    SourceName, Target, Timestamp,
+    ClusterId, Digest, ErrorCode, ExpireSpec, Fault, JobSpec, LayerPath, Locality, Millis,
+    RequestKey, SourceName, Target, Timestamp,
 };
 use std::collections::BTreeMap;
 
-use self::decide::{ChainFacts, Decision, decide, limit};
+use self::calendar::Periods;
+use self::decide::{ChainFacts, Decision, decide, decide_named, limit};
 pub(crate) use self::forecast::{Forecast, ListedChain, forecast};
+pub(crate) use self::pins::pin;
 use self::rule::Rule;
-pub(crate) use self::schedules::{ExpiryOutcome, due_expiries};
+pub(crate) use self::schedules::{ExpiryOutcome, due_expiries, expire_copy, lineage_of_schedule};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::{open_chain, read_ring};
 use crate::location::Collection;
@@ -43,7 +48,20 @@ pub(crate) async fn expire(
     let key = own_key(&request.request_key)?;
     catch_up(core).await?;
     let now = core.env.clock.now();
-    let rule = Rule::read(&request.older_than, request.keep_fulls, now)?;
+    let named = Some(request.chain.trim_matches('/').to_owned()).filter(|it| !it.is_empty());
+    let calendar = v1::Calendar::read_whole(request.keep_calendar);
+    let rule = match named {
+        None => Rule::read(&request.older_than, request.keep_fulls, calendar, now)?,
+        Some(_)
+            if request.older_than.is_empty() && request.keep_fulls == 0 && calendar.is_empty() =>
+        {
+            Rule::default()
+        }
+        Some(_) => {
+            return Err(Fault::invalid("a chain is named, and a rule is given too")
+                .hint("leave one of them out"));
+        }
+    };
     if let Some(earlier) = earlier_job(core, key.as_ref()) {
         return Ok(v1::ExpireBackupsResponse {
             job: earlier.job,
@@ -55,6 +73,8 @@ pub(crate) async fn expire(
     let order = ExpiryRequest {
         collection: &collection,
         rule,
+        zone: Zone::of_schedule(&request.time_zone)?,
+        named,
         lineage: None,
         is_dry: request.dry_run,
         key,
@@ -73,8 +93,12 @@ pub(crate) async fn expire(
 struct ExpiryRequest<'a> {
     collection: &'a Collection,
     rule: Rule,
+    /// The time zone of the rule's calendar.
+    zone: Zone,
+    /// The only chain to remove, instead of following the rule.
+    named: Option<String>,
     /// Restricts the expiry to this lineage and to the remains of expired chains.
-    lineage: Option<String>,
+    lineage: Option<Digest>,
     /// Whether to only decide, without removing anything.
     is_dry: bool,
     key: Option<RequestKey>,
@@ -99,10 +123,20 @@ async fn carry_out(
             found.retain(|it| it.facts.is_marked || it.facts.lineage == order.lineage);
         }
         let facts: Vec<ChainFacts> = found.iter().map(|chain| chain.facts.clone()).collect();
-        let mut decisions = decide(&facts, order.rule, now);
+        let mut decisions = match &order.named {
+            None => decide(&facts, order.rule, now),
+            Some(full) => {
+                let decision = decide_named(&facts, full, now)?;
+                found.retain(|it| it.facts.full == *full);
+                vec![decision]
+            }
+        };
         limit(&mut decisions, ExpireSpec::MOST_CHAINS);
-        let goes = facts.iter().zip(&decisions).filter(|(_, it)| it.goes());
-        let chains: Vec<String> = goes.map(|(chain, _)| chain.full.clone()).collect();
+        let those = |is_wanted: fn(&Decision) -> bool| {
+            let chosen = found.iter().zip(&decisions).filter(|(_, it)| is_wanted(it));
+            Vec::from_iter(chosen.map(|(chain, _)| chain.facts.full.clone()))
+        };
+        let (chains, shed) = (those(Decision::needs_job), those(Decision::sheds));
         let decided = found.into_iter().zip(decisions).collect();
         if order.is_dry || chains.is_empty() {
             return Ok((decided, None));
@@ -111,7 +145,11 @@ async fn carry_out(
             collection: collection.to_string(),
             access: collection.access(&core.config.cluster_key),
             chains,
-            rule: order.rule.to_string(),
+            shed,
+            rule: order
+                .named
+                .as_ref()
+                .map_or(order.rule.to_string(), |full| format!("NAMED '{full}'")),
             execution_locality: Locality::default(),
         });
         match propose(core, spec, order.key.clone(), now).await {
@@ -141,6 +179,7 @@ fn view((chain, decision): &(StoredChain, Decision)) -> v1::ExpiringChain {
         layers: chain.layers,
         encrypted: chain.is_sealed,
         expires: decision.goes(),
+        sheds: decision.sheds(),
         reason: decision.reason(),
     }
 }
@@ -191,6 +230,7 @@ async fn inspect_chains(
         .read(|ledger| read_ledger_chains(ledger, &address))?;
     let marked = store.expired().await?;
     let summaries = store.summaries().await?;
+    let (pins, recorded) = (&store.pins().await?, &store.recorded_lineages().await?);
     let used = |full: &str| known.used.get(full).map(ToString::to_string);
     let mut found = Vec::new();
     for full in marked {
@@ -198,15 +238,11 @@ async fn inspect_chains(
         let stores = mark.map_or(0, |mark| u16::try_from(mark.stores).unwrap_or(u16::MAX));
         found.push(StoredChain {
             facts: ChainFacts {
-                end: Timestamp::default(),
-                log_until: None,
-                lineage: None,
-                is_restorable: false,
                 is_marked: true,
                 used: used(&full),
-                locked_until: None,
                 obstacle: missing_stores(&known, store, &full, stores),
                 full,
+                ..ChainFacts::default()
             },
             layers: 0,
             is_sealed: false,
@@ -235,7 +271,10 @@ async fn inspect_chains(
                 facts: ChainFacts {
                     end: chain.end.wall,
                     log_until,
-                    lineage: head.lineage,
+                    periods: Periods::of(chain.start.wall, &order.zone),
+                    pin: pins.get(full).cloned(),
+                    can_shed: order.rule.calendar.sheds && store.can_shed(full).await?,
+                    lineage: head.lineage.or(recorded.get(full).copied()),
                     is_restorable: head.is_restorable,
                     is_marked: false,
                     used,
@@ -258,7 +297,7 @@ async fn inspect_chains(
 
 /// The facts about a chain from its full's manifest, or from the ledger.
 struct ChainHead {
-    lineage: Option<String>,
+    lineage: Option<Digest>,
     is_restorable: bool,
     /// A lower bound on the number of stores that hold part of the chain.
     stores: u16,
@@ -266,12 +305,13 @@ struct ChainHead {
 
 /// Returns a chain's lineage. Only chains of one lineage are compared. The lineage of a server that
 /// is backed up without a cluster omits the cluster, because each backup has its own.
-fn lineage_of(cluster: ClusterId, source: &SourceName, target: &Target) -> String {
-    if source.is_of_server() {
-        format!("{source} {}", target.normal())
+fn lineage_of(cluster: ClusterId, source: &SourceName, target: &Target) -> Digest {
+    let cluster = if source.is_of_server() {
+        String::new()
     } else {
-        format!("{cluster} {source} {}", target.normal())
-    }
+        format!("{cluster} ")
+    };
+    Digest::of(format!("{cluster}{source} {}", target.normal()).as_bytes())
 }
 
 async fn lineage(

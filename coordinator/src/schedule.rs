@@ -5,6 +5,7 @@ mod alter;
 mod backup_request;
 mod chain_end;
 mod control;
+mod copy;
 mod create;
 mod last_incremental;
 mod overdue;

@@ -3,6 +3,7 @@
 
 mod backup;
 mod compaction;
+mod copy;
 mod restore;
 mod schedulable;
 mod server_address;
@@ -21,8 +22,10 @@ use crate::core::Core;
 
 pub(crate) use backup::{identify, is_alone, open_by_any, submit_scheduled, writer};
 pub(crate) use compaction::submit_due_compaction;
+pub(crate) use copy::{read_copy_target, submit_copy};
 pub(crate) use restore::{
-    ScratchRestore, restore_spec, submit_restore, submit_scratch_restore, whole_chain_spec,
+    ScratchRestore, export_spec, restore_spec, submit_restore, submit_scratch_restore,
+    whole_chain_spec,
 };
 pub(crate) use schedulable::read_template;
 pub(crate) use sources::{lost_passwords, read_source, source_view};

@@ -3,8 +3,11 @@
 pub(crate) mod member_checks;
 pub(crate) mod outstanding;
 
-use holdfast_proto::{CheckOrder, CheckWhat, v1};
-use holdfast_types::{Fault, Incarnation, MemberRecord, SourceKind, WorkerId};
+use holdfast_proto::{CheckOrder, CheckWhat, from_json, v1};
+use holdfast_types::{
+    Fault, Incarnation, MemberLimits, MemberName, MemberRecord, SourceKind, SourceName, WorkerId,
+};
+use serde::de::DeserializeOwned;
 use std::time::Duration;
 
 use self::outstanding::Question;
@@ -26,7 +29,9 @@ pub(crate) async fn ask_member(
 ) -> (String, CheckOutcome) {
     let nearest = core.replica.read(|ledger| match what {
         // The worker that has begun the answer must get the next order too.
-        CheckWhat::Changes(_) => term.nearest_by(ledger, &member.locality, |_| 0),
+        CheckWhat::Changes(_) | CheckWhat::CopyLog(_) | CheckWhat::Export(_) => {
+            term.nearest_by(ledger, &member.locality, |_| 0)
+        }
         _ => term.nearest(ledger, &member.locality),
     });
     let Some((worker, incarnation)) = nearest else {
@@ -45,6 +50,61 @@ pub(crate) async fn ask_member(
         Some(_) => wait(term, question, &worker, incarnation).await,
     };
     (worker.to_string(), outcome)
+}
+
+/// Like [`ask_member`], for an order whose report is JSON, or `null` while the worker is still busy.
+/// `verb` says what a worker of an earlier release cannot do.
+pub(crate) async fn ask_until_answered<T: DeserializeOwned>(
+    core: &Core,
+    term: &LeaderTerm,
+    (kind, member): (SourceKind, &MemberRecord),
+    what: CheckWhat,
+    verb: &str,
+) -> Result<T, Fault> {
+    loop {
+        let (worker, outcome) = ask_member(core, term, kind, member, what.clone()).await;
+        let report = outcome?.report;
+        if report.is_empty() {
+            return Err(too_old(&worker, verb));
+        }
+        if let Some(answer) = from_json(&report, "check_done.report")? {
+            return Ok(answer);
+        }
+    }
+}
+
+pub(crate) fn too_old(worker: &str, verb: &str) -> Fault {
+    Fault::unsupported(format!(
+        "worker {worker} is of a release that cannot {verb}"
+    ))
+    .hint("upgrade it")
+}
+
+/// Returns a member without an address, for orders that need only a collection. It has the locality of
+/// the registered one, because only a cluster that has the source has workers there.
+pub(crate) fn unconnected_member(
+    core: &Core,
+    source: &SourceName,
+    name: &MemberName,
+) -> MemberRecord {
+    let locality = core.replica.read(|ledger| {
+        Some(
+            ledger
+                .source(source)?
+                .members
+                .iter()
+                .find(|it| it.name == *name)?
+                .locality
+                .clone(),
+        )
+    });
+    MemberRecord {
+        name: name.clone(),
+        locality: locality.unwrap_or_default(),
+        address: String::new(),
+        secret: None,
+        limits: MemberLimits::default(),
+    }
 }
 
 async fn wait(

@@ -102,14 +102,19 @@ impl Catalogue {
         self.chain(collection, subdir).pop()
     }
 
-    /// Removes the layers of a chain, and returns the jobs that wrote them.
-    pub(crate) fn remove_chain(&mut self, collection: &str, subdir: &str) -> Vec<JobId> {
+    /// Removes the layers of a chain, or only its incrementals. Returns the jobs that wrote them.
+    pub(crate) fn remove_chain(
+        &mut self,
+        collection: &str,
+        subdir: &str,
+        keeps_full: bool,
+    ) -> Vec<JobId> {
         let Some(layers) = self.collections.get_mut(collection) else {
             return Vec::new();
         };
         let mut jobs = Vec::new();
         layers.retain(|path, layer| {
-            let stays = path.full != subdir;
+            let stays = path.full != subdir || keeps_full && path.incremental.is_none();
             if !stays {
                 jobs.push(layer.job);
             }

@@ -47,7 +47,11 @@ impl Ledger {
             // A follower that was told to stop may still be writing.
             let is_stopping = job.follow().is_some() && !job.lingering.is_empty();
             let is_active = job.needs_sweep() || !job.is_over() || is_stopping;
-            if job.spec.collection() == collection && is_active {
+            let is_target = job
+                .spec
+                .copy_target()
+                .is_some_and(|to| to.collection == collection);
+            if (job.spec.collection() == collection || is_target) && is_active {
                 for chain in job.chains_in_use() {
                     used.insert(chain, ChainUse::Job(job.id, job.kind()));
                 }
@@ -68,7 +72,8 @@ impl Job {
     }
 
     /// Returns whether the job has yet to remove the chain.
-    pub(crate) fn is_to_expire(&self, collection: &str, chain: &str) -> bool {
+    #[must_use]
+    pub fn is_to_expire(&self, collection: &str, chain: &str) -> bool {
         self.kind() == JobKind::Expire
             && !self.is_over()
             && self.spec.collection() == collection

@@ -2,11 +2,12 @@
 //! includes every external input, such as the time or a new id.
 
 use holdfast_types::{
-    ByteCount, ClusterId, ConnectionName, ConnectionRecord, ControlVerb, Digest, Epoch, Fault,
-    Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, Locality,
-    LogReport, MemberName, NewSchedule, ObjectRef, Party, PlannedSpan, Relation, RequestKey,
-    RowCount, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase,
-    SourceName, SourceRecord, TaskId, Timestamp, UserName, UserRecord, WorkerId, added,
+    ByteCount, Cadence, CalendarChange, ClusterId, ConnectionName, ConnectionRecord, ControlVerb,
+    Digest, Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec, KeepChange,
+    LayerPath, Locality, LogReport, MemberName, NewSchedule, ObjectRef, Party, PlannedSpan,
+    Relation, RequestKey, RowCount, RunResult, ScheduleChange, ScheduleId, ScheduleVerb,
+    SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId, Timestamp, UserName,
+    UserRecord, WorkerId, added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -365,6 +366,7 @@ impl Action {
             Self::PutUser { user, .. } if !user.has_password() => 1,
             _ if self.job_options().is_some_and(JobOptions::needs_level_2) => 2,
             Self::Access(change) if change.names_undoer() => 2,
+            _ if self.has_copy_or_calendar() => 2,
 
             // No user requests these.
             Self::Reports { .. }
@@ -373,6 +375,24 @@ impl Action {
             | Self::Reseal { .. }
             | Self::RaiseLevel { .. } => 0,
             _ => u32::from(!version_1::expresses(self)),
+        }
+    }
+
+    /// Returns whether the action has a copy, a time zone or a retention by the calendar.
+    fn has_copy_or_calendar(&self) -> bool {
+        match self {
+            Self::SubmitJob { spec, .. } => match &**spec {
+                JobSpec::Expire(spec) => !spec.shed.is_empty(),
+                other => other.copy_target().is_some(),
+            },
+            Self::CreateSchedule { schedule, .. } => {
+                schedule.template.copy.is_some() || schedule.full_cadence.has_zone()
+            }
+            Self::AlterSchedule { change, .. } => {
+                change.copy.is_some() || change.full.as_ref().is_some_and(Cadence::has_zone)
+            }
+            Self::KeepChains { change, .. } => change.calendar != CalendarChange::default(),
+            _ => false,
         }
     }
 

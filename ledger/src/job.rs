@@ -388,11 +388,11 @@ impl Job {
         !self.state.is_terminal() || self.needs_sweep() || !self.lingering.is_empty()
     }
 
-    /// Returns the indices of the job's members: a single `None` for a verification, and nothing
-    /// for an expiry.
+    /// Returns the indices of the job's members: a single `None` for a verification or a copy, and
+    /// nothing for an expiry.
     pub(crate) fn members(&self) -> Vec<Option<u32>> {
         match self.kind() {
-            JobKind::Verify => vec![None],
+            JobKind::Verify | JobKind::Copy => vec![None],
             JobKind::Expire => Vec::new(),
             JobKind::Backup | JobKind::Restore | JobKind::Follow => {
                 let count = u32::try_from(self.spec.members().len()).unwrap_or(u32::MAX);

@@ -19,6 +19,7 @@ pub(crate) enum JobBody {
     Verify(VerifyBody),
     Expire(ExpireBody),
     Follow(FollowBody),
+    Copy,
 }
 
 impl JobBody {
@@ -30,6 +31,7 @@ impl JobBody {
             JobKind::Verify => Self::Verify(VerifyBody::default()),
             JobKind::Expire => Self::Expire(ExpireBody::default()),
             JobKind::Follow => Self::Follow(FollowBody::default()),
+            JobKind::Copy => Self::Copy,
         }
     }
 
@@ -40,6 +42,7 @@ impl JobBody {
             Self::Verify(_) => JobKind::Verify,
             Self::Expire(_) => JobKind::Expire,
             Self::Follow(_) => JobKind::Follow,
+            Self::Copy => JobKind::Copy,
         }
     }
 }

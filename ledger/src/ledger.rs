@@ -134,10 +134,10 @@ impl Ledger {
 
     /// Grants a lease. Only this function records it in the task, the job and the worker.
     pub(crate) fn bind_lease(&mut self, task: TaskId, lease: Lease, at: Timestamp) {
-        let follows = self.is_follower(task);
+        let is_slotless = self.is_slotless(task);
         if let Some(worker) = self.workers.get_mut(&lease.worker) {
             worker.leases.insert(task);
-            worker.following += u32::from(follows);
+            worker.slotless += u32::from(is_slotless);
         }
         if let Some(job) = self.jobs.get_mut(&task.job) {
             job.tasks.grant(task.index, lease, at);
@@ -148,18 +148,23 @@ impl Ledger {
     /// together.
     pub(crate) fn unbind_lease(&mut self, task: TaskId) -> Option<Lease> {
         let lease = self.jobs.get_mut(&task.job)?.tasks.release(task.index)?;
-        let follows = self.is_follower(task);
-        if let Some(worker) = self.workers.get_mut(&lease.worker) {
-            worker.leases.remove(&task);
-            worker.following = worker.following.saturating_sub(u32::from(follows));
-        }
+        self.take_from_worker(task, &lease.worker);
         Some(lease)
     }
 
-    /// Returns whether a task belongs to a follow job.
-    pub(crate) fn is_follower(&self, task: TaskId) -> bool {
+    /// Removes a task whose lease has ended from its worker.
+    pub(crate) fn take_from_worker(&mut self, task: TaskId, worker: &WorkerId) {
+        let is_slotless = self.is_slotless(task);
+        if let Some(worker) = self.workers.get_mut(worker) {
+            worker.leases.remove(&task);
+            worker.slotless = worker.slotless.saturating_sub(u32::from(is_slotless));
+        }
+    }
+
+    /// Returns whether a task runs beside the slots of its worker.
+    pub(crate) fn is_slotless(&self, task: TaskId) -> bool {
         let job = self.jobs.get(&task.job);
-        job.is_some_and(|job| job.follow().is_some())
+        job.is_some_and(|job| !job.kind().uses_slots())
     }
 
     /// Recomputes the derived state after reading a snapshot.
@@ -178,7 +183,7 @@ impl Ledger {
                     && let Some(worker) = self.workers.get_mut(&lease.worker)
                 {
                     worker.leases.insert(task);
-                    worker.following += u32::from(job.follow().is_some());
+                    worker.slotless += u32::from(!job.kind().uses_slots());
                 }
             }
             for lingering in job.lingering.values() {

@@ -1,6 +1,6 @@
 //! Outages: the unreachable, slow or full parties that a job waits for.
 
-use holdfast_types::{Fault, JobState, Millis, Party, Timestamp, WorkerId};
+use holdfast_types::{Fault, JobSpec, JobState, Millis, Party, Timestamp, WorkerId};
 use serde::{Deserialize, Serialize};
 
 use crate::job::Job;
@@ -36,6 +36,17 @@ pub struct Outage {
     pub fault: Fault,
 }
 
+/// Returns the addresses of a job's stores. Those that a copy writes follow those that it reads.
+fn list_stores(spec: &JobSpec) -> impl Iterator<Item = &str> {
+    let second = spec
+        .copy_target()
+        .map(|to| (to.collection.as_str(), &to.access));
+    let collections = std::iter::once((spec.collection(), spec.access())).chain(second);
+    collections.flat_map(|(first, access)| {
+        std::iter::once(first).chain(access.localities.iter().map(|it| it.address.as_str()))
+    })
+}
+
 impl Outage {
     /// Returns the party's kind and name: the member's name, the store's address or the worker's
     /// id. An empty name means any worker.
@@ -50,11 +61,8 @@ impl Outage {
                 ("member", name.unwrap_or_default())
             }
             Party::Store(number) => {
-                let stores = &spec.access().localities;
-                let own = usize::from(number).checked_sub(1);
-                let own = own.and_then(|at| stores.get(at));
-                let address = own.map_or(spec.collection(), |store| store.address.as_str());
-                ("store", address.to_owned())
+                let address = list_stores(spec).nth(usize::from(number));
+                ("store", address.unwrap_or(spec.collection()).to_owned())
             }
             Party::Worker => {
                 let name = self.worker.as_ref().map(ToString::to_string);
@@ -121,11 +129,9 @@ impl Job {
     /// Returns the party responsible for a failure. The default is the member, or the store if
     /// there is no member.
     pub(crate) fn responsible_party(&self, member: Option<u32>, party: Option<Party>) -> Party {
-        let stores = self.spec.access().localities.len();
+        let stores = list_stores(&self.spec).count();
         match (party, member) {
-            (Some(Party::Store(number)), _) if usize::from(number) <= stores => {
-                Party::Store(number)
-            }
+            (Some(Party::Store(number)), _) if usize::from(number) < stores => Party::Store(number),
             (Some(Party::Worker), _) => Party::Worker,
             (_, Some(_)) => Party::Member,
             (_, None) => Party::Store(0),

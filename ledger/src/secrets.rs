@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdfast_types::{MemberRecord, SealPurpose, SealedBytes};
+use holdfast_types::{JobSpec, MemberRecord, SealPurpose, SealedBytes};
 
 use crate::job::Job;
 use crate::ledger::Ledger;
@@ -69,6 +69,12 @@ impl Ledger {
             let template = Arc::make_mut(&mut schedule.template);
             let uris = template.access.sealed.as_mut();
             visit(credential(&template.collection), uris);
+            if let Some(copy) = &mut template.copy {
+                visit(
+                    credential(&copy.to.collection),
+                    copy.to.access.sealed.as_mut(),
+                );
+            }
             let former = schedule.former_keys.iter_mut().map(|key| &mut key.keys);
             for keys in former.chain([&mut template.keys]).flatten() {
                 visit(SealPurpose::ScheduleKeys, Some(&mut keys.sealed));
@@ -78,6 +84,12 @@ impl Ledger {
             let spec = Arc::make_mut(&mut job.spec);
             let purpose = credential(spec.collection());
             visit(purpose, spec.access_mut().sealed.as_mut());
+            if let JobSpec::Copy(copy) = spec {
+                visit(
+                    credential(&copy.to.collection),
+                    copy.to.access.sealed.as_mut(),
+                );
+            }
             for member in spec.members_mut() {
                 visit(password(member), member.secret.as_mut());
             }

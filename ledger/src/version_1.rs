@@ -87,7 +87,9 @@ pub(crate) mod job_body {
             JobBody::Restore(restore) => (&empty.0, restore, &empty.2),
             JobBody::Expire(expiry) => (&empty.0, &empty.1, expiry),
             JobBody::Verify(_) => (&empty.0, &empty.1, &empty.2),
-            JobBody::Follow(_) => return Err(S::Error::custom("a follow job needs tags")),
+            JobBody::Follow(_) | JobBody::Copy => {
+                return Err(S::Error::custom("this kind of job needs tags"));
+            }
         };
         let fields = (
             &backup.list,

@@ -25,9 +25,9 @@ pub struct WorkerRecord {
     /// The tasks that it holds. Derived.
     #[serde(skip)]
     pub(crate) leases: BTreeSet<TaskId>,
-    /// How many of those tasks follow a log. They use no slot. Derived.
+    /// How many of those tasks use no slot. Derived.
     #[serde(skip)]
-    pub(crate) following: u32,
+    pub(crate) slotless: u32,
     /// The number of revoked leases that it has not yet returned. Derived.
     #[serde(skip)]
     pub(crate) lingering: u32,
@@ -51,13 +51,13 @@ impl WorkerRecord {
     pub fn free_slots(&self) -> u32 {
         let held = u32::try_from(self.leases.len()).unwrap_or(u32::MAX);
         self.slots
-            .saturating_sub(held.saturating_sub(self.following))
+            .saturating_sub(held.saturating_sub(self.slotless))
             .saturating_sub(self.lingering)
     }
 
-    /// Returns how many more members it can follow.
+    /// Returns how many more tasks it can run beside its slots.
     #[must_use]
-    pub fn free_followers(&self) -> u32 {
-        MAX_FOLLOWED_MEMBERS.saturating_sub(self.following)
+    pub fn free_slotless(&self) -> u32 {
+        MAX_FOLLOWED_MEMBERS.saturating_sub(self.slotless)
     }
 }

@@ -32,13 +32,13 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("AnonymousClient", &[]),
     ("AuditEntry", &[(ID_OR_NULL, "job"), (NULL, "user source error")]),
     ("Backup", &[(NULL, "revision_start"), (IF_SET, "options"), (SKIP, "recorded")]),
+    ("Calendar", &[]),
     ("Caller", &[(NULL, "name expires")]),
     ("Chain", &[
         (NULL, "expires kept"),
-        (IF_SET, "backups options log_end"),
+        (IF_SET, "backups options log_end pin"),
         (SKIP, "source target"),
     ]),
-    
     ("CheckResidencyResponse", &[]),
     ("ClusterKeys", &[]),
     ("ClusterStatusResponse", &[
@@ -51,7 +51,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("Coordinator", &[(NULL, "matched_index version silent_since")]),
     ("CoordinatorSecurity", &[]),
     ("ExpiredChain", &[]),
-    ("ExpiringChain", &[(NULL, "end reason")]),
+    ("ExpiringChain", &[(NULL, "end reason"), (IF_SET, "sheds")]),
     ("Fault", &[(NULL, "hint")]),
     ("FollowedDatabase", &[
         (NULL, "position error complete_until hindrance"),
@@ -100,6 +100,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ObjectChange", &[]),
     ("Notification", &[(ID, "id"), (NULL, "source resolved")]),
     ("NotificationChannel", &[(NULL, "source last_delivery failing_since last_error")]),
+    ("PinBackupResponse", &[]),
     ("ProcessKeys", &[]),
     ("RefusedPath", &[]),
     ("RestoredObject", &[]),
@@ -108,7 +109,9 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("RoleGrant", &[(NULL, "source")]),
     ("RoleResponse", &[]),
     ("RunningTask", &[(NULL, "relation doing")]),
+    ("ScheduleCopy", &[(ID_OR_NULL, "running"), (NULL, "keep keep_fulls current_as_of error")]),
     ("Schedule", &[
+        (IF_SET, "keep_calendar time_zone copy"),
         (ID, "id"),
         (ID_OR_NULL, "partner last_job last_expiry"),
         (IDS, "running"),

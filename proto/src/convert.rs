@@ -2,6 +2,7 @@
 //!
 //! Wire data is untrusted. Every failed conversion returns a [`Fault`] that names the field.
 
+mod calendar;
 mod check;
 mod grant;
 mod hold;
@@ -9,7 +10,10 @@ mod lease;
 mod options;
 mod report;
 
-pub use check::{ChangeOrder, ChangeQuery, CheckAnswer, CheckOrder, CheckReport, CheckWhat};
+pub use check::{
+    ChangeOrder, ChangeQuery, CheckAnswer, CheckOrder, CheckReport, CheckWhat, ExportOrder,
+    LogCopyOrder,
+};
 pub use grant::{Grant, SpanWork, Work, planned_to_wire};
 pub use hold::{HoldAnswer, HoldOrder};
 pub use lease::Lease;

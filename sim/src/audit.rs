@@ -1,6 +1,7 @@
 //! The audit at the end of a run. It restores every acknowledged backup and compares it with the
 //! source's history, verifies every chain, and checks that unreferenced objects are gone.
 
+mod copies;
 mod followed;
 mod logged;
 mod points;
@@ -104,6 +105,7 @@ impl<'a> Audit<'a> {
             }
         }
         self.restore_reported().await?;
+        self.restore_copies().await?;
         self.restore_points().await
     }
 

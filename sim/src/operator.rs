@@ -11,7 +11,7 @@ use crate::bank::DATABASE;
 use crate::config::Config;
 use crate::oracle::{Oracle, STAYS, chain_of, is_terminal, judge};
 use crate::outcome::Failure;
-use crate::places::{COLLECTION, LOG_COLLECTION, LOG_SOURCE, LOG_SPARE, SOURCE, SPARE};
+use crate::places::{COLLECTION, COPIES, LOG_COLLECTION, LOG_SOURCE, LOG_SPARE, SOURCE, SPARE};
 use crate::scenario::Scenario;
 use crate::stage::{RunProgress, Stage};
 use crate::trace;
@@ -66,6 +66,9 @@ impl Operator {
                 40..90 if merges => self.compact(number).await,
                 40..62 if script == Some(Scenario::Expiry) && unfinished < MAX_UNFINISHED_JOBS => {
                     self.expire(&mut rng, number).await
+                }
+                40..72 if script == Some(Scenario::Copies) && unfinished < MAX_UNFINISHED_JOBS => {
+                    self.copy(&mut rng, number).await
                 }
                 40..52 if unfinished < MAX_UNFINISHED_JOBS => self.restore(&mut rng, number).await,
                 52..58 if unfinished < MAX_UNFINISHED_JOBS => self.verify(number).await,
@@ -214,6 +217,20 @@ impl Operator {
         let asked = trace::now();
         let answer = self.client.submit_verify(request).await?;
         self.submitted("verify", &answer, asked);
+        Ok(())
+    }
+
+    async fn copy(&self, rng: &mut StdRng, number: u64) -> Result<(), Fault> {
+        let (from, to) = COPIES[rng.random_range(0..COPIES.len())];
+        let request = v1::SubmitCopyRequest {
+            request_key: self.key(number),
+            from: from.to_owned(),
+            to: to.to_owned(),
+            ..v1::SubmitCopyRequest::default()
+        };
+        let asked = trace::now();
+        let answer = self.client.submit_copy(request).await?;
+        self.submitted("copy", &answer, asked);
         Ok(())
     }
 

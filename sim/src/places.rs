@@ -18,6 +18,11 @@ pub(crate) const COLLECTION: &str = "memory://vault";
 pub(crate) const TIMETABLE: &str = "memory://timetable";
 /// The collection for scheduled backups of the log-based source.
 pub(crate) const LOG_TIMETABLE: &str = "memory://diary";
+/// The collections that are copied, each with its copy.
+pub(crate) const COPIES: [(&str, &str); 2] = [
+    (COLLECTION, "memory://vault2"),
+    (LOG_COLLECTION, "memory://archive2"),
+];
 /// The possible localities.
 pub(crate) const REGIONS: [&str; 4] = ["ap", "eu", "us", "sa"];
 /// The possible zones of a locality. Each has one worker.

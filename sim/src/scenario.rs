@@ -79,6 +79,9 @@ pub(crate) enum Scenario {
     /// The faults of `follow` hit followers of a database that has a table without a key. Restores
     /// fall back to complete points.
     Points,
+    /// Workers and leaders crash while collections are copied, and written to. What a copy lists is
+    /// restored from it.
+    Copies,
 }
 
 /// Returns an offset into the chaos stage.
@@ -115,7 +118,7 @@ impl Scenario {
             local_stores: false,
             schedules: false,
             compactions: self == Self::Compaction,
-            follows: self.has_followers(),
+            follows: self.has_followers() || self == Self::Copies,
             more_tables: config.more_tables || self == Self::Points,
             // Use enough data that the faults hit work in progress.
             accounts: config.accounts.max(200),
@@ -141,7 +144,12 @@ impl Scenario {
         config.faults.membership = self == Self::MembersChange;
         if matches!(
             self,
-            Self::FuzzyBase | Self::LostSlots | Self::SchemaChanges | Self::Follow | Self::Spool
+            Self::FuzzyBase
+                | Self::LostSlots
+                | Self::SchemaChanges
+                | Self::Follow
+                | Self::Spool
+                | Self::Copies
         ) {
             config.log_source = true;
             config.commit_interval = config.commit_interval.min(Duration::from_millis(40));
@@ -203,7 +211,7 @@ impl Scenario {
                     acts.push((at(turn + 5), FaultAction::LoseFollowersDisk(down)));
                 }
             }
-            Self::Follow | Self::Points => {
+            Self::Follow | Self::Points | Self::Copies => {
                 let host = worker(config.members[0], config.zones[0]);
                 acts.push((at(8), FaultAction::HoldBusiestWorker(at(5))));
                 acts.push((at(15), FaultAction::CrashLeader(at(3))));
@@ -374,6 +382,7 @@ impl Scenario {
                 met("reported commits restored")
             }
             Self::Points => met("complete points compared"),
+            Self::Copies => met("copied layers restored"),
             Self::LostDisk => met("disks lost"),
             Self::FullDisks | Self::Clocks => Ok(()),
         }

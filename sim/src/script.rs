@@ -16,9 +16,10 @@ use crate::operator::Operator;
 use crate::oracle::{Oracle, is_terminal, judge};
 use crate::outcome::Failure;
 use crate::places::{
-    COLLECTION, LOG_COLLECTION, LOG_SOURCE, LOG_SPARE, SOURCE, SPARE, coordinator_address,
+    COLLECTION, COPIES, LOG_COLLECTION, LOG_SOURCE, LOG_SPARE, SOURCE, SPARE, coordinator_address,
     coordinator_addresses, member_address, server_address,
 };
+use crate::scenario::Scenario;
 use crate::schedule_operator::{self, ScheduleOperator};
 use crate::stage::{RunProgress, Stage};
 use crate::steps::StepChecker;
@@ -145,6 +146,7 @@ impl Script {
                     ("BACKUP", "succeeded") => "backups",
                     ("RESTORE", "succeeded") => "restores",
                     ("VERIFY", "succeeded") => "verifications",
+                    ("COPY", "succeeded") => "copies",
                     ("FOLLOW", "succeeded" | "canceled") => "followers",
                     (_, "failed") => "jobs failed",
                     _ => "jobs canceled",
@@ -259,7 +261,13 @@ impl Script {
         // They also control jobs that others have submitted.
         let mut request = v1::CreateTokenRequest::default();
         request.roles.push(role("operator", ""));
-        for (source, collections) in sources {
+        for (source, mut collections) in sources {
+            if self.config.scenario == Some(Scenario::Copies) {
+                let copies = COPIES
+                    .into_iter()
+                    .filter(|(first, _)| collections.contains(first));
+                collections.extend(Vec::from_iter(copies.map(|(_, copy)| copy)));
+            }
             request.roles.push(role("admin", source));
             let further =
                 (collections.iter()).flat_map(|collection| self.config.further_stores(collection));

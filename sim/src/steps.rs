@@ -131,6 +131,7 @@ fn resting(ledger: &Ledger) -> BTreeSet<String> {
         }
         JobSpec::Restore(_)
         | JobSpec::Verify(_)
+        | JobSpec::Copy(_)
         | JobSpec::CheckFiles(_)
         | JobSpec::Expire(_)
         | JobSpec::Follow(_) => Vec::new(),

@@ -53,7 +53,7 @@ pub(crate) fn seeds() -> impl Iterator<Item = u64> {
 }
 
 /// An incremental, full or history layer, and the position that it must match.
-struct Layer {
+pub(crate) struct Layer {
     /// The layer's end, in `AS OF` format.
     as_of: String,
     /// The LSN of its final snapshot.

@@ -12,6 +12,7 @@
 //! `HOLDFAST_ORDINARY=FILE:FILE` tests other files instead.
 
 pub(crate) mod compare;
+mod exports;
 mod files;
 
 use compare::{differences, dump_and_restore};

@@ -2,7 +2,7 @@
 //!
 //! A page's `sh` blocks run in order in one shell. For a `crontab` block, each line's command runs
 //! once. Blocks marked `sh not-run` are skipped. [`SETUP`] contains every difference from a
-//! reader's environment: the ports, and the time given after `--as-of`.
+//! reader's environment: the ports, the time given after `--as-of`, and the number of a transaction.
 
 use holdfast_postgres_testing::{Options, Server, local_binaries};
 use holdfast_test_ports::free_port;
@@ -32,6 +32,7 @@ for word do
   case "$last $word" in
     "--as-of latest") ;;
     "--as-of "*) word=${AS_OF:-$word} ;;
+    "--transaction "*) word=$ACCIDENT ;;
     "--mvcc "*) word=$word@$MEMBER ;;
     "--member "*) word=${word%%=*}=$MEMBER ;;
     *" /backups/"*) word=$HOME$word ;;
@@ -179,10 +180,35 @@ fn the_first_backup_runs() {
     );
 }
 
+const EXPORT: &[Event] = &[
+    (
+        "## Run a statement",
+        "holdfast backup postgres://postgres@localhost/shop INTO /backups/shop",
+    ),
+    (
+        "`pg_restore` of the backup's",
+        r#"says shop_again "SELECT count(*) FROM orders" 1000"#,
+    ),
+    (
+        "CSV is one file",
+        r#"test "$(cat orders.csv tables/public.orders.csv | wc -l)" = 1101"#,
+    ),
+];
+
+#[test]
+fn the_exports_run() {
+    let server = shop();
+    run(
+        "docs/guides/EXPORT.md",
+        EXPORT,
+        &[("PGPORT", server.port().to_string())],
+    );
+}
+
 const EMERGENCY: &[Event] = &[
     // A cluster takes backups, and further backups are taken without it.
     (
-        "## A table was dropped",
+        "## Rows are missing",
         r#"
 beside() { psql -AtX -d shop -c "SELECT relname FROM pg_class WHERE relname LIKE 'orders_20%' AND relkind = 'r'"; }
 holdfast start --single --data-dir cluster 2>log &
@@ -194,6 +220,15 @@ holdfast backup shop INTO /backups/fleet
 holdfast backup postgres://postgres@localhost INTO /backups/all
 echo secret >passphrase
 holdfast backup postgres://postgres@localhost/shop INTO /backups/secret --passphrase-file passphrase
+export ACCIDENT=$(psql -d shop -qAtc "DELETE FROM orders WHERE id > 100; SELECT pg_current_xact_id()")
+holdfast backup shop INTO /backups/fleet --append --revision-history
+"#,
+    ),
+    (
+        "Cascades come back",
+        r#"
+says shop "SELECT count(*) FROM orders" 1000
+holdfast backup shop INTO /backups/fleet --append
 psql -d shop -c "DROP TABLE orders"
 "#,
     ),
@@ -209,7 +244,7 @@ says shop "SELECT count(*) FROM orders" 1000
 "#,
     ),
     (
-        "## A wrong UPDATE or DELETE",
+        "## An earlier state of a table",
         r#"
 holdfast backup shop INTO /backups/fleet --append
 export AS_OF=$(date -u +%FT%T.%NZ)

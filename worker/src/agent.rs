@@ -18,6 +18,7 @@
 
 mod agent_actor;
 mod checks;
+mod exports;
 mod fence;
 mod finder;
 mod holds;
@@ -28,6 +29,7 @@ mod messages;
 mod store_checks;
 
 pub(crate) use agent_actor::Agent;
+pub(crate) use exports::Exports;
 pub(crate) use fence::Gate;
 pub(crate) use long_checks::LongChecks;
 pub(crate) use messages::{Ack, SubmitReport, TaskGone};

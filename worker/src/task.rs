@@ -31,6 +31,7 @@ mod backup_plan;
 mod backup_span;
 mod compaction;
 mod context;
+mod copy;
 mod cut;
 mod frontier;
 mod halt;
@@ -53,6 +54,7 @@ mod verify;
 mod window;
 
 pub(crate) use context::TaskContext;
+pub(crate) use copy::catch_up_logs;
 pub(crate) use layers::LayerCache;
-pub(crate) use logged::{answer_change_order, check_restore, definitions};
+pub(crate) use logged::{answer_change_order, check_restore, definitions, open_exporter};
 pub(crate) use task_actor::TaskHandle;

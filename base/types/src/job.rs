@@ -18,17 +18,27 @@ pub enum JobKind {
     Expire,
     /// Collects the log of a chain's source between its layers.
     Follow,
+    /// Copies chains into another collection.
+    Copy,
 }
 
 impl JobKind {
     /// Every kind, for tables and tests.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Backup,
         Self::Restore,
         Self::Verify,
         Self::Expire,
         Self::Follow,
+        Self::Copy,
     ];
+
+    /// Whether its tasks use the workers' slots. A follower never ends, and a copy may wait long for
+    /// a store that no other job needs.
+    #[must_use]
+    pub fn uses_slots(self) -> bool {
+        !matches!(self, Self::Follow | Self::Copy)
+    }
 }
 
 impl fmt::Display for JobKind {
@@ -39,6 +49,7 @@ impl fmt::Display for JobKind {
             Self::Verify => "VERIFY",
             Self::Expire => "EXPIRE",
             Self::Follow => "FOLLOW",
+            Self::Copy => "COPY",
         })
     }
 }

@@ -209,7 +209,7 @@ impl JobSpec {
         match self {
             Self::Backup(spec) | Self::Follow(spec) => Some(&spec.job_options),
             Self::Restore(spec) => Some(&spec.job_options),
-            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) => None,
+            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) | Self::Copy(_) => None,
         }
     }
 

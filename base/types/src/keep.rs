@@ -1,5 +1,6 @@
 //! Backup retention.
 
+use crate::added;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -20,6 +21,63 @@ pub struct Keep {
     pub age: Option<Millis>,
     /// The number of fulls to keep, with their incrementals.
     pub fulls: Option<u32>,
+    /// The chains that are kept by the dates of their fulls.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub calendar: Calendar,
+}
+
+/// Keeps the newest full of each of the last days, weeks, months and years that have one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Calendar {
+    /// The number of periods of each kind in [`Self::RULES`].
+    pub periods: [u32; 4],
+    /// Whether a chain that nothing else keeps loses its log and incrementals.
+    pub sheds: bool,
+}
+
+/// A change to a [`Calendar`]. `None` leaves a value unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct CalendarChange {
+    /// The new values of [`Calendar::periods`].
+    pub periods: [Option<u32>; 4],
+    /// The new value of [`Calendar::sheds`].
+    pub sheds: Option<bool>,
+}
+
+impl Calendar {
+    /// The names of the rules.
+    pub const RULES: [&str; 4] = ["daily", "weekly", "monthly", "yearly"];
+
+    /// Returns whether it keeps nothing.
+    #[must_use]
+    pub fn is_empty(self) -> bool {
+        self.periods == [0; 4]
+    }
+
+    /// Returns the rules that are set, each with its number of periods.
+    pub fn rules(self) -> impl Iterator<Item = (&'static str, u32)> {
+        Self::RULES
+            .into_iter()
+            .zip(self.periods)
+            .filter(|(_, periods)| *periods > 0)
+    }
+
+    /// Returns the calendar after applying `change`.
+    #[must_use]
+    pub fn changed(self, change: CalendarChange) -> Self {
+        Self {
+            periods: std::array::from_fn(|rule| change.periods[rule].unwrap_or(self.periods[rule])),
+            sheds: change.sheds.unwrap_or(self.sheds),
+        }
+    }
+
+    fn and(self, other: Self) -> Self {
+        let allows_shedding = |it: Self| it.sheds || it.is_empty();
+        Self {
+            periods: std::array::from_fn(|rule| self.periods[rule].max(other.periods[rule])),
+            sheds: (self.sheds || other.sheds) && allows_shedding(self) && allows_shedding(other),
+        }
+    }
 }
 
 /// A change to a [`Keep`]. `None` leaves a rule unchanged, and 0 removes it.
@@ -29,13 +87,16 @@ pub struct KeepChange {
     pub age: Option<Millis>,
     /// The new value of [`Keep::fulls`].
     pub fulls: Option<u32>,
+    /// The change to [`Keep::calendar`].
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub calendar: CalendarChange,
 }
 
 impl Keep {
     /// Returns whether no rule is set, so that chains are kept until they are removed manually.
     #[must_use]
     pub fn is_forever(self) -> bool {
-        self == Self::default()
+        self.age.is_none() && self.fulls.is_none() && self.calendar.is_empty()
     }
 
     /// Returns the retention after applying `change`.
@@ -46,6 +107,7 @@ impl Keep {
         Self {
             age: age.unwrap_or(self.age),
             fulls: fulls.unwrap_or(self.fulls),
+            calendar: self.calendar.changed(change.calendar),
         }
     }
 
@@ -55,6 +117,7 @@ impl Keep {
         Self {
             age: self.age.max(other.age),
             fulls: self.fulls.max(other.fulls),
+            calendar: self.calendar.and(other.calendar),
         }
     }
 }
@@ -150,21 +213,25 @@ mod tests {
     fn what_is_said_is_changed_and_taken_back() {
         let month = Millis(30 * DAY);
         let keep = Keep::default().changed(KeepChange {
+            calendar: CalendarChange::default(),
             age: Some(month),
             fulls: None,
         });
         assert_eq!(keep.age, Some(month));
         let both = keep.changed(KeepChange {
+            calendar: CalendarChange::default(),
             age: None,
             fulls: Some(8),
         });
         assert_eq!((both.age, both.fulls), (Some(month), Some(8)));
         let none = both.changed(KeepChange {
+            calendar: CalendarChange::default(),
             age: Some(Millis(0)),
             fulls: Some(0),
         });
         assert!(none.is_forever() && !keep.is_forever());
         let longer = Keep {
+            calendar: Calendar::default(),
             age: None,
             fulls: Some(3),
         };

@@ -15,9 +15,11 @@ mod aws_role;
 mod chain_key;
 pub mod changes;
 mod complete_point;
+mod copy;
 mod digest;
 mod end_point;
 mod error;
+mod export;
 pub mod fail_point;
 mod findings;
 mod hint;
@@ -64,9 +66,11 @@ pub use aws_partition::aws_domain;
 pub use aws_role::{AssumeRoleResponse, AwsRole, RoleCredentials};
 pub use chain_key::{ChainKey, KeyId};
 pub use complete_point::{CompletePoint, DEFAULT_POINT_BUDGET, Fallback, PointName, TimeRequest};
+pub use copy::{CopyChange, CopySpec, CopyTarget, ScheduleCopy};
 pub use digest::{Digest, Hasher};
 pub use end_point::EndPointHash;
 pub use error::{ErrorCode, Fault};
+pub use export::{ArchiveFormat, ExportPart};
 pub use findings::Findings;
 pub use hint::{HintAction, HintCommand, HintPart, split_hint};
 pub use ids::{
@@ -76,7 +80,7 @@ pub use ids::{
 pub use interval::parse_interval;
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};
 pub use job_options::{ExclusionPatterns, Exclusions, Globals, JobOptions};
-pub use keep::{Age, Keep, KeepChange};
+pub use keep::{Age, Calendar, CalendarChange, Keep, KeepChange};
 pub use layer_path::{LayerPath, full_subdir, incremental_subdir};
 pub use locality::{Locality, LocalityError, Tier};
 pub use log::{

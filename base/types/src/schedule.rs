@@ -1,5 +1,6 @@
 //! Schedules, which submit backups repeatedly.
 
+use crate::copy::{CopyChange, ScheduleCopy};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -34,6 +35,9 @@ pub struct BackupTemplate {
     /// Further options of the backups.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub job_options: JobOptions,
+    /// The second collection of the backups.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub copy: Option<Box<ScheduleCopy>>,
 }
 
 /// The type of layer that a schedule's backups write.
@@ -201,6 +205,9 @@ pub struct ScheduleChange {
     /// The options of the backups. They replace all earlier ones.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub job_options: Option<JobOptions>,
+    /// The second collection of the backups.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub copy: Option<CopyChange>,
 }
 
 /// Whether a full schedule has an incremental schedule.
@@ -215,8 +222,19 @@ pub enum Pairing {
 /// When a schedule runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cadence {
-    /// Five-field cron, in UTC.
+    /// Five-field cron. It is in UTC, unless it begins with [`Self::ZONE_PREFIX`] and a zone.
     pub cron: String,
     /// The next run time, by the proposer's clock.
     pub next: Timestamp,
+}
+
+impl Cadence {
+    /// Precedes the name of a time zone.
+    pub const ZONE_PREFIX: &str = "CRON_TZ=";
+
+    /// Returns whether it names a time zone.
+    #[must_use]
+    pub fn has_zone(&self) -> bool {
+        self.cron.starts_with(Self::ZONE_PREFIX)
+    }
 }

@@ -1,6 +1,10 @@
 //! Resolved job specifications. They contain everything that a leader or worker needs, and are
 //! fixed when the job is accepted.
 
+mod description;
+
+use crate::added;
+use crate::copy::{CopySpec, CopyTarget};
 use serde::{Deserialize, Serialize, Serializer, ser};
 use std::collections::BTreeMap;
 
@@ -12,7 +16,7 @@ use crate::job::JobKind;
 use crate::job_options::JobOptions;
 use crate::layer_path::LayerPath;
 use crate::locality::Locality;
-use crate::position::{AsOf, Hlc, Position};
+use crate::position::{Hlc, Position};
 use crate::restore_options::RestoreOptions;
 use crate::source::{DatabaseName, MemberRecord, TableName, Target};
 use crate::source_kind::SourceKind;
@@ -169,40 +173,6 @@ pub struct RestoreSpec {
     pub job_options: JobOptions,
 }
 
-impl RestoreSpec {
-    fn describe_undo(&self) -> String {
-        let Some(undo) = &self.job_options.undo else {
-            return String::new();
-        };
-        format!(
-            "{undo} FROM '{}' INTO SOURCE {} WITH on_conflict = '{}'{}",
-            self.collection,
-            self.source,
-            undo.on_conflict.as_str(),
-            if undo.fires_triggers {
-                ", fire_triggers"
-            } else {
-                ""
-            }
-        )
-    }
-
-    /// Formats the non-default options for the end of a description.
-    fn options(&self) -> String {
-        // The user of a restore test chooses no options.
-        if self.job_options.scratch.is_some() {
-            return String::new();
-        }
-        let given = self.options.given().into_iter().map(str::to_owned);
-        let given: Vec<String> = given.chain(self.job_options.given()).collect();
-        if given.is_empty() {
-            String::new()
-        } else {
-            format!(" WITH {}", given.join(", "))
-        }
-    }
-}
-
 /// A verify job, which compares every object of the layers with the manifests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifySpec {
@@ -217,18 +187,6 @@ pub struct VerifySpec {
     pub execution_locality: Locality,
     /// The chain's key, if it is encrypted.
     pub encryption: Option<ChainKey>,
-}
-
-impl VerifySpec {
-    fn describe(&self, options: &str) -> String {
-        let full = self.layers.first().map(|(path, _)| path.full.as_str());
-        format!(
-            "VERIFY {} layer(s) FROM '{}' IN '{}'{options}",
-            self.layers.len(),
-            full.unwrap_or_default(),
-            self.collection
-        )
-    }
 }
 
 /// An expiry job, which removes whole chains from a collection. The chains are selected when it is
@@ -246,6 +204,9 @@ pub struct ExpireSpec {
     pub rule: String,
     /// Always empty, because no worker takes part.
     pub execution_locality: Locality,
+    /// Those of the chains that keep their full, and lose only their log and incrementals.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub shed: Vec<String>,
 }
 
 impl ExpireSpec {
@@ -271,6 +232,8 @@ pub enum JobSpec {
     /// The collection of a chain's log. The specification is also the template of the incrementals
     /// that the job starts. Its path is the chain's full, and its hold is [`HoldUse::Chain`].
     Follow(BackupSpec),
+    /// A copy into another collection.
+    Copy(CopySpec),
 }
 
 /// The serialised form of a [`JobSpec`]. Non-default [`JobOptions`] use separate variants, so that
@@ -286,6 +249,7 @@ enum StoredSpec {
     BackupWith((BackupSpec, JobOptions)),
     RestoreWith((RestoreSpec, JobOptions)),
     Follow((BackupSpec, JobOptions)),
+    Copy(CopySpec),
 }
 
 impl From<StoredSpec> for JobSpec {
@@ -295,6 +259,7 @@ impl From<StoredSpec> for JobSpec {
             StoredSpec::Restore(spec) => Self::Restore(spec),
             StoredSpec::Verify(spec) => Self::Verify(spec),
             StoredSpec::Expire(spec) => Self::Expire(spec),
+            StoredSpec::Copy(spec) => Self::Copy(spec),
             StoredSpec::CheckFiles(spec) => Self::CheckFiles(spec),
             StoredSpec::BackupWith((spec, job_options)) => Self::Backup(BackupSpec {
                 job_options,
@@ -329,6 +294,7 @@ impl Serialize for JobSpec {
                 serializer.serialize_newtype_variant(name, 4, "CheckFiles", spec)
             }
             _ if !serializer.is_human_readable() => Err(ser::Error::custom("options need tags")),
+            Self::Copy(spec) => serializer.serialize_newtype_variant(name, 8, "Copy", spec),
             Self::Backup(spec) => {
                 let with = (spec, &spec.job_options);
                 serializer.serialize_newtype_variant(name, 5, "BackupWith", &with)
@@ -355,6 +321,7 @@ impl JobSpec {
             Self::Verify(_) | Self::CheckFiles(_) => JobKind::Verify,
             Self::Expire(_) => JobKind::Expire,
             Self::Follow(_) => JobKind::Follow,
+            Self::Copy(_) => JobKind::Copy,
         }
     }
 
@@ -366,6 +333,7 @@ impl JobSpec {
             Self::Restore(spec) => &spec.access,
             Self::Verify(spec) | Self::CheckFiles(spec) => &spec.access,
             Self::Expire(spec) => &spec.access,
+            Self::Copy(spec) => &spec.access,
         }
     }
 
@@ -376,6 +344,16 @@ impl JobSpec {
             Self::Restore(spec) => &mut spec.access,
             Self::Verify(spec) | Self::CheckFiles(spec) => &mut spec.access,
             Self::Expire(spec) => &mut spec.access,
+            Self::Copy(spec) => &mut spec.access,
+        }
+    }
+
+    /// Returns the second collection of a copy.
+    #[must_use]
+    pub fn copy_target(&self) -> Option<&CopyTarget> {
+        match self {
+            Self::Copy(spec) => Some(&spec.to),
+            _ => None,
         }
     }
 
@@ -393,6 +371,7 @@ impl JobSpec {
             | Self::Verify(_)
             | Self::CheckFiles(_)
             | Self::Expire(_)
+            | Self::Copy(_)
             | Self::Follow(_) => 0,
         }
     }
@@ -405,6 +384,7 @@ impl JobSpec {
             Self::Restore(spec) => &spec.collection,
             Self::Verify(spec) | Self::CheckFiles(spec) => &spec.collection,
             Self::Expire(spec) => &spec.collection,
+            Self::Copy(spec) => &spec.collection,
         }
     }
 
@@ -414,7 +394,7 @@ impl JobSpec {
         match self {
             Self::Backup(spec) | Self::Follow(spec) => Some(&spec.source),
             Self::Restore(spec) => Some(&spec.source),
-            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) => None,
+            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) | Self::Copy(_) => None,
         }
     }
 
@@ -427,7 +407,7 @@ impl JobSpec {
                 spec.members.iter().map(|member| &member.member).collect()
             }
             Self::Restore(spec) => spec.members.iter().map(|member| &member.member).collect(),
-            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) => Vec::new(),
+            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) | Self::Copy(_) => Vec::new(),
         }
     }
 
@@ -440,7 +420,7 @@ impl JobSpec {
             Self::Restore(spec) => (spec.members.iter_mut())
                 .map(|member| &mut member.member)
                 .collect(),
-            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) => Vec::new(),
+            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) | Self::Copy(_) => Vec::new(),
         }
     }
 
@@ -450,6 +430,7 @@ impl JobSpec {
         match self {
             Self::Backup(spec) | Self::Follow(spec) => spec.encryption.as_ref(),
             Self::Restore(spec) => spec.encryption.as_ref(),
+            Self::Copy(spec) => spec.encryption.as_ref(),
             Self::Verify(spec) | Self::CheckFiles(spec) => spec.encryption.as_ref(),
             // An expiry does not read the chains that it removes.
             Self::Expire(_) => None,
@@ -461,6 +442,7 @@ impl JobSpec {
         match self {
             Self::Backup(spec) | Self::Follow(spec) => spec.encryption.as_mut(),
             Self::Restore(spec) => spec.encryption.as_mut(),
+            Self::Copy(spec) => spec.encryption.as_mut(),
             Self::Verify(spec) | Self::CheckFiles(spec) => spec.encryption.as_mut(),
             Self::Expire(_) => None,
         }
@@ -474,79 +456,7 @@ impl JobSpec {
             Self::Restore(spec) => &spec.execution_locality,
             Self::Verify(spec) | Self::CheckFiles(spec) => &spec.execution_locality,
             Self::Expire(spec) => &spec.execution_locality,
-        }
-    }
-
-    /// Returns a one-line description for job lists.
-    #[must_use]
-    pub fn describe(&self) -> String {
-        match self {
-            Self::Backup(spec) if spec.is_compaction() => format!(
-                "COMPACT {} layer(s) FROM '{}' IN '{}' INTO '{}'",
-                spec.merged().len(),
-                spec.path.full,
-                spec.collection,
-                spec.path
-            ),
-            Self::Backup(spec) => {
-                let own = [
-                    (spec.history, "revision_history"),
-                    (spec.encryption.is_some(), "encryption"),
-                ];
-                let own = own.into_iter().filter(|(is_given, _)| *is_given);
-                let mut given: Vec<String> = own.map(|(_, name)| name.to_owned()).collect();
-                given.extend(spec.job_options.given());
-                let options = if given.is_empty() {
-                    String::new()
-                } else {
-                    format!(" WITH {}", given.join(", "))
-                };
-                let kind = if spec.parent.is_some() {
-                    "INCREMENTAL "
-                } else {
-                    ""
-                };
-                // The end of a log-based backup is not known in advance.
-                let as_of = if spec.kind.is_logged() {
-                    String::new()
-                } else {
-                    format!(" AS OF SYSTEM TIME '{}'", AsOf::from(spec.end))
-                };
-                format!(
-                    "{kind}BACKUP {} OF SOURCE {} INTO '{}' IN '{}'{as_of}{options}",
-                    spec.target, spec.source, spec.path, spec.collection
-                )
-            }
-            Self::Restore(spec) if spec.job_options.undo.is_some() => spec.describe_undo(),
-            Self::Restore(spec) => format!(
-                "RESTORE {}{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' INTO SOURCE {}{}",
-                spec.job_options.scratch.map_or("", |_| "TEST OF "),
-                spec.target,
-                spec.layers
-                    .first()
-                    .map(|(path, _)| path.full.as_str())
-                    .unwrap_or_default(),
-                spec.collection,
-                AsOf::from(spec.as_of),
-                spec.source,
-                spec.options()
-            ),
-            Self::Follow(spec) => format!(
-                "FOLLOW {} OF SOURCE {} INTO '{}' IN '{}' WITH {}",
-                spec.target,
-                spec.source,
-                spec.path,
-                spec.collection,
-                spec.job_options.given().join(", ")
-            ),
-            Self::Verify(spec) => spec.describe(""),
-            Self::CheckFiles(spec) => spec.describe(" WITH check_files"),
-            Self::Expire(spec) => format!(
-                "EXPIRE {} chain(s) IN '{}' {}",
-                spec.chains.len(),
-                spec.collection,
-                spec.rule
-            ),
+            Self::Copy(spec) => &spec.execution_locality,
         }
     }
 
@@ -557,6 +467,7 @@ impl JobSpec {
             Self::Restore(spec) => (None, &spec.layers, &[]),
             Self::Verify(spec) | Self::CheckFiles(spec) => (None, &spec.layers, &[]),
             Self::Expire(spec) => (None, &[], &spec.chains),
+            Self::Copy(spec) => (None, &[], &spec.chains),
         };
         let read = layers.iter().map(|(path, _)| &path.full);
         one.into_iter().chain(read).chain(many).map(String::as_str)

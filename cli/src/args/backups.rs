@@ -4,7 +4,7 @@ use clap::{Args, Subcommand, ValueHint};
 use holdfast_types::{AsOf, Locality};
 
 use super::help::CLUSTER;
-use super::{CollectionArg, KeyArgs, times};
+use super::{CalendarArgs, CollectionArg, KeyArgs, times};
 
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
@@ -51,11 +51,13 @@ pub struct ExpireArgs {
     pub also: Vec<CollectionArg>,
     /// Expire chains that end before this age (30d, 2w, 12h) or time. Every later restore point is
     /// kept
-    #[arg(long, value_name = "AGE", required_unless_present = "keep_fulls", value_parser = times::older_than)]
+    #[arg(long, value_name = "AGE", required_unless_present_any = CalendarArgs::RULES.into_iter().chain(["keep_fulls"]), value_parser = times::older_than)]
     pub older_than: Option<String>,
     /// Expire chains that have at least this many newer fulls of the same data
     #[arg(long, alias = "keep-last", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep_fulls: Option<u32>,
+    #[command(flatten)]
+    pub calendar: CalendarArgs,
     /// Only show which chains would be removed, and why the others are kept
     #[arg(long)]
     pub dry_run: bool,
@@ -70,6 +72,34 @@ pub struct ExpireArgs {
     /// Return as soon as the job is accepted
     #[arg(long, conflicts_with = "dry_run", help_heading = CLUSTER)]
     pub detach: bool,
+}
+
+/// One chain of a collection.
+#[derive(Debug, Args)]
+pub struct NamedChainArgs {
+    /// The collection: a directory, or a URI
+    #[arg(value_hint = ValueHint::AnyPath)]
+    pub collection: CollectionArg,
+    /// The chain: a subdirectory as listed, or LATEST
+    pub subdir: String,
+    /// Change the collection from this process, without a cluster
+    #[arg(long)]
+    pub local: bool,
+}
+
+/// Arguments of `backups remove`.
+#[derive(Debug, Args)]
+pub struct RemoveArgs {
+    #[command(flatten)]
+    pub chain: NamedChainArgs,
+    /// Another store of the collection; may be repeated
+    #[arg(long, value_name = "URI")]
+    pub also: Vec<CollectionArg>,
+    /// Remove the chain, after showing it. Without this, a terminal is asked
+    #[arg(long)]
+    pub apply: bool,
+    #[command(flatten)]
+    pub keys: KeyArgs,
 }
 
 /// Arguments of `backups compact`.
@@ -129,7 +159,20 @@ pub enum BackupsCommand {
     Compact(Box<CompactArgs>),
     /// Remove expired chains: only whole chains, and never the newest restorable backup of any data
     #[command(alias = "forget")]
-    Expire(ExpireArgs),
+    Expire(Box<ExpireArgs>),
+    /// Remove one chain, after a dry run
+    #[command(alias = "rm")]
+    Remove(Box<RemoveArgs>),
+    /// Keep a chain, whatever the rules say, until it is unpinned
+    Pin {
+        #[command(flatten)]
+        chain: NamedChainArgs,
+        /// Why it is kept; listings show this
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
+    /// Leave a pinned chain to the rules again
+    Unpin(NamedChainArgs),
     /// Show which bytes of a chain are in which store; fails if any are in the wrong store
     Residency {
         /// All stores of the collection, the default store first

@@ -4,20 +4,13 @@ use clap::{ArgGroup, Args, ValueHint};
 use holdfast_types::AsOf;
 use holdfast_types::changes::{ChangeKind, TransactionId};
 use holdfast_types::undo::OnConflict;
-use std::num::NonZeroU64;
 
 use super::help::{CLUSTER, HERE};
-use super::{CollectionArg, KeyArgs, RawAddress, times};
+use super::{CollectionChoice, RawAddress, times};
 
 /// Selects changes in a collection.
 #[derive(Debug, Args)]
 pub struct ScopeArgs {
-    /// A registered source or one of its databases, or else a collection: a directory or a URI
-    #[arg(value_name = "SOURCE|COLLECTION", required_unless_present = "from", value_hint = ValueHint::AnyPath)]
-    pub what: Option<String>,
-    /// The collection; repeat to list all its stores, the default store first
-    #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
-    pub from: Vec<CollectionArg>,
     /// Only this transaction, by its number or the LSN of its commit
     #[arg(long, value_name = "ID", conflicts_with_all = ["since", "until"])]
     pub transaction: Option<TransactionId>,
@@ -31,17 +24,8 @@ pub struct ScopeArgs {
     /// may be repeated
     #[arg(long, short_alias = 't', value_name = "PATTERN")]
     pub table: Vec<String>,
-    /// Only this database
-    #[arg(long, value_name = "NAME")]
-    pub database: Option<String>,
-    /// Only this member of the backup
-    #[arg(long, value_name = "NAME")]
-    pub member: Option<String>,
     #[command(flatten)]
-    pub keys: KeyArgs,
-    /// Open encrypted chains with the keys that this schedule stores. Default: the source's schedule
-    #[arg(long, value_name = "ID", conflicts_with_all = ["passphrase", "passphrase_file", "kms", "kms_file"], help_heading = CLUSTER)]
-    pub schedule_keys: Option<NonZeroU64>,
+    pub source: CollectionChoice,
 }
 
 /// Arguments of `changes`.

@@ -8,16 +8,18 @@ use super::Cli;
 pub(super) const LEFT_OUT: &str = "Exclusions";
 pub(super) const NAMES: &str = "New names";
 pub(super) const ENCRYPTION: &str = "Encryption";
+pub(super) const COPYING: &str = "A second collection";
 pub(super) const HERE: &str = "Without a cluster";
 pub(super) const CLUSTER: &str = "With a cluster";
 
 /// The commands, grouped by audience. The groups have no blank lines between them, so that all fit
 /// on one screen.
-const GROUPS: [(&str, &[&str]); 3] = [
+const GROUPS: [(&str, &[&str]); 2] = [
     (
         "Commands",
         &[
-            "backup", "restore", "changes", "undo", "backups", "verify", "point", "keys",
+            "backup", "restore", "changes", "undo", "query", "open", "export", "copy", "backups",
+            "verify", "point", "keys",
         ],
     ),
     (
@@ -35,13 +37,9 @@ const GROUPS: [(&str, &[&str]); 3] = [
             "job",
             "hold",
             "connection",
-            "member",
-            "worker",
-            "setting",
             "sql",
         ],
     ),
-    ("Other", &["demo", "mvcc", "sim", "bench", "version"]),
 ];
 
 /// The commands about access. They share a line, so that the help still fits one screen.
@@ -57,8 +55,18 @@ const ACCESS: [&str; 9] = [
     "cluster-key",
 ];
 
-/// The commands that write files for the shell. They share a line too.
-const SHELL: [&str; 2] = ["completions", "man"];
+/// The commands for the processes of a cluster. They share a line too.
+const PROCESSES: [&str; 3] = ["member", "worker", "setting"];
+/// So do those that few need.
+const OTHER: [&str; 7] = [
+    "demo",
+    "mvcc",
+    "sim",
+    "bench",
+    "completions",
+    "man",
+    "version",
+];
 
 const START: &str = "\
 Start with:
@@ -103,11 +111,43 @@ Examples:
   holdfast undo /backups/shop --transaction 88123 --to postgres://app@localhost/shop --apply
   holdfast undo shop --table orders --since 14:00 --until 14:05 --sql undo.sql";
 
+pub(super) const QUERY: &str = "\
+Only the tables that the statement reads are loaded.
+
+Examples:
+  holdfast query /backups/shop 'SELECT count(*) FROM orders'
+  holdfast query shop --as-of 06:00 --format csv 'SELECT * FROM orders WHERE id = 42'";
+
+pub(super) const OPEN: &str = "\
+The database is read-only, and is removed when the command ends.
+
+Examples:
+  holdfast open /backups/shop --as-of 06:00
+  holdfast open shop --table orders --address";
+
+pub(super) const EXPORT: &str = "\
+An archive needs no server. Its rows are binary: `pg_restore -d` loads it, but
+`pg_restore -f` cannot make a script of it. For that, use --format plain.
+
+Examples:
+  holdfast export /backups/shop -o shop.dump
+  holdfast export shop --as-of latest --format directory -o shop
+  holdfast export /backups/shop --table orders --where 'customer_id = 7' -o orders.csv";
+
+pub(super) const COPY: &str = "\
+A copy needs no keys. Run it again to resume it, or to add what is new.
+
+Examples:
+  holdfast copy /backups/shop 's3://bucket/shop?AUTH=implicit'
+  holdfast copy /backups/shop /mnt/archive/shop --subdir LATEST";
+
 pub(super) const BACKUPS: &str = "\
 Examples:
   holdfast backups list /backups/shop
   holdfast backups show /backups/shop
-  holdfast backups expire /backups/shop --older-than 30d --dry-run";
+  holdfast backups expire /backups/shop --older-than 30d --dry-run
+  holdfast backups expire /backups/shop --keep-daily 7 --keep-monthly 12
+  holdfast backups pin /backups/shop LATEST --reason 'audit of 2026'";
 
 pub(super) const CERT: &str = "\
 A cluster needs none of these: its key file is enough for TLS.
@@ -235,8 +275,10 @@ fn template(command: &Command) -> String {
             text.push_str(&format!("  {name:<12}{about}\n"));
         }
     }
-    text.push_str(&format!("Shell: {}\n", SHELL.join(", ")));
+
+    text.push_str(&format!("Processes: {}\n", PROCESSES.join(", ")));
     text.push_str(&format!("Access: {}\n", ACCESS.join(", ")));
+    text.push_str(&format!("Other: {}\n", OTHER.join(", ")));
     format!("{text}Options:\n{{options}}\n\n{START}")
 }
 
@@ -251,7 +293,7 @@ mod tests {
         for subcommand in Cli::command().get_subcommands() {
             let line = format!("\n  {} ", subcommand.get_name());
             let is_there = help.contains(&line)
-                || [&ACCESS[..], &SHELL]
+                || [&ACCESS[..], &PROCESSES, &OTHER]
                     .concat()
                     .contains(&subcommand.get_name());
             assert_eq!(is_there, !subcommand.is_hide_set(), "{line}: {help}");
@@ -268,7 +310,7 @@ mod tests {
     fn every_example_is_understood() {
         let texts = [
             START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
-            ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT,
+            ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT, CHANGES, UNDO, QUERY, OPEN, EXPORT, COPY,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

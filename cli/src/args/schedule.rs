@@ -4,7 +4,9 @@ use clap::{Args, Subcommand, ValueHint};
 use holdfast_types::{Locality, OnFailure, OnPrevious};
 
 use super::options::{AlterOptionArgs, BackupOptionArgs};
-use super::{CollectionArg, KeyArgs, NewKeyArgs, TargetArgs, times};
+use super::{
+    CalendarArgs, CollectionArg, KeyArgs, NewKeyArgs, ScheduleCopyArgs, TargetArgs, times,
+};
 
 /// The subcommands of `schedule`.
 #[derive(Debug, Subcommand)]
@@ -64,7 +66,7 @@ pub struct CreateScheduleArgs {
     /// several localities
     #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
     pub into: Vec<CollectionArg>,
-    /// When to run, in UTC: minute, hour, day of the month, month, day of the week; or @hourly,
+    /// When to run, in --time-zone: minute, hour, day of the month, month, day of the week; or @hourly,
     /// @daily, @weekly, @monthly, @yearly
     #[arg(long, value_name = "CRON")]
     pub recurring: String,
@@ -108,6 +110,8 @@ pub struct CreateScheduleArgs {
     /// allow the removal
     #[arg(long, value_name = "NUMBER")]
     pub keep_fulls: Option<u32>,
+    #[command(flatten)]
+    pub calendar: CalendarArgs,
     /// Test regularly that the newest backup restores: daily, weekly, monthly, or a cron
     /// expression. A test restores it into scratch databases, checks them and drops them
     #[arg(long, value_name = "WHEN")]
@@ -121,13 +125,16 @@ pub struct CreateScheduleArgs {
     /// The function that derives a key from the passphrase
     #[arg(long, value_name = "KDF", value_parser = ["argon2id", "pbkdf2-sha256"])]
     pub kdf: Option<String>,
+    #[command(flatten)]
+    pub copy: ScheduleCopyArgs,
 }
 
 /// Changes to a schedule. New keys are not read from the environment, where a stray passphrase
 /// would change them unintentionally.
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true)
-    .args(["new_passphrase_file", "new_kms", "new_kms_file"]))]
+    .args(["new_passphrase_file", "new_kms", "new_kms_file", "shed", "time_zone"])
+    .args(CalendarArgs::RULES).args(ScheduleCopyArgs::FLAGS))]
 pub struct AlterScheduleArgs {
     /// The schedule's number (either half of a pair), or its label
     pub schedule: String,
@@ -164,6 +171,8 @@ pub struct AlterScheduleArgs {
     /// How many fulls to keep, with their incrementals; 0 removes this rule
     #[arg(long, value_name = "NUMBER", group = "changes")]
     pub keep_fulls: Option<u32>,
+    #[command(flatten)]
+    pub calendar: CalendarArgs,
     /// When to test that the newest backup restores: daily, weekly, monthly, a cron expression, or
     /// never
     #[arg(long, value_name = "WHEN|never", group = "changes")]
@@ -175,6 +184,8 @@ pub struct AlterScheduleArgs {
     // The complete set of keys for future chains. Incrementals continue the existing chain.
     #[command(flatten)]
     pub keys: NewKeyArgs,
+    #[command(flatten)]
+    pub copy: ScheduleCopyArgs,
 }
 
 #[cfg(test)]

@@ -1,21 +1,23 @@
 //! `holdfast backups`.
 
+mod retention;
+
 use holdfast_client::v1;
 use holdfast_types::Fault;
 
+use self::retention::{expire, pin, remove};
 use super::backup::announce;
 use super::known_backups::find_collection;
-use super::{print_resolved_time, wire_text};
+use super::wire_text;
 use crate::args::{
-    BackupsArgs, BackupsCommand, CollectionArg, CompactArgs, ExpireArgs, ListArgs, StoreUris,
-    first_and_others,
+    BackupsArgs, BackupsCommand, CollectionArg, CompactArgs, ListArgs, StoreUris, first_and_others,
 };
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
-use crate::follow::{WaitCondition, follow, follow_to_end, report};
+use crate::follow::follow_to_end;
 use crate::keys;
-use crate::views::{ChainsView, ExpiryView, ResidencyView, ShownChainView};
+use crate::views::{ChainsView, ResidencyView, ShownChainView};
 
 pub(super) async fn run(context: &Context, arguments: BackupsArgs) -> Result<Exit, Fault> {
     match (arguments.command, arguments.collection) {
@@ -62,6 +64,10 @@ async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Faul
             (arguments.local, access)
         }
         BackupsCommand::Compact(_) => (false, AccessMode::OfCluster),
+        BackupsCommand::Remove(arguments) => (arguments.chain.local, AccessMode::Write),
+        BackupsCommand::Pin { chain, .. } | BackupsCommand::Unpin(chain) => {
+            (chain.local, AccessMode::Write)
+        }
     };
     let api = CollectionApi::choose(context, &collection, local, access).await?;
     let result = run_on_collection(context, &api, &collection, command).await;
@@ -86,6 +92,12 @@ fn collection_of(command: &BackupsCommand) -> Vec<CollectionArg> {
         BackupsCommand::List(arguments) => arguments.collection.iter().cloned().collect(),
         BackupsCommand::Compact(arguments) => arguments.collections.clone(),
         BackupsCommand::Expire(arguments) => with(Some(&arguments.collection), &arguments.also),
+        BackupsCommand::Remove(arguments) => {
+            with(Some(&arguments.chain.collection), &arguments.also)
+        }
+        BackupsCommand::Pin { chain, .. } | BackupsCommand::Unpin(chain) => {
+            vec![chain.collection.clone()]
+        }
         BackupsCommand::Residency { collections, .. } => collections.clone(),
         BackupsCommand::Show {
             collection, also, ..
@@ -124,7 +136,16 @@ async fn run_on_collection(
             compact(context, api, first_and_others(uris), *arguments).await
         }
         BackupsCommand::Expire(arguments) => {
-            expire(context, api, first_and_others(uris), arguments).await
+            expire(context, api, first_and_others(uris), *arguments).await
+        }
+        BackupsCommand::Remove(arguments) => {
+            remove(context, api, first_and_others(uris), *arguments).await
+        }
+        BackupsCommand::Pin { chain, reason } => {
+            pin(context, api, first_and_others(uris), chain, Some(reason)).await
+        }
+        BackupsCommand::Unpin(chain) => {
+            pin(context, api, first_and_others(uris), chain, None).await
         }
         BackupsCommand::Residency { subdir, keys, .. } => {
             let request = v1::CheckResidencyRequest {
@@ -164,45 +185,6 @@ async fn run_on_collection(
             } else {
                 Exit::Ok
             })
-        }
-    }
-}
-
-async fn expire(
-    context: &Context,
-    api: &CollectionApi,
-    (collection, more_collections): StoreUris,
-    arguments: ExpireArgs,
-) -> Result<Exit, Fault> {
-    let older_than = arguments.older_than.unwrap_or_default();
-    print_resolved_time(context, "chains that end before", older_than.parse().ok());
-    let request = v1::ExpireBackupsRequest {
-        request_key: arguments.request_key.unwrap_or_default(),
-        collection,
-        more_collections,
-        older_than,
-        keep_fulls: arguments.keep_fulls.unwrap_or_default(),
-        dry_run: arguments.dry_run,
-        encryption: keys::read_keys(context, &arguments.keys, None, false).await?,
-    };
-    let answer = api.api().expire_backups(request).await;
-    let answer = answer.map_err(|fault| api.add_cluster_hint(context, fault))?;
-    let job = answer.job;
-    let view = ExpiryView::new(answer, arguments.dry_run);
-    if job == 0 || arguments.detach {
-        context.output.result(&view, || view.text());
-        return Ok(Exit::Ok);
-    }
-    context.output.note(view.text());
-    if let CollectionApi::Cluster(client) = api {
-        return follow_to_end(context, client, job).await;
-    }
-    match follow(context, api.api(), job, WaitCondition::Ended).await? {
-        Some(job) => Ok(report(context, job)),
-        None => {
-            let note = "interrupted: the next expiry completes the removal";
-            context.output.note(note);
-            Ok(Exit::Interrupted)
         }
     }
 }

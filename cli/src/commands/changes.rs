@@ -5,8 +5,8 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_types::Fault;
 
 use crate::args::ChangesArgs;
-use crate::collection_api::CollectionApi;
-use crate::context::{AccessMode, Context};
+
+use crate::context::Context;
 use crate::exit::Exit;
 use crate::server_identity::LOCAL_SOURCE;
 use crate::views::{transactions_text, versions_text};
@@ -18,28 +18,12 @@ pub(super) async fn run(context: &Context, arguments: ChangesArgs) -> Result<Exi
         one_shot.abandon(context).await;
         return shown;
     }
-    let mut collection = arguments.scope.collection(context);
-    if arguments.local && collection.is_empty() {
-        collection.extend(arguments.scope.what.clone().map(Into::into));
-    }
-    let access = if collection.is_empty() {
-        AccessMode::OfCluster
-    } else {
-        AccessMode::Read
-    };
-    let api = CollectionApi::choose(context, &collection, arguments.local, access).await?;
-    let shown = async {
-        show(
-            context,
-            api.api(),
-            &arguments,
-            api.uris(context, &collection)?,
-        )
+    let reading = async |api: &dyn ControlApi, stores| show(context, api, &arguments, stores).await;
+    arguments
+        .scope
+        .source
+        .read(context, arguments.local, reading)
         .await
-    };
-    let shown = shown.await;
-    api.end(context).await;
-    shown
 }
 
 async fn show(

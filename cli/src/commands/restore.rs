@@ -3,7 +3,6 @@
 mod choice;
 mod destination;
 mod later_log;
-mod table_names;
 
 use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_types::Fault;
@@ -12,6 +11,7 @@ use std::collections::BTreeSet;
 use self::destination::Destination;
 use super::backup::{announce, print_job_notes};
 use super::known_backups::find_collection;
+use super::table_names::complete_tables;
 use super::{kind_of, place_of, print_resolved_time, read_members, wire_target, wire_text};
 use crate::args::{
     CollectionArg, MemberAddress, RawAddress, RestoreArgs, RestoreOperands, StoreUris, TargetArgs,
@@ -297,6 +297,17 @@ async fn run_local(context: &Context, request: RestoreInvocation) -> Result<Exit
 }
 
 impl RestoreInvocation {
+    async fn complete_tables(
+        &mut self,
+        context: &Context,
+        api: &dyn ControlApi,
+    ) -> Result<(), Fault> {
+        let mut tables = self.arguments.target.table.clone();
+        complete_tables(context, &mut tables, self.show_chain(api)).await?;
+        self.arguments.target.table = tables;
+        Ok(())
+    }
+
     /// Builds the request that describes a chain before it is restored.
     fn chain(&self, subdir: &str) -> v1::ShowBackupRequest {
         v1::ShowBackupRequest {

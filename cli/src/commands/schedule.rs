@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::{print_resolved_time, wire_target, wire_text};
 use crate::args::{
-    AlterScheduleArgs, CollectionArg, CreateScheduleArgs, ScheduleCommand, first_and_others,
-    read_backup, stores,
+    AlterScheduleArgs, CollectionArg, CreateScheduleArgs, ScheduleCommand, ScheduleCopyArgs,
+    first_and_others, read_backup, stores,
 };
 use crate::context::Context;
 use crate::exit::Exit;
@@ -220,7 +220,23 @@ fn create(
         restore_test: arguments.prove.unwrap_or_default(),
         restore_test_into: arguments.prove_into.unwrap_or_default(),
         options: arguments.options.wire,
+        keep_calendar: arguments.calendar.wire(),
+        time_zone: arguments.calendar.time_zone.unwrap_or_default(),
+        copy: wire_copy(context, &arguments.copy)?,
     })
+}
+
+fn wire_copy(
+    context: &Context,
+    arguments: &ScheduleCopyArgs,
+) -> Result<Option<v1::CopyOptions>, Fault> {
+    let stores = match arguments.copy_to.as_slice() {
+        [none] if none.is_empty() => vec![String::new()],
+        stores => context.cluster_uris(&Vec::from_iter(
+            stores.iter().cloned().map(CollectionArg::from),
+        ))?,
+    };
+    Ok(arguments.wire(stores))
 }
 
 fn alter(
@@ -247,6 +263,9 @@ fn alter(
         restore_test: arguments.prove,
         restore_test_into: arguments.prove_into,
         execution_locality: arguments.execution_locality.map(|it| it.to_string()),
+        keep_calendar: arguments.calendar.wire(),
+        time_zone: arguments.calendar.time_zone,
+        copy: wire_copy(context, &arguments.copy)?,
         options: arguments.options.wire,
     })
 }

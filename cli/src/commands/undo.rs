@@ -4,7 +4,7 @@ use holdfast_client::changes::{count_conflicts, count_rows, pin_to_plan, plan_un
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::Fault;
 use holdfast_types::undo::OnConflict;
-use std::io::{BufRead, Write, stderr, stdin, stdout};
+use std::io::{Write, stdout};
 
 use super::backup::announce;
 use crate::args::UndoArgs;
@@ -27,7 +27,7 @@ pub(super) async fn run(context: &Context, mut arguments: UndoArgs) -> Result<Ex
     let Some(server) = &arguments.to else {
         let without_cluster = |fault| context.add_cluster_hint(fault, NO_CLUSTER_HINT);
         let api = context.client().map_err(without_cluster)?;
-        let stores = context.cluster_uris(&arguments.scope.collection(context))?;
+        let stores = context.cluster_uris(&arguments.scope.source.collection(context))?;
         return match plan_and_submit(context, &api, &arguments, stores)
             .await
             .map_err(without_cluster)?
@@ -86,7 +86,11 @@ async fn plan_and_submit(
     if plan.tables.is_empty() {
         return Ok(Progress::Ended(Exit::Ok));
     }
-    if !will_run && !confirm(context, count_rows(&plan)).await {
+    let question = format!(
+        "Write these {} rows to the live database?",
+        count_rows(&plan)
+    );
+    if !will_run && !context.confirm(question).await {
         output.note("nothing was changed: add --apply to undo this, or --sql FILE for a script");
         return Ok(Progress::Ended(Exit::Ok));
     }
@@ -124,17 +128,4 @@ async fn write_script(context: &Context, path: &str, script: String) -> Result<(
         .output
         .note("nothing was changed: review the script, and run it with psql");
     Ok(())
-}
-
-async fn confirm(context: &Context, rows: u64) -> bool {
-    let asking = move || {
-        let mut line = String::new();
-        let _ = write!(
-            stderr().lock(),
-            "Write these {rows} rows to the live database? [y/N] "
-        );
-        stdin().lock().read_line(&mut line).is_ok()
-            && ["y", "yes"].contains(&line.trim().to_lowercase().as_str())
-    };
-    context.output.can_ask() && context.env.blocking(asking).await
 }

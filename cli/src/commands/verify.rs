@@ -9,7 +9,7 @@ use crate::args::{StoreUris, VerifyArgs, first_and_others, read_collection, stor
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
-use crate::follow::follow_to_end;
+
 use crate::keys;
 
 pub(super) async fn run(context: &Context, mut arguments: VerifyArgs) -> Result<Exit, Fault> {
@@ -61,15 +61,13 @@ async fn verify(
     };
     let submitted = api.api().submit_verify(request).await?;
     let job = submitted.job;
-    let client = match api {
-        CollectionApi::Here(cluster) => return cluster.follow(context, job).await,
-        CollectionApi::Cluster(client) => client,
-    };
-    announce(context, submitted, detach);
+    if matches!(api, CollectionApi::Cluster(_)) {
+        announce(context, submitted, detach);
+    }
     if detach {
         Ok(Exit::Ok)
     } else {
-        follow_to_end(context, client, job).await
+        api.follow(context, job).await
     }
 }
 

@@ -4,9 +4,9 @@ use holdfast_env::{BlockFile, Disk, Env};
 use holdfast_types::{Digest, Fault};
 use std::io;
 use std::sync::Arc;
-use tempfile::TempDir;
 
 use crate::roles;
+use crate::temporary::TemporaryDirectory;
 
 /// The number of digest digits in a directory name.
 const NAME_DIGITS: usize = 16;
@@ -15,7 +15,7 @@ const NAME_DIGITS: usize = 16;
 #[derive(Debug)]
 pub enum StateDirectory {
     /// A directory that is removed when the process ends.
-    Temporary(TempDir),
+    Temporary(TemporaryDirectory),
     /// A directory that is kept until [`StateDirectory::remove`].
     Kept {
         directory: String,
@@ -30,12 +30,7 @@ const PROCESS: &str = "process";
 impl StateDirectory {
     /// Creates a directory that is removed when the process ends.
     pub fn temporary() -> Result<Self, Fault> {
-        let mut builder = tempfile::Builder::new();
-        let made = builder.prefix("holdfast-local-").tempdir();
-        made.map(Self::Temporary).map_err(|error| {
-            Fault::unavailable(format!("cannot make a temporary directory: {error}"))
-                .hint("set TMPDIR to a directory that can be written")
-        })
+        TemporaryDirectory::create().map(Self::Temporary)
     }
 
     /// Opens the directory of a job, which the same command finds again. `given` is the path that
@@ -68,9 +63,7 @@ impl StateDirectory {
     /// Removes the directory and its contents.
     pub async fn remove(self, env: &Env) {
         let directory = match self {
-            // Ignore errors. Any leftovers are in the system's temporary directory, and contain
-            // only the log of a finished job.
-            Self::Temporary(directory) => return drop(directory.close()),
+            Self::Temporary(directory) => return drop(directory),
             Self::Kept { directory, .. } => directory,
         };
         let Some((parent, _)) = directory.rsplit_once('/') else {

@@ -3,6 +3,7 @@
 
 use holdfast_client::changes::is_undo;
 use holdfast_client::v1::{FollowedDatabase, Job, TaskStep};
+use holdfast_postgres::export::ScratchProgress;
 use holdfast_types::{ByteCount, JobState};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;
@@ -25,18 +26,9 @@ pub struct ProgressDisplay {
 
 impl ProgressDisplay {
     pub fn new(output: Output) -> Self {
-        let target = if output.shows_bars() {
-            ProgressDrawTarget::stderr()
-        } else {
-            ProgressDrawTarget::hidden()
-        };
-        let bar = ProgressBar::with_draw_target(Some(BAR_STEPS), target);
-        if let Ok(style) = ProgressStyle::with_template("{prefix} [{bar:30}] {percent:>3}% {msg}") {
-            bar.set_style(style.progress_chars("=> "));
-        }
         Self {
             output,
-            bar,
+            bar: create_bar(output),
             last: String::new(),
             large_changes: Vec::new(),
         }
@@ -79,6 +71,46 @@ impl ProgressDisplay {
     /// Clears the bar.
     pub fn finish(&self) {
         self.bar.finish_and_clear();
+    }
+}
+
+fn create_bar(output: Output) -> ProgressBar {
+    let target = if output.shows_bars() {
+        ProgressDrawTarget::stderr()
+    } else {
+        ProgressDrawTarget::hidden()
+    };
+    let bar = ProgressBar::with_draw_target(Some(BAR_STEPS), target);
+    if let Ok(style) = ProgressStyle::with_template("{prefix} [{bar:30}] {percent:>3}% {msg}") {
+        bar.set_style(style.progress_chars("=> "));
+    }
+    bar
+}
+
+/// Shows the progress of work that is no job, at a terminal. Clones share the bar.
+#[derive(Debug, Clone)]
+pub(crate) struct StepDisplay(ProgressBar);
+
+impl StepDisplay {
+    pub(crate) fn new(output: Output, title: &str) -> Self {
+        Self(create_bar(output).with_prefix(title.to_owned()))
+    }
+
+    /// Shows how much of the present step is done, from 0 to 1.
+    pub(crate) fn show_fraction(&self, fraction: f64) {
+        self.0
+            .set_position((fraction.clamp(0.0, 1.0) * BAR_STEPS as f64) as u64);
+    }
+
+    /// Clears the bar for good.
+    pub(crate) fn finish(&self) {
+        self.0.finish_and_clear();
+    }
+}
+
+impl ScratchProgress for StepDisplay {
+    fn show(&self, step: &str) {
+        self.0.set_message(holdfast_types::printable(step));
     }
 }
 

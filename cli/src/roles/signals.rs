@@ -16,6 +16,11 @@ pub fn interrupted() -> impl Future<Output = ()> {
     }
 }
 
+/// Catches SIGTERM from now on, and returns a future that waits for it.
+pub fn terminated() -> impl Future<Output = ()> {
+    catch(SignalKind::terminate())
+}
+
 /// Installs a handler. If that fails, the signal keeps its default action.
 fn catch(kind: SignalKind) -> impl Future<Output = ()> {
     let installed = signal(kind);

@@ -4,7 +4,9 @@ use holdfast_env::{Env, Net};
 use holdfast_mvcc::MvccFactory;
 use holdfast_node::ClusterKey;
 use holdfast_postgres::factory::PostgresFactory;
-use holdfast_source::{ChangeHistory, LoggedSource, Source, SourceFactory};
+use holdfast_source::{
+    ChangeHistory, Exporter, LayerReader, LoggedRestore, LoggedSource, Source, SourceFactory,
+};
 use holdfast_types::{Fault, MemberRecord, Secret, SourceKind};
 use std::sync::Arc;
 
@@ -74,6 +76,18 @@ impl SourceFactory for Sources {
                 Ok(Arc::new(self.postgres.history(member, password)?))
             }
             SourceKind::Mvcc => self.mvcc.history(kind, member),
+        }
+    }
+
+    fn exporter(
+        &self,
+        kind: SourceKind,
+        restore: LoggedRestore,
+        layers: Arc<dyn LayerReader>,
+    ) -> Result<Arc<dyn Exporter>, Fault> {
+        match kind {
+            SourceKind::Postgres => Ok(Arc::new(self.postgres.exporter(restore, layers))),
+            SourceKind::Mvcc => self.mvcc.exporter(kind, restore, layers),
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::output::Table;
 /// What becomes of a chain.
 fn retention_text(chain: &v1::Chain) -> String {
     match chain.expires.as_str() {
+        "" if chain.kept.is_empty() && !chain.pin.is_empty() => format!("pinned: {}", chain.pin),
         "" => chain.kept.clone(),
         expires => format!("{}, until {expires}", chain.kept),
     }
@@ -107,14 +108,22 @@ impl ExpiryView {
                 chain.subdir.clone(),
                 chain.end.clone(),
                 chain.layers.to_string(),
-                if chain.expires { "yes" } else { "" }.to_owned(),
+                match (chain.expires, chain.sheds) {
+                    (true, _) => "yes",
+                    (false, true) => "all but its full",
+                    (false, false) => "",
+                }
+                .to_owned(),
                 chain.reason.clone(),
             ]);
         }
         let going = self.chains.iter().filter(|chain| chain.expires).count();
         let what = match (&self.job, self.dry_run) {
             (Some(job), _) => format!("job {job} is removing the expired chains"),
-            (None, true) => format!("{going} chain(s) would be removed"),
+            (None, true) => match self.chains.iter().filter(|chain| chain.sheds).count() {
+                0 => format!("{going} chain(s) would be removed"),
+                shed => format!("{going} chain(s) would be removed, and {shed} cut to the full"),
+            },
             (None, false) => "nothing to remove".to_owned(),
         };
         if table.is_empty() {

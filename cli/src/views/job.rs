@@ -163,8 +163,8 @@ impl JobView {
             (count, true) => format!("more than {count} problems"),
         };
         let problems = self.job.problems.join("\n  ");
-        let (kind, id, state) = (&self.job.kind, &self.job.id, &self.job.state);
-        Some(format!("{kind} {id} {state} with {count}:\n  {problems}"))
+        let (title, state) = (title(&self.job), &self.job.state);
+        Some(format!("{title} {state} with {count}:\n  {problems}"))
     }
 
     /// Summarises an ended or paused job in one line. For a backup made by this process, adds its

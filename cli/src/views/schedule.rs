@@ -1,6 +1,6 @@
 //! Schedules.
 
-use holdfast_client::v1;
+use holdfast_client::{describe_copy, describe_retention, v1};
 use holdfast_types::ByteCount;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -76,6 +76,12 @@ impl ScheduleView {
             .into_iter()
             .chain(some(self.0.state.clone()))
             .chain(self.0.restore_test.as_ref().map(test_summary))
+            .chain(
+                self.0
+                    .copy
+                    .as_ref()
+                    .map(|it| format!("copy {}", describe_copy(it))),
+            )
             .collect();
         both.join("; ")
     }
@@ -83,16 +89,6 @@ impl ScheduleView {
     fn running(&self) -> String {
         let jobs: Vec<String> = self.0.running.iter().map(u64::to_string).collect();
         jobs.join(", ")
-    }
-
-    /// Describes how long backups are kept.
-    fn kept(&self) -> String {
-        let fulls = (self.0.keep_fulls > 0).then(|| format!("{} fulls", self.0.keep_fulls));
-        let both: Vec<String> = some(self.0.keep.clone()).into_iter().chain(fulls).collect();
-        match both.as_slice() {
-            [] => "for ever".to_owned(),
-            both => both.join(" and "),
-        }
     }
 
     pub(crate) fn text(&self) -> String {
@@ -114,6 +110,7 @@ impl ScheduleView {
         let error = error.map(|error| error.message.clone());
         let earlier_pass = test.last_pass.as_ref().filter(|_| error.is_some());
         let result = |result: Option<&v1::RestoreTestResult>| result.map(result_text);
+        let copy = self.0.copy.as_ref();
         sheet([
             ("schedule", self.0.id.to_string()),
             ("label", self.0.label.clone()),
@@ -121,13 +118,27 @@ impl ScheduleView {
             ("state", self.0.state.clone()),
             ("next run", self.0.next_run.clone()),
             ("recurs", self.0.recurrence.clone()),
+            ("time zone", self.0.time_zone.clone()),
             ("type", self.0.backup_type.clone()),
             ("source", self.0.source.clone()),
             ("only", self.covers()),
             ("collection", self.0.into.clone()),
             ("stores", stores),
             ("history", history.to_owned()),
-            ("retention", self.kept()),
+            (
+                "retention",
+                describe_retention(&self.0.keep, self.0.keep_fulls, self.0.keep_calendar),
+            ),
+            (
+                "copied to",
+                copy.map(|it| it.stores.join(", ")).unwrap_or_default(),
+            ),
+            ("copy", copy.map(describe_copy).unwrap_or_default()),
+            (
+                "copy's retention",
+                copy.map(|it| describe_retention(&it.keep, it.keep_fulls, it.keep_calendar))
+                    .unwrap_or_default(),
+            ),
             ("options", options.unwrap_or_default().given().join(", ")),
             ("encrypted with", keys),
             ("workers in", self.0.execution_locality.clone()),

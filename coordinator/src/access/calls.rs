@@ -113,11 +113,54 @@ impl ControlApi for Guard {
             .stores(&it.collection, &it.more_collections)
             .keys(&it.encryption)
             .with("older_than", &it.older_than)
-            .with("keep_fulls", it.keep_fulls);
+            .with("keep_fulls", it.keep_fulls)
+            .with("chain", &it.chain)
+            .calendar(it.keep_calendar);
         let (answer, rights) = self.run_for(rule, self.inner.expire_backups(it)).await?;
         self.check_repeated(&rights, answer.job, answer.existed)
             .await?;
         Ok(answer)
+    }
+
+    async fn pin_backup(&self, it: v1::PinBackupRequest) -> Result<v1::PinBackupResponse, Fault> {
+        let rule = Rule::change("PinBackup", Stores(if it.unpin { ADMIN } else { OPERATOR }))
+            .stores(&it.collection, &[]);
+        let rule = rule
+            .with("chain", &it.chain)
+            .with("unpin", it.unpin)
+            .with("reason", &it.reason);
+        self.outside_ledger(rule, self.inner.pin_backup(it)).await
+    }
+
+    // Whoever may read the second collection can then read the backups of the first.
+    async fn submit_copy(&self, it: v1::SubmitCopyRequest) -> Result<v1::SubmitJobResponse, Fault> {
+        let rule = Rule::change("SubmitCopy", Stores(ADMIN))
+            .stores(&it.from, &it.more_from)
+            .stores(&it.to, &it.more_to);
+        let rule = rule
+            .with("chains", it.chains.join(","))
+            .with("merge_localities", it.merge_localities);
+        self.submit(rule, self.inner.submit_copy(it)).await
+    }
+
+    // It changes nothing, but is audited like a restore.
+    async fn open_export(
+        &self,
+        it: v1::OpenExportRequest,
+    ) -> Result<v1::OpenExportResponse, Fault> {
+        let rule = Rule::change("OpenExport", Stores(RESTORER))
+            .stores(&it.from, &it.more_from)
+            .keys(&it.encryption);
+        let rule = rule.target(&it.target).with("as_of", &it.as_of);
+        self.outside_ledger(rule, self.inner.open_export(it)).await
+    }
+
+    async fn read_export(&self, it: v1::ReadExportRequest) -> Result<v1::ExportChunk, Fault> {
+        self.run(
+            Rule::read("ReadExport", Stores(RESTORER)),
+            self.inner.read_export(it),
+        )
+        .await
     }
 
     async fn get_job(&self, job: u64) -> Result<v1::Job, Fault> {
@@ -295,6 +338,8 @@ impl ControlApi for Guard {
         .stores(&it.into, &it.more_into)
         .keys(&it.encryption)
         .removing_backups(!it.keep.is_empty() || it.keep_fulls > 0)
+        .calendar(it.keep_calendar)
+        .copy(it.copy.as_ref())
         .with("label", &it.label)
         .with("keep", &it.keep)
         .with("keep_fulls", it.keep_fulls)
@@ -324,6 +369,8 @@ impl ControlApi for Guard {
             .stores(&it.into, &it.more_into)
             .keys(&it.encryption)
             .removing_backups(it.keep.is_some() || it.keep_fulls.is_some())
+            .calendar(it.keep_calendar)
+            .copy(it.copy.as_ref())
             .with("schedule", it.schedule)
             .with("keys", it.encryption.is_some())
             .with("recurring", it.recurring.as_deref().unwrap_or_default())

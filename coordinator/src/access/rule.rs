@@ -93,9 +93,33 @@ impl Rule {
 
     pub(super) fn removing_backups(self, removes_backups: bool) -> Self {
         Self {
-            removes_backups,
+            removes_backups: removes_backups || self.removes_backups,
             ..self
         }
+    }
+
+    /// Adds a retention by the calendar.
+    pub(super) fn calendar(self, wire: Option<v1::Calendar>) -> Self {
+        let calendar = v1::Calendar::read_whole(wire);
+        let rule = calendar
+            .rules()
+            .fold(self, |rule, (name, periods)| rule.with(name, periods));
+        // An expiry has its own need.
+        let is_of_schedule = !matches!(rule.need, Need::Stores(_));
+        rule.with("shed", calendar.sheds)
+            .removing_backups(wire.is_some() && is_of_schedule)
+    }
+
+    /// Adds the stores and the retention of a schedule's second collection.
+    pub(super) fn copy(self, options: Option<&v1::CopyOptions>) -> Self {
+        let Some(copy) = options else { return self };
+        self.stores(copy.to.as_ref().filter(|it| !it.is_empty()), &copy.more_to)
+            .removing_backups(
+                copy.keep.is_some() || copy.keep_fulls.is_some() || copy.keep_calendar.is_some(),
+            )
+            .with("copy", true)
+            .with("copy_keep", copy.keep.as_deref().unwrap_or_default())
+            .with("copy_keep_fulls", copy.keep_fulls.unwrap_or_default())
     }
 
     pub(super) fn about(self, source: &str) -> Self {

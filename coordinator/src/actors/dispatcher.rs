@@ -127,12 +127,11 @@ impl DispatcherActor {
         backoffs.forget_over(now);
         self.core.replica.read(|ledger| {
             let mut assignments = Vec::new();
-            // Followers never end, so they have their own limit and leave the slots to other tasks.
-            for follows in [true, false] {
+            for lane in [Lane::Followers, Lane::Slots, Lane::Copies] {
                 let workers: Vec<WorkerView> = ledger
                     .workers()
                     .filter(|worker| connected.get(&worker.id) == Some(&worker.incarnation))
-                    .map(|worker| view_of(worker, follows))
+                    .map(|worker| view_of(ledger, worker, lane))
                     .collect();
                 let free: u32 = workers
                     .iter()
@@ -140,7 +139,7 @@ impl DispatcherActor {
                     .sum();
                 if free > 0 {
                     let free = free as usize;
-                    let jobs = demands(ledger, free, follows, backoffs, worker_backoffs, now);
+                    let jobs = demands(ledger, free, lane, backoffs, worker_backoffs, now);
                     let limit = MAX_GRANTS - assignments.len();
                     assignments.extend(assign(&jobs, &workers, limit));
                 }
@@ -150,12 +149,46 @@ impl DispatcherActor {
     }
 }
 
-/// Returns a worker's capacity for followers, or for all other tasks.
-fn view_of(worker: &WorkerRecord, follows: bool) -> WorkerView {
-    let (slots, free) = if follows {
-        (MAX_FOLLOWED_MEMBERS, worker.free_followers())
-    } else {
-        (worker.slots, worker.free_slots())
+/// The kinds of tasks that each have their own limit on a worker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Lane {
+    Followers,
+    Copies,
+    Slots,
+}
+
+impl Lane {
+    fn of(kind: JobKind) -> Self {
+        match kind {
+            JobKind::Follow => Self::Followers,
+            JobKind::Copy => Self::Copies,
+            _ => Self::Slots,
+        }
+    }
+}
+
+/// The number of tasks of copies that one worker runs at once.
+const MAX_COPY_TASKS: u32 = 2;
+
+/// Returns a worker's capacity in a lane.
+fn view_of(ledger: &Ledger, worker: &WorkerRecord, lane: Lane) -> WorkerView {
+    let (slots, free) = match lane {
+        Lane::Followers => (MAX_FOLLOWED_MEMBERS, worker.free_slotless()),
+        Lane::Copies => {
+            let copies = worker.leases().filter(|task| {
+                ledger
+                    .job(task.job)
+                    .is_some_and(|job| job.kind() == JobKind::Copy)
+            });
+            let busy = u32::try_from(copies.count()).unwrap_or(u32::MAX);
+            (
+                MAX_COPY_TASKS,
+                MAX_COPY_TASKS
+                    .saturating_sub(busy)
+                    .min(worker.free_slotless()),
+            )
+        }
+        Lane::Slots => (worker.slots, worker.free_slots()),
     };
     WorkerView {
         id: worker.id.clone(),
@@ -171,7 +204,7 @@ fn view_of(worker: &WorkerRecord, follows: bool) -> WorkerView {
 fn demands(
     ledger: &Ledger,
     free: usize,
-    follows: bool,
+    lane: Lane,
     backoffs: &mut TaskBackoffs,
     worker_backoffs: &WorkerBackoffs,
     now: Now,
@@ -183,7 +216,7 @@ fn demands(
     }
     ledger
         .open_jobs()
-        .filter(|job| job.state().may_dispatch() && (job.kind() == JobKind::Follow) == follows)
+        .filter(|job| job.state().may_dispatch() && Lane::of(job.kind()) == lane)
         .map(|job| {
             let members = job.spec().members();
             let member_queues: Vec<Option<u32>> = if members.is_empty() {

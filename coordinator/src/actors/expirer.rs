@@ -51,6 +51,8 @@ struct ChainToRemove {
     collection: String,
     access: CollectionAccess,
     mark: ExpiryMark,
+    /// Whether its full stays.
+    is_shed: bool,
 }
 
 async fn remove(core: &Core, job: JobId, chain: String) -> Result<(), EffectError> {
@@ -104,6 +106,7 @@ fn find(core: &Core, job: JobId, chain: &str) -> Option<ChainToRemove> {
             ChainToRemove {
                 collection: spec.collection.clone(),
                 access: spec.access.clone(),
+                is_shed: spec.shed.iter().any(|it| it == chain),
                 mark: ExpiryMark {
                     full: chain.to_owned(),
                     cluster,
@@ -127,7 +130,18 @@ async fn removed(core: &Core, to_remove: &ChainToRemove) -> Result<ExpiryReport,
         ..to_remove.mark.clone()
     };
     // Each store call has its own deadline. The number of calls depends on the chain.
-    store.expire_chain(&mark).await
+    if !store.is_expired(&mark.full).await? && store.pins().await?.contains_key(&mark.full) {
+        let message = format!(
+            "the chain {} was pinned after it had been chosen to expire",
+            mark.full
+        );
+        return Err(Fault::precondition(message).hint("run the expiry again"));
+    }
+    if to_remove.is_shed {
+        store.shed_chain(&mark.full).await
+    } else {
+        store.expire_chain(&mark).await
+    }
 }
 
 /// Returns the job note for objects that could not be removed.

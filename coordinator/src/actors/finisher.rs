@@ -111,6 +111,7 @@ fn running_backup<T>(
             JobSpec::Backup(spec) => look(job, spec),
             JobSpec::Restore(_)
             | JobSpec::Verify(_)
+            | JobSpec::Copy(_)
             | JobSpec::CheckFiles(_)
             | JobSpec::Expire(_)
             | JobSpec::Follow(_) => None,

@@ -162,6 +162,7 @@ fn find_member(ledger: &Ledger, key: &MemberHold) -> Option<(SourceKind, MemberR
             }
             holdfast_types::JobSpec::Restore(spec) => spec.kind,
             holdfast_types::JobSpec::Verify(_)
+            | holdfast_types::JobSpec::Copy(_)
             | holdfast_types::JobSpec::CheckFiles(_)
             | holdfast_types::JobSpec::Expire(_) => {
                 return None;

@@ -28,7 +28,7 @@ use crate::actors::starter::Starter;
 use crate::actors::sweeper::{self, Sweeper};
 use crate::actors::term_loop::TermLoop;
 use crate::actors::{
-    compactor, expiry_clock, key_watch, lease_keeper, outage_watch, restore_test_clock,
+    compactor, copy_clock, expiry_clock, key_watch, lease_keeper, outage_watch, restore_test_clock,
     schedule_clock,
 };
 use crate::api::ensure_identity;
@@ -146,6 +146,7 @@ impl LeaderTasks {
                 sweeper::start_retention(core, &term),
                 schedule_clock::start(core, &term),
                 expiry_clock::start(core, &term),
+                copy_clock::start(core, &term),
                 restore_test_clock::start(core, &term),
                 compactor::start(core, &term),
                 key_watch::start(core, &term),

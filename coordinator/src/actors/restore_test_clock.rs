@@ -118,6 +118,14 @@ impl DueTest {
             return Err(Fault::precondition(message).hint("upgrade that worker, or remove it"));
         }
         let template = self.template.as_ref();
+        let is_of_copy = template.copy.as_ref().is_some_and(|it| it.is_tested);
+        // The copy may be about to get that backup, so its absence fails the test only in the end.
+        let wait_for_copy = |fault: Fault| match fault.code {
+            ErrorCode::NotFound | ErrorCode::NotCovered if is_of_copy => Fault::unavailable(
+                format!("the copy lacks the newest backup: {}", fault.message),
+            ),
+            _ => fault,
+        };
         let restore = ScratchRestore {
             schedule: self.test.schedule,
             template,
@@ -126,6 +134,8 @@ impl DueTest {
             into: self.test.into.as_ref().unwrap_or(&template.source),
             request: RequestKey::of_restore_test(self.test.schedule, self.test.next_run),
         };
-        submit_scratch_restore(core, restore).await
+        submit_scratch_restore(core, restore)
+            .await
+            .map_err(wait_for_copy)
     }
 }

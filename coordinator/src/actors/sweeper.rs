@@ -100,6 +100,7 @@ async fn sweep(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(), Ef
             JobSpec::Backup(spec) => Some((cluster, spec.clone(), found.is_committed())),
             JobSpec::Restore(_)
             | JobSpec::Verify(_)
+            | JobSpec::Copy(_)
             | JobSpec::CheckFiles(_)
             | JobSpec::Expire(_)
             | JobSpec::Follow(_) => None,

@@ -36,10 +36,14 @@ pub(super) async fn list(
             Err(fault) => return Err(fault),
         };
         let chains = store.summaries().await?;
+        let (pins, lineages) = (store.pins().await?, store.recorded_lineages().await?);
         let listed: Vec<ListedChain<'_>> = (chains.iter())
             .map(|chain| ListedChain {
                 full: &chain.full,
+                start: chain.start.wall,
                 end: chain.end.wall,
+                pin: pins.get(&chain.full).map(String::as_str),
+                lineage: lineages.get(&chain.full).copied(),
             })
             .collect();
         let address = collection.to_string();
@@ -55,6 +59,7 @@ pub(super) async fn list(
                 .map(|at| at.to_string())
                 .unwrap_or_default(),
             kept: forecast.kept,
+            pin: pins.get(&chain.full).cloned().unwrap_or_default(),
             ..v1::Chain::default()
         };
         let mut views: Vec<_> = chains.iter().zip(forecasts).map(view).collect();

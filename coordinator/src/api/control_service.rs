@@ -134,6 +134,10 @@ control_service! {
     show_row(ShowRowRequest) -> ShowRowResponse: Repeatable, long;
     plan_undo(UndoRequest) -> UndoPlan: Repeatable, long;
     submit_undo(UndoRequest) -> SubmitJobResponse: Mutation, long;
+    pin_backup(PinBackupRequest) -> PinBackupResponse: Mutation, long;
+    submit_copy(SubmitCopyRequest) -> SubmitJobResponse: Mutation, long;
+    open_export(OpenExportRequest) -> OpenExportResponse: Repeatable, long;
+    read_export(ReadExportRequest) -> ExportChunk: Repeatable, long;
     put_connection(PutConnectionRequest) -> Connection: Mutation, short;
     drop_connection(DropConnectionRequest) -> DropConnectionResponse: Mutation, long,
         |api, request| api.drop_connection(&request.name)

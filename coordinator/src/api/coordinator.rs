@@ -152,6 +152,31 @@ impl ControlApi for Coordinator {
         retention::expire(&self.core, request).await
     }
 
+    async fn pin_backup(
+        &self,
+        request: v1::PinBackupRequest,
+    ) -> Result<v1::PinBackupResponse, Fault> {
+        retention::pin(&self.core, request).await
+    }
+
+    async fn submit_copy(
+        &self,
+        request: v1::SubmitCopyRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        Box::pin(submit::submit_copy(&self.core, request)).await
+    }
+
+    async fn open_export(
+        &self,
+        request: v1::OpenExportRequest,
+    ) -> Result<v1::OpenExportResponse, Fault> {
+        self.begin_export(request).await
+    }
+
+    async fn read_export(&self, request: v1::ReadExportRequest) -> Result<v1::ExportChunk, Fault> {
+        self.answer_export(request).await
+    }
+
     async fn get_job(&self, job: u64) -> Result<v1::Job, Fault> {
         let question = v1::GetJobRequest { job };
         let answer = self
@@ -402,7 +427,7 @@ impl ControlApi for Coordinator {
     }
 
     async fn list_schedules(&self) -> Result<v1::ListSchedulesResponse, Fault> {
-        schedule::list(&self.core).await
+        self.answer_schedules().await
     }
 
     async fn list_backups(

@@ -82,6 +82,7 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
             JobSpec::Backup(spec) => job.end(spec).to_string(),
             JobSpec::Restore(spec) => spec.as_of.to_string(),
             JobSpec::Verify(_)
+            | JobSpec::Copy(_)
             | JobSpec::CheckFiles(_)
             | JobSpec::Expire(_)
             | JobSpec::Follow(_) => String::new(),
@@ -167,6 +168,7 @@ pub(crate) fn path_of(spec: &JobSpec) -> String {
         JobSpec::Backup(spec) | JobSpec::Follow(spec) => spec.path.to_string(),
         JobSpec::Restore(spec) => head(&spec.layers),
         JobSpec::Verify(spec) | JobSpec::CheckFiles(spec) => head(&spec.layers),
+        JobSpec::Copy(_) => String::new(),
         JobSpec::Expire(spec) => spec.chains.first().cloned().unwrap_or_default(),
     }
 }

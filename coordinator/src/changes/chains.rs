@@ -3,10 +3,10 @@
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
 use holdfast_format::ManifestMember;
-use holdfast_proto::{ChangeOrder, ChangeQuery, CheckWhat, from_json, to_json};
+use holdfast_proto::{ChangeOrder, ChangeQuery, CheckWhat, to_json};
 use holdfast_types::{
-    Digest, Fault, JobOptions, JobSpec, Locality, MemberLimits, MemberName, MemberRecord,
-    RestoreMember, RestoreOptions, RestoreSpec, SourceName, Target, Timestamp,
+    Digest, Fault, JobOptions, JobSpec, Locality, MemberName, RestoreMember, RestoreOptions,
+    RestoreSpec, SourceName, Target, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +15,8 @@ use super::request::ChangeRequest;
 use crate::core::Core;
 use crate::location::for_worker;
 use crate::submit::{catch_up, identify};
-use crate::worker_requests::ask_member;
 use crate::worker_requests::member_checks::no_leader;
+use crate::worker_requests::{ask_until_answered, unconnected_member};
 
 /// The number of the newest chains that are searched.
 const MAX_CHAINS: usize = 32;
@@ -165,18 +165,12 @@ impl<'a> ChainSearch<'a> {
         }
         self.has_opened = true;
         let mut members = Vec::new();
-        for ManifestMember { name, locality, .. } in newest
+        for ManifestMember { name, .. } in newest
             .members
             .iter()
             .filter(|member| self.note_member(member))
         {
-            let member = MemberRecord {
-                name: name.clone(),
-                locality: locality.clone(),
-                address: String::new(),
-                secret: None,
-                limits: MemberLimits::default(),
-            };
+            let member = unconnected_member(core, &newest.source, name);
             let spec = RestoreSpec {
                 source: newest.source.clone(),
                 kind: newest.kind,
@@ -295,20 +289,7 @@ impl<'a> ChainSearch<'a> {
             spec,
             query: query.clone(),
         }));
-        loop {
-            let (worker, outcome) =
-                ask_member(core, &present.term, kind, &record, what.clone()).await;
-            let report = outcome?.report;
-            if report.is_empty() {
-                return Err(Fault::unsupported(format!(
-                    "worker {worker} is of a release that cannot read changes"
-                ))
-                .hint("upgrade it"));
-            }
-            if let Some(answer) = from_json(&report, "check_done.report")? {
-                return Ok(answer);
-            }
-        }
+        ask_until_answered(core, &present.term, (kind, &record), what, "read changes").await
     }
 
     pub(super) async fn ask_all<T: DeserializeOwned>(

@@ -3,13 +3,14 @@
 //! A chain is compared only with its own lineage: the same target of the same source and cluster.
 //! The newest restorable chain of each lineage is always kept, regardless of the rule.
 
-use holdfast_types::Timestamp;
+use holdfast_types::{Digest, Fault, Timestamp};
 use std::collections::BTreeMap;
 
+use super::calendar::{self, Periods};
 use super::rule::Rule;
 
 /// The known facts about a chain.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ChainFacts {
     /// The directory of its full. A greater directory means a newer chain.
     pub(crate) full: String,
@@ -18,7 +19,13 @@ pub(crate) struct ChainFacts {
     /// The time that its collected log reaches, if it has one and the rule depends on it.
     pub(crate) log_until: Option<Timestamp>,
     /// The lineage, which identifies its content. `None` if this cluster cannot determine it.
-    pub(crate) lineage: Option<String>,
+    pub(crate) lineage: Option<Digest>,
+    /// The periods in which its full ended.
+    pub(crate) periods: Periods,
+    /// The reason for which it is pinned.
+    pub(crate) pin: Option<String>,
+    /// Whether it has a log or incrementals, if the rule depends on that.
+    pub(crate) can_shed: bool,
     /// Whether its full is restorable according to its manifest.
     pub(crate) is_restorable: bool,
     /// Whether it is marked as expired, and may be partly removed.
@@ -38,6 +45,10 @@ pub(crate) enum Decision {
     Expires,
     /// The chain was marked earlier, and its remains are removed.
     IsFinished,
+    /// The chain is removed by its name, although it is the newest restorable one.
+    IsLast,
+    /// Only these rules of the calendar keep the chain, so it loses its log and incrementals.
+    Sheds(String),
     /// The chain is kept.
     Stays(KeepReason),
 }
@@ -51,6 +62,10 @@ pub(crate) enum KeepReason {
     Within(Timestamp),
     /// It is among the fulls that are kept.
     Counted(u32),
+    /// It is pinned for this reason.
+    Pinned(String),
+    /// These rules of the calendar keep it.
+    Calendar(String),
     /// It is in use.
     Used(String),
     /// Its objects are locked.
@@ -64,7 +79,16 @@ pub(crate) enum KeepReason {
 impl Decision {
     /// Returns whether the chain is to be removed.
     pub(crate) fn goes(&self) -> bool {
-        !matches!(self, Self::Stays(_))
+        !matches!(self, Self::Stays(_) | Self::Sheds(_))
+    }
+
+    pub(crate) fn sheds(&self) -> bool {
+        matches!(self, Self::Sheds(_))
+    }
+
+    /// Returns whether any object is to be removed.
+    pub(crate) fn needs_job(&self) -> bool {
+        self.goes() || self.sheds()
     }
 
     /// Describes the decision. Returns an empty string for a chain that expires by the rule.
@@ -72,7 +96,11 @@ impl Decision {
         match self {
             Self::Expires => String::new(),
             Self::IsFinished => "it expired earlier, but was not fully removed".to_owned(),
-            Self::Stays(KeepReason::Newest) => "it is the newest restorable chain".to_owned(),
+            Self::IsLast => "it is the newest restorable chain of its data".to_owned(),
+Self::Sheds(rules) => format!("only its full is kept, as {rules}"),
+Self::Stays(KeepReason::Calendar(rules)) => format!("it is kept as {rules}"),
+Self::Stays(KeepReason::Pinned(reason)) => format!("it is pinned: {reason}"),
+Self::Stays(KeepReason::Newest) => "it is the newest restorable chain".to_owned(),
             Self::Stays(KeepReason::Within(before)) => format!("it ends at or after {before}"),
             Self::Stays(KeepReason::Counted(keep)) => format!("it is among the last {keep} fulls"),
             Self::Stays(KeepReason::Used(who)) => who.clone(),
@@ -87,17 +115,24 @@ impl Decision {
 }
 
 /// Returns a decision for every chain, in the given order.
-pub(crate) fn decide(chains: &[ChainFacts], rule: Rule, now: Timestamp) -> Vec<Decision> {
+pub(crate) fn decide<'a>(chains: &'a [ChainFacts], rule: Rule, now: Timestamp) -> Vec<Decision> {
     // A marked chain no longer counts as a backup.
-    let mut whole: BTreeMap<&str, Vec<&ChainFacts>> = BTreeMap::new();
+    let mut whole: BTreeMap<Digest, Vec<&ChainFacts>> = BTreeMap::new();
     for chain in chains
         .iter()
         .filter(|chain| !chain.is_marked && chain.is_restorable)
     {
         if let Some(lineage) = &chain.lineage {
-            whole.entry(lineage).or_default().push(chain);
+            whole.entry(*lineage).or_default().push(chain);
         }
     }
+    let choose = |chains: &Vec<&'a ChainFacts>| {
+        calendar::choose(
+            chains.iter().map(|it| (it.full.as_str(), &it.periods)),
+            rule.calendar,
+        )
+    };
+    let by_calendar = BTreeMap::from_iter(whole.values().flat_map(choose));
     let decision = |chain: &ChainFacts| {
         if chain.is_marked {
             return match (&chain.used, &chain.obstacle) {
@@ -109,20 +144,68 @@ pub(crate) fn decide(chains: &[ChainFacts], rule: Rule, now: Timestamp) -> Vec<D
         let Some(lineage) = &chain.lineage else {
             return Decision::Stays(KeepReason::Unknown);
         };
-        let others = whole.get(lineage.as_str()).map_or(&[][..], Vec::as_slice);
-        match why_stays(chain, others, rule, now) {
-            Some(why) => Decision::Stays(why),
-            None => Decision::Expires,
+        let others = whole.get(lineage).map_or(&[][..], Vec::as_slice);
+        if let Some(why) = why_wanted(chain, others, rule) {
+            return Decision::Stays(why);
+        }
+        match (
+            by_calendar.get(chain.full.as_str()),
+            find_obstacle(chain, now),
+        ) {
+            (Some(rules), None) if chain.can_shed => Decision::Sheds(rules.clone()),
+            (Some(rules), _) => Decision::Stays(KeepReason::Calendar(rules.clone())),
+            (None, Some(why)) => Decision::Stays(why),
+            (None, None) => Decision::Expires,
         }
     };
     chains.iter().map(decision).collect()
+}
+
+/// Decides on a chain that the user has named. No rule keeps it.
+///
+/// # Errors
+/// `NotFound` if there is no such chain, and `FailedPrecondition` if it cannot be removed.
+pub(crate) fn decide_named(
+    chains: &[ChainFacts],
+    full: &str,
+    now: Timestamp,
+) -> Result<Decision, Fault> {
+    let Some((place, chain)) = chains.iter().enumerate().find(|(_, it)| it.full == full) else {
+        let message = format!("there is no chain \"{}\"", full.escape_debug());
+        return Err(Fault::not_found(message)
+            .hint("name a subdirectory that `holdfast backups list` shows"));
+    };
+    if let Some(why) = chain
+        .pin
+        .clone()
+        .map(KeepReason::Pinned)
+        .or(find_obstacle(chain, now))
+    {
+        let hint = if chain.pin.is_some() {
+            "unpin it first"
+        } else {
+            "try again when that no longer holds"
+        };
+        return Err(Fault::precondition(format!(
+            "the chain {full} cannot be removed: {}",
+            Decision::Stays(why).reason()
+        ))
+        .hint(hint));
+    }
+    Ok(
+        match decide(chains, Rule::default(), now).swap_remove(place) {
+            Decision::Stays(KeepReason::Newest) => Decision::IsLast,
+            Decision::IsFinished => Decision::IsFinished,
+            _ => Decision::Expires,
+        },
+    )
 }
 
 /// Limits the removals to the first `max_chains` chains, and leaves the others for the next expiry.
 pub(crate) fn limit(decisions: &mut [Decision], max_chains: usize) {
     let too_many = decisions
         .iter_mut()
-        .filter(|decision| decision.goes())
+        .filter(|decision| decision.needs_job())
         .skip(max_chains);
     for decision in too_many {
         let what = format!("one expiry removes at most {max_chains} chains: run it again");
@@ -130,13 +213,11 @@ pub(crate) fn limit(decisions: &mut [Decision], max_chains: usize) {
     }
 }
 
-/// Returns why a chain is kept, given the restorable chains of its lineage.
-fn why_stays(
-    chain: &ChainFacts,
-    others: &[&ChainFacts],
-    rule: Rule,
-    now: Timestamp,
-) -> Option<KeepReason> {
+/// Returns why all of a chain is to be kept, given the restorable chains of its lineage.
+fn why_wanted(chain: &ChainFacts, others: &[&ChainFacts], rule: Rule) -> Option<KeepReason> {
+    if let Some(reason) = &chain.pin {
+        return Some(KeepReason::Pinned(reason.clone()));
+    }
     // Use the chain with the newest rows, because an older full may be the one that is still
     // extended.
     let newest = others.iter().max_by_key(|other| (other.end, &other.full));
@@ -149,9 +230,13 @@ fn why_stays(
     }
     let newer = others.iter().filter(|other| other.full > chain.full);
     let newer = u32::try_from(newer.count()).unwrap_or(u32::MAX);
-    if let Some(keep) = rule.keep_fulls.filter(|keep| newer < *keep) {
-        return Some(KeepReason::Counted(keep));
-    }
+    rule.keep_fulls
+        .filter(|keep| newer < *keep)
+        .map(KeepReason::Counted)
+}
+
+/// Returns why nothing of a chain can be removed now.
+fn find_obstacle(chain: &ChainFacts, now: Timestamp) -> Option<KeepReason> {
     if let Some(who) = &chain.used {
         return Some(KeepReason::Used(who.clone()));
     }
@@ -166,6 +251,7 @@ fn why_stays(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::Calendar;
     use proptest::prelude::*;
 
     const DAY: u64 = 24 * 3600 * 1000;
@@ -177,10 +263,13 @@ mod tests {
     /// Returns a chain whose full is on day `start` and whose last layer is on day `end`.
     fn chain(start: u64, end: u64) -> ChainFacts {
         ChainFacts {
+            periods: Periods::default(),
+            pin: None,
+            can_shed: false,
             full: format!("{start:05}"),
             end: day(end),
             log_until: None,
-            lineage: Some("shop".to_owned()),
+            lineage: Some(Digest::of(b"shop")),
             is_restorable: true,
             is_marked: false,
             used: None,
@@ -191,6 +280,7 @@ mod tests {
 
     fn older_than(number: u64) -> Rule {
         Rule {
+            calendar: Calendar::default(),
             before: Some(day(number)),
             keep_fulls: None,
         }
@@ -257,6 +347,7 @@ mod tests {
     fn both_rules_must_allow_it() {
         let chains = [chain(1, 1), chain(2, 2), chain(3, 3), chain(4, 4)];
         let rule = |before: Option<u64>, keep| Rule {
+            calendar: Calendar::default(),
             before: before.map(day),
             keep_fulls: Some(keep),
         };
@@ -308,7 +399,7 @@ mod tests {
     #[test]
     fn chains_of_other_things_are_counted_by_themselves() {
         let other = ChainFacts {
-            lineage: Some("bank".to_owned()),
+            lineage: Some(Digest::of(b"bank")),
             ..chain(9, 9)
         };
         let unknown = ChainFacts {
@@ -360,7 +451,7 @@ mod tests {
         (0u64..60, 0u64..20, 0u8..3, flags).prop_map(|(start, length, lineage, flags)| {
             let (is_restorable, is_locked, marked, used) = flags;
             ChainFacts {
-                lineage: (lineage > 0).then(|| lineage.to_string()),
+                lineage: (lineage > 0).then(|| Digest::of(lineage.to_string().as_bytes())),
                 is_restorable: is_restorable || lineage == 1,
                 is_marked: marked == 0,
                 used: (used == 0).then(|| "somebody".to_owned()),
@@ -384,14 +475,15 @@ mod tests {
             proptest::option::of(1u32..6),
         );
         parts.prop_map(|(before, keep_fulls)| Rule {
+            calendar: Calendar::default(),
             before: before.map(day),
             keep_fulls,
         })
     }
 
-    fn restorable<'a>(chains: impl Iterator<Item = &'a ChainFacts>) -> Vec<&'a str> {
+    fn restorable<'a>(chains: impl Iterator<Item = &'a ChainFacts>) -> Vec<Digest> {
         let whole = chains.filter(|chain| chain.is_restorable && !chain.is_marked);
-        let mut found: Vec<&str> = whole.filter_map(|chain| chain.lineage.as_deref()).collect();
+        let mut found: Vec<Digest> = whole.filter_map(|chain| chain.lineage).collect();
         found.sort_unstable();
         found.dedup();
         found

@@ -1,7 +1,16 @@
 //! Forecasts when this cluster's schedules will remove a chain, for backup listings.
 
-use holdfast_ledger::{Ledger, ScheduleRecord};
-use holdfast_types::{Age, Keep, LayerPath, ScheduleId, ScheduledLayer, Timestamp};
+use holdfast_client::Zone;
+use holdfast_ledger::Ledger;
+use holdfast_types::{
+    Age, Calendar, Digest, Keep, LayerPath, ScheduleId, ScheduledLayer, Timestamp,
+};
+use std::collections::BTreeMap;
+
+use super::calendar::{self, Periods};
+use super::lineage_of;
+use super::schedules::{keep_of_copy, lineage_of_schedule, zone_of};
+use crate::copies::CopiedSchedule;
 
 /// The forecast for one chain.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -12,11 +21,17 @@ pub(crate) struct Forecast {
     pub(crate) kept: String,
 }
 
-/// A chain of a collection: the directory of its full, and its end.
-#[derive(Debug, Clone, Copy)]
+/// A chain of a collection.
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ListedChain<'a> {
     pub(crate) full: &'a str,
+    /// The ends of its full and of its last layer.
+    pub(crate) start: Timestamp,
     pub(crate) end: Timestamp,
+    /// The reason for which it is pinned.
+    pub(crate) pin: Option<&'a str>,
+    /// Its lineage, if a schedule has copied it here.
+    pub(crate) lineage: Option<Digest>,
 }
 
 /// Returns the forecast for each chain of a collection.
@@ -25,36 +40,72 @@ pub(crate) fn forecast(
     collection: &str,
     chains: &[ListedChain<'_>],
 ) -> Vec<Forecast> {
-    // The content is known only for chains that this cluster wrote.
-    let layer = |full: &str| (ledger.catalogue()).layer(collection, &LayerPath::full(full));
-    let lineages: Vec<Option<(String, String)>> = chains
-        .iter()
-        .map(|chain| {
-            let layer = layer(chain.full)?;
-            Some((layer.source.to_string(), layer.target.normal()))
-        })
-        .collect();
-    let one = |(chain, lineage): (&ListedChain<'_>, &Option<(String, String)>)| {
-        let Some((source, target)) = lineage else {
-            return said("another cluster wrote it");
-        };
-        let is_its = |record: &&ScheduleRecord| {
-            let template = &record.template;
-            record.layer == ScheduledLayer::Full
-                && template.collection == collection
-                && template.source.as_str() == source
-                && template.target.normal() == *target
-        };
-        let keep = match ledger.schedules().find(is_its) {
-            None => return said("no schedule removes it"),
-            Some(record) => ledger.common_keep(record),
-        };
-        let others = chains.iter().zip(&lineages);
-        let others = others.filter(|(_, other)| *other == lineage);
-        let others: Vec<ListedChain<'_>> = others.map(|(other, _)| *other).collect();
-        of_chain(*chain, &others, keep)
+    // The content is known only for chains that this cluster wrote or copied.
+    let lineage = |chain: &ListedChain<'_>| {
+        let layer = ledger
+            .catalogue()
+            .layer(collection, &LayerPath::full(chain.full));
+        layer
+            .zip(ledger.cluster())
+            .map(|(layer, cluster)| lineage_of(cluster, &layer.source, &layer.target))
+            .or(chain.lineage)
     };
-    chains.iter().zip(&lineages).map(one).collect()
+    let mut lineages: BTreeMap<Option<Digest>, Vec<ListedChain<'_>>> = BTreeMap::new();
+    chains
+        .iter()
+        .for_each(|chain| lineages.entry(lineage(chain)).or_default().push(*chain));
+    let mut forecasts = BTreeMap::new();
+    for (lineage, same) in &lineages {
+        let rule = lineage.and_then(|it| find_rule(ledger, collection, it));
+        let (calendar, zone) = match &rule {
+            Some((Ok(keep), zone)) => (keep.calendar, zone.clone()),
+            _ => (Calendar::default(), Zone::utc()),
+        };
+        let periods = Vec::from_iter(
+            same.iter()
+                .map(|it| (it.full, Periods::of(it.start, &zone))),
+        );
+        let by_calendar = calendar::choose(
+            periods.iter().map(|(full, periods)| (*full, periods)),
+            calendar,
+        );
+        for chain in same {
+            let forecast = match (chain.pin, &rule, by_calendar.get(chain.full)) {
+                (Some(reason), ..) => said(format!("pinned: {reason}")),
+                _ if lineage.is_none() => said("another cluster wrote it"),
+                (_, None, _) => said("no schedule removes it"),
+                (_, Some((keep, _)), None) => of_chain(*chain, same, *keep),
+                (.., Some(rules)) => said(format!("as {rules}")),
+            };
+            forecasts.insert(chain.full, forecast);
+        }
+    }
+    chains
+        .iter()
+        .map(|chain| forecasts.remove(chain.full).unwrap_or_default())
+        .collect()
+}
+
+/// Returns the retention of a lineage in a collection and its time zone, if a schedule writes it there.
+fn find_rule(
+    ledger: &Ledger,
+    collection: &str,
+    lineage: Digest,
+) -> Option<(Result<Keep, ScheduleId>, Zone)> {
+    let fulls = ledger
+        .schedules()
+        .filter(|it| it.layer == ScheduledLayer::Full);
+    fulls
+        .filter(|it| lineage_of_schedule(ledger, it) == lineage)
+        .find_map(|record| {
+            let keep =
+                match CopiedSchedule::of(record).filter(|it| it.copy.to.collection == collection) {
+                    Some(copied) => keep_of_copy(ledger, &copied),
+                    None if record.template.collection == collection => ledger.common_keep(record),
+                    None => return None,
+                };
+            Some((keep, zone_of(record)))
+        })
 }
 
 fn said(what: impl Into<String>) -> Forecast {
@@ -99,6 +150,7 @@ fn of_chain(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::Calendar;
     use holdfast_types::Millis;
 
     const DAY: u64 = 24 * 3600 * 1000;
@@ -107,6 +159,7 @@ mod tests {
         ListedChain {
             full,
             end: Timestamp::from_millis(day * DAY),
+            ..ListedChain::default()
         }
     }
 
@@ -115,6 +168,7 @@ mod tests {
         let same = [listed("1", 1), listed("2", 2), listed("3", 3)];
         let keep = |days: Option<u64>, fulls| {
             Ok(Keep {
+                calendar: Calendar::default(),
                 age: days.map(|days| Millis(days * DAY)),
                 fulls,
             })

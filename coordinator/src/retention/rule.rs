@@ -1,15 +1,17 @@
 //! The rule by which chains expire.
 
-use holdfast_types::{Age, Fault, Keep, Timestamp};
+use holdfast_types::{Age, Calendar, Fault, Keep, Timestamp};
 use std::fmt;
 
 /// The conditions for removing a chain. A chain is removed only if all given conditions allow it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Rule {
     /// Allows removing chains that end before this instant. Every later restore point is kept.
     pub(crate) before: Option<Timestamp>,
     /// Allows removing chains that have at least this many newer fulls of the same lineage.
     pub(crate) keep_fulls: Option<u32>,
+    /// Allows removing the chains that it does not keep.
+    pub(crate) calendar: Calendar,
 }
 
 impl Rule {
@@ -17,19 +19,28 @@ impl Rule {
     /// unspecified.
     ///
     /// # Errors
-    /// `InvalidArgument` if neither is specified, or one is invalid.
-    pub(crate) fn read(older_than: &str, keep_fulls: u32, now: Timestamp) -> Result<Self, Fault> {
+    /// `InvalidArgument` if no rule is specified, or one is invalid.
+    pub(crate) fn read(
+        older_than: &str,
+        keep_fulls: u32,
+        calendar: Calendar,
+        now: Timestamp,
+    ) -> Result<Self, Fault> {
         let before = match older_than.trim() {
             "" => None,
             text => Some(read_instant(text, now)?),
         };
         let keep_fulls = (keep_fulls > 0).then_some(keep_fulls);
-        if before.is_none() && keep_fulls.is_none() {
+        if before.is_none() && keep_fulls.is_none() && calendar.is_empty() {
             return Err(Fault::invalid("no retention rule is given",
             )
             .hint("give an age (OLDER THAN '30d'), a number of full backups to keep (KEEP LAST 8 FULLS), or both"));
         }
-        Ok(Self { before, keep_fulls })
+        Ok(Self {
+            before,
+            keep_fulls,
+            calendar,
+        })
     }
 
     /// Returns the rule for a schedule's retention.
@@ -37,6 +48,7 @@ impl Rule {
         Self {
             before: keep.age.map(|age| now.minus(age)),
             keep_fulls: keep.fulls,
+            calendar: keep.calendar,
         }
     }
 }
@@ -47,7 +59,14 @@ impl fmt::Display for Rule {
         let keep = self
             .keep_fulls
             .map(|keep| format!("KEEP LAST {keep} FULLS"));
-        let clauses: Vec<String> = before.into_iter().chain(keep).collect();
+        let calendar = self
+            .calendar
+            .rules()
+            .map(|(rule, periods)| format!("keep_{rule} = '{periods}'"));
+        let options =
+            Vec::from_iter(calendar.chain(self.calendar.sheds.then(|| "shed".to_owned())));
+        let options = (!options.is_empty()).then(|| format!("WITH {}", options.join(", ")));
+        let clauses: Vec<String> = before.into_iter().chain(keep).chain(options).collect();
         f.write_str(&clauses.join(" "))
     }
 }
@@ -92,12 +111,12 @@ mod tests {
             ("2026-11-23T19:08:00Z", "2026-11-23T19:08:00Z"),
         ];
         for (text, expected) in cases {
-            let rule = Rule::read(text, 0, now).expect(text);
+            let rule = Rule::read(text, 0, Calendar::default(), now).expect(text);
             let expected: Timestamp = expected.parse().expect("a time");
             assert_eq!(rule.before, Some(expected), "{text}");
             assert_eq!(rule.to_string(), format!("OLDER THAN '{expected}'"));
         }
-        let both = Rule::read("1d", 8, now).expect("legal");
+        let both = Rule::read("1d", 8, Calendar::default(), now).expect("legal");
         assert_eq!(
             both.to_string(),
             "OLDER THAN '2026-11-30T00:00:00Z' KEEP LAST 8 FULLS"
@@ -117,10 +136,13 @@ mod tests {
             "2027-01-01T00:00:00Z",
             "é",
         ] {
-            let fault = Rule::read(wrong, 0, now).expect_err(wrong);
+            let fault = Rule::read(wrong, 0, Calendar::default(), now).expect_err(wrong);
             assert_eq!(fault.code, ErrorCode::InvalidArgument, "{wrong}");
             assert!(fault.hint.is_some(), "{wrong}");
         }
-        assert!(Rule::read("", 0, now).is_err(), "nothing is said");
+        assert!(
+            Rule::read("", 0, Calendar::default(), now).is_err(),
+            "nothing is said"
+        );
     }
 }

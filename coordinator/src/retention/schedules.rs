@@ -1,12 +1,17 @@
 //! The expiry of chains that schedules no longer keep.
 
+use holdfast_client::{Cron, Zone};
 use holdfast_keys::KeyRing;
-use holdfast_ledger::{Action, LastExpiry, ScheduleRecord};
-use holdfast_types::{ErrorCode, Fault, JobId, Keep, Millis, RequestKey, ScheduleId, Timestamp};
+use holdfast_ledger::{Action, LastExpiry, Ledger, ScheduleRecord};
+use holdfast_types::{
+    Digest, ErrorCode, Fault, JobId, Keep, Millis, RequestKey, ScheduleId, ScheduledLayer,
+    Timestamp,
+};
 
 use super::decide::{Decision, KeepReason};
 use super::rule::Rule;
 use super::{ExpiryRequest, carry_out, lineage_of};
+use crate::copies::CopiedSchedule;
 use crate::core::Core;
 use crate::location::{Collection, written};
 use crate::submit::earlier_job;
@@ -92,17 +97,10 @@ impl DueExpiry {
         let cluster_key = &core.config.cluster_key;
         let (into, more) = written(cluster_key, &template.collection, &template.access)?;
         let collection = Collection::to_read(core, &into, &more)?;
-        let cluster = core.replica.read(|ledger| ledger.cluster());
-        let lineage = cluster.map(|it| lineage_of(it, &template.source, &template.target));
         let now = core.env.clock.now();
         let order = ExpiryRequest {
-            collection: &collection,
-            rule: Rule::of(keep, now),
-            // A schedule cannot exist without a cluster.
-            lineage: Some(lineage.unwrap_or_default()),
-            is_dry: false,
             key: Some(key),
-            ring: KeyRing::default(),
+            ..request_of(core, &self.record, &collection, Rule::of(keep, now))
         };
         let (chains, submitted) = carry_out(core, &order, now).await?;
         if let Some(submitted) = submitted {
@@ -116,6 +114,89 @@ impl DueExpiry {
         });
         Ok(waits.map_or(ExpiryCheck::Told(LastExpiry::Nothing), ExpiryCheck::Waits))
     }
+}
+
+/// Returns the lineage of the chains that a schedule writes.
+pub(crate) fn lineage_of_schedule(ledger: &Ledger, schedule: &ScheduleRecord) -> Digest {
+    let template = &schedule.template;
+    // A schedule cannot exist without a cluster.
+    ledger
+        .cluster()
+        .map(|it| lineage_of(it, &template.source, &template.target))
+        .unwrap_or_default()
+}
+
+/// Returns the time zone of a schedule's calendar.
+pub(super) fn zone_of(schedule: &ScheduleRecord) -> Zone {
+    Cron::read(&schedule.cron).map_or(Zone::utc(), |cron| cron.zone())
+}
+
+fn request_of<'a>(
+    core: &Core,
+    schedule: &ScheduleRecord,
+    collection: &'a Collection,
+    rule: Rule,
+) -> ExpiryRequest<'a> {
+    let lineage = Some(
+        core.replica
+            .read(|ledger| lineage_of_schedule(ledger, schedule)),
+    );
+    ExpiryRequest {
+        collection,
+        rule,
+        zone: zone_of(schedule),
+        named: None,
+        lineage,
+        is_dry: false,
+        key: None,
+        ring: KeyRing::default(),
+    }
+}
+
+/// Returns how long all schedules keep a schedule's data in its second collection, or one that keeps it
+/// for ever.
+pub(super) fn keep_of_copy(ledger: &Ledger, schedule: &CopiedSchedule) -> Result<Keep, ScheduleId> {
+    let (address, lineage) = (
+        &schedule.copy.to.collection,
+        lineage_of_schedule(ledger, &schedule.record),
+    );
+    let mut all = schedule.copy.keep;
+    for other in ledger
+        .schedules()
+        .filter(|it| it.layer == ScheduledLayer::Full && lineage_of_schedule(ledger, it) == lineage)
+    {
+        let keep = match other
+            .template
+            .copy
+            .as_ref()
+            .filter(|it| it.to.collection == *address)
+        {
+            Some(copy) => copy.keep,
+            None if other.template.collection == *address => ledger.common_keep(other)?,
+            None => continue,
+        };
+        all = Some(all.and(keep))
+            .filter(|_| !keep.is_forever())
+            .ok_or(other.id)?;
+    }
+    Ok(all)
+}
+
+/// Starts the job that removes the chains that a schedule's second collection no longer keeps.
+pub(crate) async fn expire_copy(core: &Core, schedule: &CopiedSchedule) -> Result<(), Fault> {
+    let Ok(keep) = core.replica.read(|ledger| keep_of_copy(ledger, schedule)) else {
+        return Ok(());
+    };
+    let (to, now) = (&schedule.copy.to, core.env.clock.now());
+    let (first, more) = written(&core.config.cluster_key, &to.collection, &to.access)?;
+    let collection = Collection::to_read(core, &first, &more)?;
+    carry_out(
+        core,
+        &request_of(core, &schedule.record, &collection, Rule::of(keep, now)),
+        now,
+    )
+    .await
+    .map(drop)
 }
 
 /// The result of checking a schedule's chains.

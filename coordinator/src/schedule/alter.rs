@@ -4,12 +4,13 @@ use holdfast_client::Cron;
 use holdfast_ledger::{Action, Ledger, RestoreTestChange, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_types::{
-    Cadence, ErrorCode, Fault, KeepChange, Locality, Pairing, ScheduleChange, ScheduleId,
-    ScheduledLayer, Timestamp,
+    Cadence, CopyChange, ErrorCode, Fault, KeepChange, Locality, Pairing, ScheduleChange,
+    ScheduleId, ScheduledLayer, Timestamp,
 };
 
+use super::copy;
 use super::create::{next_of, read_keep};
-use super::pace::{FullsOption, Pace};
+use super::pace::{FullsOption, Pace, read_zone};
 use super::restore_test::RestoreTestOptions;
 use super::view::views_of;
 use crate::access::call;
@@ -29,10 +30,25 @@ pub(crate) async fn alter(
     let now = core.env.clock.now();
     let id = ScheduleId(request.schedule);
     let Pair { full, incremental } = core.replica.read(|ledger| Pair::find(ledger, id))?;
-    let keep = read_keep(request.keep.as_deref(), request.keep_fulls)?;
+    let keep = read_keep(
+        request.keep.as_deref(),
+        request.keep_fulls,
+        request.keep_calendar,
+    )?;
+    let cadences = [
+        &request.recurring,
+        &request.full_backup,
+        &request.restore_test,
+    ]
+    .map(Option::as_deref);
+    let zone = match read_zone(request.time_zone.as_deref(), cadences)? {
+        Some(zone) => zone,
+        None => Cron::read(&full.cron)?.zone_name().to_owned(),
+    };
     let test = RestoreTestOptions {
         recurring: request.restore_test.as_deref(),
         into: request.restore_test_into.as_deref(),
+        zone: &zone,
     };
     let test = core.replica.read(|ledger| {
         let before = ledger.restore_test(full.id);
@@ -53,6 +69,7 @@ pub(crate) async fn alter(
     let cadences = Cadences {
         full: &full.cron,
         incremental: partner,
+        zone: &zone,
     };
     let mut new_id = || ScheduleId::from(core.ids.next(now));
     cadences.change(
@@ -78,6 +95,21 @@ pub(crate) async fn alter(
         let moved = submit::read_template(core, backup, true).await?;
         change.collection = Some((moved.collection, moved.access));
     }
+    let (first, access) = change.collection.as_ref().map_or(
+        (&full.template.collection, &full.template.access),
+        |(first, access)| (first, access),
+    );
+    let before = full.template.copy.as_deref();
+    change.copy = request
+        .copy
+        .map(|options| copy::read_change(core, first, before, options))
+        .transpose()?;
+    match (&change.copy, before) {
+        (Some(CopyChange::Set(copy)), _) | (None, Some(copy)) => {
+            copy::check_copy(copy, first, access)?
+        }
+        _ => {}
+    }
     let place = request.execution_locality.as_deref();
     let place = place.map(|text| {
         text.parse::<Locality>()
@@ -91,7 +123,7 @@ pub(crate) async fn alter(
         change.job_options = Some(options);
     }
     // Refuse before the first change, not between two.
-    if test.is_some() && !core.replica.all_decode() {
+    if (test.is_some() || request.keep_calendar.is_some()) && !core.replica.all_decode() {
         core.replica.await_upgrade().await?;
     }
     // A batch would change the retention even if the rest were refused.
@@ -191,6 +223,8 @@ pub(super) fn no_such_schedule(id: ScheduleId) -> Fault {
 struct Cadences<'a> {
     full: &'a str,
     incremental: Option<&'a str>,
+    /// The time zone that they have from now on.
+    zone: &'a str,
 }
 
 impl Cadences<'_> {
@@ -204,7 +238,8 @@ impl Cadences<'_> {
         new_id: &mut dyn FnMut() -> ScheduleId,
         change: &mut ScheduleChange,
     ) -> Result<(), Fault> {
-        if recurring.is_none() && full.is_none() {
+        if recurring.is_none() && full.is_none() && Cron::read(self.full)?.zone_name() == self.zone
+        {
             return Ok(());
         }
         let recurring = Cron::read(recurring.unwrap_or(self.incremental.unwrap_or(self.full)))?;
@@ -221,7 +256,7 @@ impl Cadences<'_> {
             (None, Some(_)) => FullsOption::At(Box::new(Cron::read(self.full)?)),
             (None, None) => FullsOption::Always,
         };
-        let pace = Pace::of(recurring, fulls, now)?;
+        let pace = Pace::of(recurring, fulls, now)?.in_zone(self.zone)?;
         let cadence = |cron: &Cron| {
             Ok::<_, Fault>(Cadence {
                 cron: cron.to_string(),
@@ -312,7 +347,11 @@ mod tests {
         ];
         let now = "2026-12-01T08:00:00Z".parse().expect("a time");
         for ((full, incremental), (recurring, set_full), expected) in cases {
-            let cadences = Cadences { full, incremental };
+            let cadences = Cadences {
+                zone: "",
+                full,
+                incremental,
+            };
             let mut change = ScheduleChange::default();
             let mut new_id = || ScheduleId(9);
             let outcome = cadences.change(recurring, set_full, now, &mut new_id, &mut change);

@@ -135,6 +135,7 @@ impl<'a> ChainEnds<'a> {
             }
             JobSpec::Restore(_)
             | JobSpec::Verify(_)
+            | JobSpec::Copy(_)
             | JobSpec::CheckFiles(_)
             | JobSpec::Expire(_)
             | JobSpec::Follow(_) => false,

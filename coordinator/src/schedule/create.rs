@@ -4,11 +4,12 @@ use holdfast_client::Cron;
 use holdfast_ledger::{Action, Outcome, RestoreTestChange};
 use holdfast_proto::v1;
 use holdfast_types::{
-    Age, BackupTemplate, Cadence, Fault, KeepChange, Millis, NewSchedule, ScheduleId,
+    Age, BackupTemplate, Cadence, CopyChange, Fault, KeepChange, Millis, NewSchedule, ScheduleId,
     ScheduledLayer, Timestamp,
 };
 
-use super::pace::{FullsOption, Pace};
+use super::copy;
+use super::pace::{FullsOption, Pace, read_zone};
 use super::restore_test::RestoreTestOptions;
 use super::view::views_of;
 use crate::core::Core;
@@ -61,7 +62,18 @@ pub(crate) async fn create(
     }
     let recurring = Cron::read(&request.recurring)?;
     let fulls = FullsOption::read(&request.full_backup)?;
-    let pace = Pace::of(recurring, fulls, now)?;
+    let cadences = [
+        &request.recurring,
+        &request.full_backup,
+        &request.restore_test,
+    ]
+    .map(|it| Some(it.as_str()));
+    let zone = read_zone(
+        Some(request.time_zone.as_str()).filter(|it| !it.is_empty()),
+        cadences,
+    )?
+    .unwrap_or_default();
+    let pace = Pace::of(recurring, fulls, now)?.in_zone(&zone)?;
     let first = first_run(&request.first_run, &pace, now)?;
     let (on_failure, on_previous) = (
         word(&request.on_execution_failure)?,
@@ -70,6 +82,7 @@ pub(crate) async fn create(
     let keep = read_keep(
         Some(request.keep.as_str()).filter(|keep| !keep.is_empty()),
         Some(request.keep_fulls),
+        request.keep_calendar,
     )?;
     let ignores_existing = request.ignore_existing_backups;
     let label = match request.label.as_str() {
@@ -91,6 +104,7 @@ pub(crate) async fn create(
     let test = RestoreTestOptions {
         recurring: Some(&recurring),
         into: Some(&into),
+        zone: &zone,
     };
     let test = (core.replica).read(|ledger| test.change(ledger, &template.source, None, now))?;
     if dry_run {
@@ -185,7 +199,11 @@ fn planned(
 }
 
 /// Parses a retention setting. An empty age, `forever` and 0 clear the respective setting.
-pub(super) fn read_keep(age: Option<&str>, fulls: Option<u32>) -> Result<KeepChange, Fault> {
+pub(super) fn read_keep(
+    age: Option<&str>,
+    fulls: Option<u32>,
+    calendar: Option<v1::Calendar>,
+) -> Result<KeepChange, Fault> {
     let age = age.map(str::trim).map(|text| match Age::read(text) {
         Ok(Some(Age(age))) => Ok(age),
         Ok(None) if text.is_empty() || text.eq_ignore_ascii_case("forever") => Ok(Millis(0)),
@@ -198,6 +216,7 @@ pub(super) fn read_keep(age: Option<&str>, fulls: Option<u32>) -> Result<KeepCha
     Ok(KeepChange {
         age: age.transpose()?,
         fulls,
+        calendar: v1::Calendar::read(calendar),
     })
 }
 
@@ -220,7 +239,14 @@ async fn template(
         options: request.options,
         ..v1::SubmitBackupRequest::default()
     };
-    submit::read_template(core, backup, ignores_existing).await
+    let mut template = submit::read_template(core, backup, ignores_existing).await?;
+    if let Some(options) = request.copy
+        && let CopyChange::Set(copy) = copy::read_change(core, &template.collection, None, options)?
+    {
+        copy::check_copy(&copy, &template.collection, &template.access)?;
+        template.copy = Some(Box::new(copy));
+    }
+    Ok(template)
 }
 
 /// Returns the time of the first full.
@@ -247,11 +273,11 @@ mod tests {
 
     #[test]
     fn how_long_backups_are_kept_is_read() {
-        let age = |text| read_keep(Some(text), None).map(|keep| keep.age);
+        let age = |text| read_keep(Some(text), None, None).map(|keep| keep.age);
         assert_eq!(age("2d"), Ok(Some(Millis(2 * 24 * 3_600_000))));
         assert_eq!(age("forever"), Ok(Some(Millis(0))));
         assert_eq!(age(""), Ok(Some(Millis(0))));
-        assert_eq!(read_keep(None, None), Ok(KeepChange::default()));
+        assert_eq!(read_keep(None, None, None), Ok(KeepChange::default()));
         let fault = age("a while").expect_err("no age");
         assert!(fault.message.contains("a while"), "{fault}");
     }

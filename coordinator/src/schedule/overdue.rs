@@ -76,6 +76,7 @@ mod tests {
     /// Returns a schedule of fulls at midnight that was created on the first of the month.
     fn nightly() -> ScheduleRecord {
         let template = BackupTemplate {
+            copy: None,
             source: "bank".parse().expect("a name"),
             target: Target::Source,
             collection: "file:///backups".to_owned(),

@@ -2,6 +2,7 @@
 
 use holdfast_client::Cron;
 use holdfast_types::{Fault, Millis, Timestamp};
+use std::collections::BTreeSet;
 
 const HOUR: Millis = Millis(3_600_000);
 const DAY: Millis = Millis(24 * 3_600_000);
@@ -31,6 +32,28 @@ impl FullsOption {
     }
 }
 
+/// Returns the only time zone that a request names, by itself or in its cadences.
+///
+/// # Errors
+/// `InvalidArgument` if it names several.
+pub(crate) fn read_zone<const N: usize>(
+    zone: Option<&str>,
+    cadences: [Option<&str>; N],
+) -> Result<Option<String>, Fault> {
+    let cadences = cadences
+        .into_iter()
+        .flatten()
+        .filter(|it| it.contains("TZ="));
+    let named = cadences.map(|it| Ok(Cron::read(it)?.zone_name().to_owned()));
+    let given = zone.map(|it| Ok(Cron::read("@daily")?.in_zone(it)?.zone_name().to_owned()));
+    let mut zones = named.chain(given).collect::<Result<BTreeSet<_>, Fault>>()?;
+    if zones.len() > 1 {
+        return Err(Fault::invalid("the schedule is given several time zones")
+            .hint("name one, which applies to all its cadences"));
+    }
+    Ok(zones.pop_first())
+}
+
 /// The cadences of a schedule.
 #[derive(Debug, Clone)]
 pub(crate) struct Pace {
@@ -43,6 +66,16 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
+    /// Moves both cadences into a time zone.
+    pub(crate) fn in_zone(self, zone: &str) -> Result<Self, Fault> {
+        let incremental = self.incremental.map(|it| it.in_zone(zone)).transpose()?;
+        Ok(Self {
+            full: self.full.in_zone(zone)?,
+            incremental,
+            ..self
+        })
+    }
+
     /// Derives both cadences from the recurring cadence and the option for fulls.
     ///
     /// # Errors
@@ -76,7 +109,7 @@ impl Pace {
             },
         };
         Ok(Self {
-            full: Cron::read(chosen)?,
+            full: Cron::read(chosen)?.in_zone(recurring.zone_name())?,
             incremental: Some(recurring),
             is_chosen: true,
         })

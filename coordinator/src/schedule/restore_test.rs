@@ -19,6 +19,8 @@ pub(super) struct RestoreTestOptions<'a> {
     pub(super) recurring: Option<&'a str>,
     /// The scratch source, or empty for the source that is backed up.
     pub(super) into: Option<&'a str>,
+    /// The schedule's time zone.
+    pub(super) zone: &'a str,
 }
 
 impl RestoreTestOptions<'_> {
@@ -32,7 +34,7 @@ impl RestoreTestOptions<'_> {
         now: Timestamp,
     ) -> Result<Option<RestoreTestChange>, Fault> {
         if self.recurring.is_none() && self.into.is_none() {
-            return Ok(None);
+            return before.map_or(Ok(None), |test| self.move_to_zone(test, now));
         }
         let into = match self.into {
             None => before.and_then(|test| test.into.clone()),
@@ -55,11 +57,28 @@ impl RestoreTestOptions<'_> {
             call::check_restore_into(into)?;
             check_scratch_source(ledger, source, into)?;
         }
+        let cron = cron.in_zone(self.zone)?;
         let cadence = Cadence {
             cron: cron.to_string(),
             next: next_of(&cron, now)?,
         };
         Ok(Some(RestoreTestChange::Set { cadence, into }))
+    }
+
+    fn move_to_zone(
+        &self,
+        test: &RestoreTestRecord,
+        now: Timestamp,
+    ) -> Result<Option<RestoreTestChange>, Fault> {
+        let cron = Cron::read(&test.cron)?.in_zone(self.zone)?;
+        let cadence = Cadence {
+            cron: cron.to_string(),
+            next: next_of(&cron, now)?,
+        };
+        Ok((cadence.cron != test.cron).then(|| RestoreTestChange::Set {
+            cadence,
+            into: test.into.clone(),
+        }))
     }
 }
 

@@ -1,8 +1,9 @@
 //! Client views of schedules.
 
+use holdfast_client::Cron;
 use holdfast_client::Event;
 use holdfast_ledger::{LastExpiry, LastRun, Ledger, ScheduleRecord};
-use holdfast_node::ClusterKey;
+
 use holdfast_proto::v1;
 use holdfast_types::{Age, Fault, OnPrevious, ScheduleId, ScheduledLayer, Timestamp};
 use std::cmp::Reverse;
@@ -10,6 +11,7 @@ use std::cmp::Reverse;
 use super::chain_end::ChainEnds;
 use super::overdue::{newest, overdue_since};
 use super::restore_test;
+use crate::copies::CopiedSchedule;
 use crate::core::Core;
 use crate::location::show_stores;
 use crate::submit;
@@ -51,7 +53,7 @@ pub(super) async fn views_of(core: &Core, ids: &[ScheduleId]) -> Vec<v1::Schedul
 struct Viewer<'a> {
     ledger: &'a Ledger,
     ends: ChainEnds<'a>,
-    key: &'a ClusterKey,
+    core: &'a Core,
     now: Timestamp,
 }
 
@@ -60,7 +62,7 @@ impl<'a> Viewer<'a> {
         Self {
             ledger,
             ends: ChainEnds::of(ledger),
-            key: &core.config.cluster_key,
+            core,
             now: core.env.clock.now(),
         }
     }
@@ -68,7 +70,11 @@ impl<'a> Viewer<'a> {
     fn view(&self, record: &ScheduleRecord) -> v1::Schedule {
         let (ledger, now) = (self.ledger, self.now);
         let template = &record.template;
-        let (into, others) = show_stores(self.key, &template.collection, &template.access);
+        let (into, others) = show_stores(
+            &self.core.config.cluster_key,
+            &template.collection,
+            &template.access,
+        );
         let running: Vec<u64> = ledger
             .runs_under_way(record.id)
             .map(|job| job.id().0)
@@ -128,6 +134,11 @@ impl<'a> Viewer<'a> {
             newest_backup: wire_time(newest(ledger, record)),
             options: v1::JobOptions::of(template.job_options.values()),
             restore_test: restore_test::view(ledger, record, now),
+            keep_calendar: keep.and_then(|it| v1::Calendar::of(it.keep.calendar)),
+            time_zone: Cron::read(&record.cron)
+                .map(|it| it.zone_name().to_owned())
+                .unwrap_or_default(),
+            copy: CopiedSchedule::of(record).map(|it| it.view(self.core)),
         }
     }
 

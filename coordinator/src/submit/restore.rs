@@ -1,5 +1,6 @@
 //! The submission of restores.
 
+mod export;
 mod fallback;
 mod free_names;
 mod from_log;
@@ -18,6 +19,7 @@ use holdfast_types::{
 };
 use std::collections::BTreeSet;
 
+pub(crate) use self::export::export_spec;
 use self::fallback::find_fallback;
 use self::free_names::free_names;
 
@@ -54,6 +56,8 @@ struct RestoreRequest {
     last_state: bool,
     /// Whether the point may lie in the collected log.
     reads_log: bool,
+    /// Whether the rows go to the caller, and not into a source.
+    is_export: bool,
     options: RestoreOptions,
     job_options: JobOptions,
     members: Vec<MemberMapping>,
@@ -107,6 +111,7 @@ fn read(
         name_clock: request.new_name_if_exists.then_some(request.utc_offset),
         last_state: request.last_state,
         reads_log: true,
+        is_export: false,
         options: RestoreOptions {
             schema_only: request.schema_only,
             verify_data: request.verify_backup_table_data,
@@ -320,12 +325,13 @@ fn resolve_in(
     encryption: Option<ChainKey>,
 ) -> Result<RestoreSpec, Fault> {
     let newest = newest_layer(chain, &plan)?;
-    let into = parsed
-        .into_source
-        .clone()
-        .unwrap_or_else(|| newest.source.clone());
-    call::check_restore_into(&into)?;
-    let (_, source) = core.replica.read(|ledger| identify(ledger, &into))?;
+    let source = if parsed.is_export {
+        export::unconnected_source(core, newest)
+    } else {
+        let into = parsed.into_source.as_ref().unwrap_or(&newest.source);
+        call::check_restore_into(into)?;
+        core.replica.read(|ledger| identify(ledger, into))?.1
+    };
     let spec = spec_of(parsed, plan, newest, source, part_size(core))?;
     Ok(RestoreSpec {
         encryption,

@@ -40,6 +40,7 @@ pub(crate) async fn read_template(
         execution_locality: parsed.execution_locality,
         keys,
         job_options: parsed.job_options,
+        copy: None,
     })
 }
 

@@ -81,6 +81,39 @@ pub trait ControlApi: Debug + Send + Sync {
         Err(no_changes())
     }
 
+    /// Keeps a chain from expiring, or ends that.
+    async fn pin_backup(
+        &self,
+        request: v1::PinBackupRequest,
+    ) -> Result<v1::PinBackupResponse, Fault> {
+        let _ = request;
+        Err(Fault::unsupported("this cluster has no pins"))
+    }
+
+    /// Starts a copy of chains into another collection.
+    async fn submit_copy(
+        &self,
+        request: v1::SubmitCopyRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        let _ = request;
+        Err(Fault::unsupported("this cluster has no copies"))
+    }
+
+    /// Selects a state of one database, to be read with [`Self::read_export`].
+    async fn open_export(
+        &self,
+        request: v1::OpenExportRequest,
+    ) -> Result<v1::OpenExportResponse, Fault> {
+        let _ = request;
+        Err(Fault::unsupported("this cluster has no exports"))
+    }
+
+    /// Returns the next bytes of an export.
+    async fn read_export(&self, request: v1::ReadExportRequest) -> Result<v1::ExportChunk, Fault> {
+        let _ = request;
+        Err(Fault::unsupported("this cluster has no exports"))
+    }
+
     /// Returns the expired chains of a collection, and starts the job that removes them.
     async fn expire_backups(
         &self,

@@ -1,9 +1,11 @@
-//! The cadence of a schedule: five-field cron in UTC, and keywords for common cases.
+//! The cadence of a schedule: five-field cron in a time zone, and keywords for common cases.
 
 use chrono::{DateTime, Utc};
 use croner::parser::{CronParser, Seconds, Year};
-use holdfast_types::{Fault, Millis, Timestamp};
+use holdfast_types::{Cadence, Fault, Millis, Timestamp};
 use std::fmt;
+
+use crate::zone::{Zone, moved};
 
 /// The keywords and their cron expressions.
 const WORDS: [(&str, &str); 7] = [
@@ -23,15 +25,70 @@ const FIELDS: usize = 5;
 pub struct Cron {
     text: String,
     pattern: croner::Cron,
+    /// The zone and its name. `None` is UTC.
+    zone: Option<(String, Zone)>,
 }
 
 impl Cron {
-    /// Parses a cadence.
+    /// Parses a cadence. It may begin with `CRON_TZ=` or `TZ=` and a time zone.
     ///
     /// # Errors
     /// `InvalidArgument` if the text is invalid, or the cadence never occurs.
     pub fn read(text: &str) -> Result<Self, Fault> {
         let text = text.trim();
+        let zoned = text
+            .strip_prefix(Cadence::ZONE_PREFIX)
+            .or(text.strip_prefix("TZ="));
+        match zoned.map(|it| it.split_once(char::is_whitespace).unwrap_or((it, ""))) {
+            Some((zone, fields)) => {
+                Self::read_fields(fields.trim())?.in_zone(zone.trim_matches(['"', '\'']))
+            }
+            None => Self::read_fields(text),
+        }
+    }
+
+    /// Moves the cadence into a time zone. An empty name is UTC.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the zone is unknown.
+    pub fn in_zone(self, name: &str) -> Result<Self, Fault> {
+        let zone = Zone::of_schedule(name)?;
+        Ok(Self {
+            zone: (zone != Zone::utc()).then(|| (name.trim().to_owned(), zone)),
+            ..self
+        })
+    }
+
+    /// Returns the name of its time zone, which is empty for UTC.
+    #[must_use]
+    pub fn zone_name(&self) -> &str {
+        self.zone.as_ref().map_or("", |(name, _)| name)
+    }
+
+    /// Returns its time zone.
+    #[must_use]
+    pub fn zone(&self) -> Zone {
+        self.zone
+            .as_ref()
+            .map_or(Zone::utc(), |(_, zone)| zone.clone())
+    }
+
+    /// Returns its text without the time zone.
+    #[must_use]
+    pub fn without_zone(&self) -> &str {
+        &self.text
+    }
+
+    fn fields(&self) -> Vec<&str> {
+        let word = WORDS
+            .iter()
+            .find(|(word, _)| word.eq_ignore_ascii_case(&self.text));
+        word.map_or(self.text.as_str(), |(_, fields)| fields)
+            .split_whitespace()
+            .collect()
+    }
+
+    fn read_fields(text: &str) -> Result<Self, Fault> {
         let refuse = |why: String| {
             Fault::invalid(format!("\"{}\" is not a valid cron expression: {why}", text.escape_debug()),
             )
@@ -58,6 +115,7 @@ impl Cron {
         let cron = Self {
             text: text.to_owned(),
             pattern,
+            zone: None,
         };
         match cron.next_after(Timestamp::default()) {
             Some(_) => Ok(cron),
@@ -66,8 +124,40 @@ impl Cron {
     }
 
     /// Returns the first occurrence after `time`.
+    ///
+    /// When the clocks change, a cadence of every hour keeps its pace. Any other occurs once at a
+    /// time that is repeated, and at the change itself instead of a time that is skipped.
     #[must_use]
-    pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
+    pub fn next_after(&self, mut time: Timestamp) -> Option<Timestamp> {
+        let Some((_, zone)) = &self.zone else {
+            return self.next_shown(time);
+        };
+        let offset_at = |time| i64::from(zone.offset_at(time)) * 1_000_000;
+        let mut offset = offset_at(time);
+        if self.fields().get(1) != Some(&"*") {
+            let shown = std::iter::successors(self.next_shown(moved(time, offset)?), |it| {
+                self.next_shown(*it)
+            });
+            return shown
+                .map_while(|it| zone.first_showing(it))
+                .find(|it| *it > time);
+        }
+        let mut change = zone.next_change(time);
+        loop {
+            let next = moved(self.next_shown(moved(time, offset)?)?, -offset)?;
+            let Some(first) = change.filter(|it| *it <= next) else {
+                return Some(next);
+            };
+            (time, offset, change) = (
+                moved(first, -1_000_000)?,
+                offset_at(first),
+                zone.next_change(first),
+            );
+        }
+    }
+
+    /// Returns the next time that matches, on a clock that never changes.
+    fn next_shown(&self, time: Timestamp) -> Option<Timestamp> {
         let time: DateTime<Utc> =
             DateTime::from_timestamp_micros(i64::try_from(time.as_micros()).ok()?)?;
         let next = self.pattern.find_next_occurrence(&time, false).ok()?;
@@ -79,8 +169,8 @@ impl Cron {
     /// compared by this.
     #[must_use]
     pub fn gap(&self, now: Timestamp) -> Option<Millis> {
-        let first = self.next_after(now)?;
-        Some(self.next_after(first)?.since(first))
+        let first = self.next_shown(now)?;
+        Some(self.next_shown(first)?.since(first))
     }
 
     /// Returns the occurrences after `time`, in order.
@@ -91,17 +181,15 @@ impl Cron {
     /// Describes the cadence: `Every day at 02:30 UTC`.
     #[must_use]
     pub fn in_words(&self) -> String {
-        let mut words = WORDS.iter();
-        let word = words.find(|(word, _)| word.eq_ignore_ascii_case(&self.text));
-        let fields = word.map_or(self.text.as_str(), |(_, fields)| fields);
-        let fields: Vec<&str> = fields.split_whitespace().collect();
-        common_words(&fields)
-            .unwrap_or_else(|| format!("{} (UTC)", self.pattern.describe().trim_end_matches('.')))
+        let zone = self.zone.as_ref().map_or("UTC", |(name, _)| name);
+        common_words(&self.fields(), zone).unwrap_or_else(|| {
+            format!("{} ({zone})", self.pattern.describe().trim_end_matches('.'))
+        })
     }
 }
 
 /// Describes the common cadences more briefly than the library does.
-fn common_words(fields: &[&str]) -> Option<String> {
+fn common_words(fields: &[&str], zone: &str) -> Option<String> {
     const DAYS: [&str; 7] = ["Sun", "Mon", "Tues", "Wednes", "Thurs", "Fri", "Satur"];
     let number = |field: &str| field.parse::<usize>().ok();
     // Other steps leave a shorter gap at the end of each hour or day.
@@ -110,7 +198,7 @@ fn common_words(fields: &[&str]) -> Option<String> {
     };
     let at = |hour, minute| {
         Some(format!(
-            "at {:02}:{:02} UTC",
+            "at {:02}:{:02} {zone}",
             number(hour)?,
             number(minute)?
         ))
@@ -132,6 +220,9 @@ fn common_words(fields: &[&str]) -> Option<String> {
 
 impl fmt::Display for Cron {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some((name, _)) = &self.zone {
+            write!(f, "{}{name} ", Cadence::ZONE_PREFIX)?;
+        }
         f.write_str(&self.text)
     }
 }
@@ -217,5 +308,39 @@ mod tests {
         assert!(gap("@hourly") < gap("@daily"));
         assert!(gap("*/5 * * * *") < gap("@hourly"));
         assert_eq!(gap("@daily"), gap("0 5 * * *"));
+    }
+
+    #[test]
+    fn no_run_is_lost_or_doubled_when_the_clocks_change() {
+        let runs = |cadence: &str, since: &str, count| {
+            let cron = Cron::read(&format!("CRON_TZ=Europe/Berlin {cadence}")).expect("a cadence");
+            let runs = cron.occurrences(since.parse().expect("a time")).take(count);
+            Vec::from_iter(runs.map(|it| it.format("%d %H:%M"))).join(", ")
+        };
+        let (spring, autumn) = ("2027-03-27T23:10:00Z", "2027-10-30T23:10:00Z");
+        assert_eq!(runs("30 2 * * *", spring, 2), "28 01:00, 29 00:30");
+        assert_eq!(runs("30 2 * * *", autumn, 2), "31 00:30, 01 01:30");
+        assert_eq!(runs("30 2 * * *", "2027-10-31T01:10:00Z", 1), "01 01:30");
+        assert_eq!(
+            runs("0 */2 * * *", spring, 3),
+            "28 01:00, 28 02:00, 28 04:00"
+        );
+        assert_eq!(runs("@hourly", spring, 3), "28 00:00, 28 01:00, 28 02:00");
+        assert_eq!(runs("@hourly", autumn, 3), "31 00:00, 31 01:00, 31 02:00");
+    }
+
+    #[test]
+    fn a_zone_is_read_as_crontabs_have_it() {
+        let cron = Cron::read(" TZ=\"Asia/Kolkata\"\n@daily").expect("a cadence");
+        assert_eq!(cron.to_string(), "CRON_TZ=Asia/Kolkata @daily");
+        assert_eq!(cron.in_words(), "Every day at 00:00 Asia/Kolkata");
+        assert_eq!(cron.in_zone("UTC").expect("a zone").to_string(), "@daily");
+        for wrong in [
+            "CRON_TZ=Europe/Bonn @daily",
+            "CRON_TZ=UTC+2 @daily",
+            "CRON_TZ=Europe/Berlin",
+        ] {
+            Cron::read(wrong).expect_err(wrong);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! The gRPC client.
 
+use crate::retention::check_calendar_and_copies;
 use async_trait::async_trait;
 use holdfast_env::Env;
 use holdfast_proto::v1;
@@ -126,11 +127,40 @@ impl ControlApi for GrpcClient {
         call!(self, Repeatable, long, submit_undo, request)
     }
 
+    async fn pin_backup(
+        &self,
+        request: v1::PinBackupRequest,
+    ) -> Result<v1::PinBackupResponse, Fault> {
+        call!(self, Repeatable, long, pin_backup, request)
+    }
+
+    async fn submit_copy(
+        &self,
+        mut request: v1::SubmitCopyRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        request.request_key = self.keyed(request.request_key);
+        call!(self, Repeatable, long, submit_copy, request)
+    }
+
+    async fn open_export(
+        &self,
+        request: v1::OpenExportRequest,
+    ) -> Result<v1::OpenExportResponse, Fault> {
+        call!(self, Repeatable, long, open_export, request)
+    }
+
+    async fn read_export(&self, request: v1::ReadExportRequest) -> Result<v1::ExportChunk, Fault> {
+        call!(self, Repeatable, long, read_export, request)
+    }
+
     async fn expire_backups(
         &self,
         mut request: v1::ExpireBackupsRequest,
     ) -> Result<v1::ExpireBackupsResponse, Fault> {
         request.request_key = self.keyed(request.request_key);
+        if request.keep_calendar.is_some() {
+            check_calendar_and_copies(self).await?;
+        }
         call!(self, Repeatable, long, expire_backups, request)
     }
 
@@ -270,6 +300,12 @@ impl ControlApi for GrpcClient {
         &self,
         request: v1::CreateScheduleRequest,
     ) -> Result<v1::CreateScheduleResponse, Fault> {
+        if request.keep_calendar.is_some()
+            || request.copy.is_some()
+            || !request.time_zone.is_empty()
+        {
+            check_calendar_and_copies(self).await?;
+        }
         call!(self, Mutation, long, create_schedule, request)
     }
 
@@ -277,6 +313,10 @@ impl ControlApi for GrpcClient {
         &self,
         request: v1::AlterScheduleRequest,
     ) -> Result<v1::ListSchedulesResponse, Fault> {
+        if request.keep_calendar.is_some() || request.copy.is_some() || request.time_zone.is_some()
+        {
+            check_calendar_and_copies(self).await?;
+        }
         call!(self, Mutation, short, alter_schedule, request)
     }
 

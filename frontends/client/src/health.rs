@@ -4,6 +4,7 @@
 //! use the same figures.
 
 mod alerts;
+mod copy;
 mod followers;
 mod processes;
 mod protection;
@@ -242,6 +243,7 @@ impl Health {
     fn check_schedules(&self, found: &mut Problems) {
         for schedule in &self.schedules {
             restore_test::report(schedule, found);
+            copy::report(schedule, found);
             let id = schedule.id;
             let name = format!("schedule {id} ({})", schedule.label);
             let state = match schedule.state_cause() {

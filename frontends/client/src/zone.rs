@@ -37,6 +37,25 @@ impl Zone {
         zone.ok().map(Self)
     }
 
+    /// Returns the zone of a schedule or a calendar. An empty name is UTC. Offsets are refused, because
+    /// POSIX reads their sign the other way round.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the name is not in the time zone database.
+    pub fn of_schedule(name: &str) -> Result<Self, Fault> {
+        let name = name.trim();
+        if name.is_empty() || UTC_NAMES.contains(&name.to_ascii_lowercase().as_str()) {
+            return Ok(Self::utc());
+        }
+        TimeZone::get(name).map(Self).map_err(|_| {
+            Fault::invalid(format!(
+                "\"{}\" is not a known time zone",
+                name.escape_debug()
+            ))
+            .hint("write a name such as Europe/Berlin")
+        })
+    }
+
     /// Formats a time in this zone, with its offset: `2026-12-22 06:00:00.5+01`.
     #[must_use]
     pub fn show(&self, time: Timestamp) -> String {
@@ -55,6 +74,25 @@ impl Zone {
     /// Returns this zone's offset at `time`, in seconds ahead of UTC.
     pub(crate) fn offset_at(&self, time: Timestamp) -> i32 {
         self.0.to_offset(calendar(time)).seconds()
+    }
+
+    /// Returns the first instant at which this zone's clocks show a time, or jump over it. `shown` is
+    /// that time as if it were in UTC.
+    pub(crate) fn first_showing(&self, shown: Timestamp) -> Option<Timestamp> {
+        let shown = TimeZone::UTC.to_datetime(calendar(shown));
+        let ambiguous = self.0.to_ambiguous_timestamp(shown);
+        let is_skipped = matches!(ambiguous.offset(), AmbiguousOffset::Gap { .. });
+        let earlier = timestamp(ambiguous.earlier().ok()?)?;
+        if is_skipped {
+            self.next_change(earlier)
+        } else {
+            Some(earlier)
+        }
+    }
+
+    /// Returns the next instant after `time` at which the clocks change.
+    pub(crate) fn next_change(&self, time: Timestamp) -> Option<Timestamp> {
+        timestamp(self.0.following(calendar(time)).next()?.timestamp())
     }
 
     /// Parses a date with a time of day, or a date alone, which means the start of that day. An

@@ -238,6 +238,17 @@ impl ScrapeData {
             }),
         );
         page.figures(
+            "holdfast_schedule_copy_lag_seconds",
+            "How long ago a schedule's second collection last had everything that the first had",
+            self.health.schedules.iter().filter_map(|schedule| {
+                let copy = schedule
+                    .copy
+                    .as_ref()
+                    .filter(|it| !it.current_as_of.is_empty())?;
+                Some((of(schedule), copy.lag_seconds))
+            }),
+        );
+        page.figures(
             "holdfast_schedule_active",
             "Whether a schedule is active; 0 if it is paused or waiting for its first full backup",
             (self.health.schedules.iter())

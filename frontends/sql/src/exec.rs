@@ -17,6 +17,7 @@ mod objects;
 mod points;
 mod queries;
 mod restore_test;
+mod retention_options;
 mod schedule_options;
 mod schedule_text;
 mod schedules;

@@ -64,7 +64,7 @@ impl Apply<'_> {
     /// Checks that all of a job's connections exist. They cannot be dropped while the job uses
     /// them.
     pub(super) fn check_connections(&self, spec: &JobSpec) -> Result<(), Fault> {
-        self.check_reachable(spec.access())
+        accesses_of(spec).try_for_each(|access| self.check_reachable(access))
     }
 
     /// Checks that all connections used to reach a collection exist.
@@ -79,9 +79,13 @@ impl Apply<'_> {
     /// Checks that no unfinished job and no schedule uses the connection.
     fn check_unused(&self, name: &ConnectionName, what: &str) -> Result<(), Fault> {
         let mut schedules = self.ledger.schedules.values();
-        if let Some(schedule) =
-            schedules.find(|schedule| schedule.template.access.connections.contains(name))
-        {
+        if let Some(schedule) = schedules.find(|schedule| {
+            let template = &schedule.template;
+            let of_copy = template.copy.iter().map(|copy| &copy.to.access);
+            of_copy
+                .chain([&template.access])
+                .any(|access| access.connections.contains(name))
+        }) {
             return Err(Fault::precondition(format!(
                     "connection {name} cannot {what} while schedule {} uses it",
                     schedule.id
@@ -93,7 +97,9 @@ impl Apply<'_> {
         }
         let uses = |job: &JobId| {
             let job = self.ledger.jobs.get(job);
-            job.is_some_and(|job| job.spec().access().connections.contains(name))
+            job.is_some_and(|job| {
+                accesses_of(job.spec()).any(|access| access.connections.contains(name))
+            })
         };
         match self.ledger.attention.iter().find(|job| uses(job)) {
             None => Ok(()),
@@ -102,6 +108,13 @@ impl Apply<'_> {
             .hint("wait for that job, or cancel it; secrets of a connection may be changed at any time")),
         }
     }
+}
+
+fn accesses_of(spec: &JobSpec) -> impl Iterator<Item = &CollectionAccess> {
+    spec.copy_target()
+        .map(|to| &to.access)
+        .into_iter()
+        .chain([spec.access()])
 }
 
 fn unknown(name: &ConnectionName) -> Fault {

@@ -102,7 +102,12 @@ impl Apply<'_> {
             job.note(None, note);
         }
         let collection = job.spec.collection().to_owned();
-        for writer in self.ledger.catalogue.remove_chain(&collection, chain) {
+        let is_shed = matches!(job.spec.as_ref(), JobSpec::Expire(spec) if spec.shed.iter().any(|it| it == chain));
+        for writer in self
+            .ledger
+            .catalogue
+            .remove_chain(&collection, chain, is_shed)
+        {
             if let Some(backup) = self.existing_job(writer).and_then(|job| job.backup_mut()) {
                 backup.layer_expired = true;
             }

@@ -79,8 +79,8 @@ impl Apply<'_> {
                 ),
             );
         };
-        let free = if self.ledger.is_follower(task) {
-            worker.free_followers()
+        let free = if self.ledger.is_slotless(task) {
+            worker.free_slotless()
         } else {
             worker.free_slots()
         };

@@ -133,7 +133,7 @@ impl Apply<'_> {
                     return false;
                 }
                 job.phase = Phase::Finishing;
-                if job.kind() == JobKind::Restore {
+                if matches!(job.kind(), JobKind::Restore | JobKind::Copy) {
                     let members = job.members();
                     job.tasks.begin_finishing(members);
                     job.counters.finishes_total = job.tasks.finishes.len();
@@ -180,6 +180,7 @@ impl Apply<'_> {
             },
             JobBody::Expire(_) => job.next_to_expire().is_none(),
             JobBody::Follow(_) => false,
+            JobBody::Copy => job.tasks.finishes.is_done(),
         };
         if !complete {
             return false;
@@ -236,7 +237,7 @@ impl Apply<'_> {
             match &mut job.body {
                 JobBody::Backup(backup) => backup.list.clear(true),
                 JobBody::Expire(expiry) => expiry.expiring = None,
-                JobBody::Restore(_) | JobBody::Verify(_) | JobBody::Follow(_) => {}
+                JobBody::Restore(_) | JobBody::Verify(_) | JobBody::Follow(_) | JobBody::Copy => {}
             }
             // A backup keeps its key until the sweep, which must read its manifest.
             if job.kind() != JobKind::Backup {

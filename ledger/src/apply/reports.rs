@@ -227,10 +227,11 @@ impl Apply<'_> {
         if let Some(job) = self.existing_job(task.job) {
             let member = job.tasks.member(task.index);
             job.goes_on(member);
-            if let Some(TaskIndex::Finish(_)) = job.tasks.locate(task.index)
-                && let JobBody::Restore(restore) = &mut job.body
-            {
+            let is_finish = matches!(job.tasks.locate(task.index), Some(TaskIndex::Finish(_)));
+            if is_finish {
                 job.counters.finishes_done += 1;
+            }
+            if let (JobBody::Restore(restore), true) = (&mut job.body, is_finish) {
                 restore.finish_results.push(FinishResult {
                     member: member.unwrap_or_default(),
                     rows,
@@ -252,9 +253,7 @@ impl Apply<'_> {
 
     /// Removes a finished task's lease from its worker.
     fn forget_lease(&mut self, task: TaskId, lease: &crate::tasks::Lease) {
-        if let Some(worker) = self.ledger.workers.get_mut(&lease.worker) {
-            worker.leases.remove(&task);
-        }
+        self.ledger.take_from_worker(task, &lease.worker);
         self.dispatch = true;
     }
 

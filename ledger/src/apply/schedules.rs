@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use holdfast_types::{
-    Cadence, ErrorCode, Fault, JobId, JobSpec, JobState, NewSchedule, OnPrevious, Pairing,
-    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer, ScheduledRun, SourceName,
-    Timestamp,
+    Cadence, CopyChange, ErrorCode, Fault, JobId, JobSpec, JobState, NewSchedule, OnPrevious,
+    Pairing, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer, ScheduledRun,
+    SourceName, Timestamp,
 };
 
 use super::Apply;
@@ -31,6 +31,9 @@ impl Apply<'_> {
         }
         self.registered(&new.template.source)?;
         self.check_reachable(&new.template.access)?;
+        if let Some(copy) = &new.template.copy {
+            self.check_reachable(&copy.to.access)?;
+        }
         check_label(&new.label)?;
         check_cron(&new.full_cadence.cron)?;
         let partner = new.incremental.as_ref().map(|(id, _)| *id);
@@ -200,6 +203,9 @@ impl Apply<'_> {
         if let Some((_, access)) = &change.collection {
             self.check_reachable(access)?;
         }
+        if let Some(CopyChange::Set(copy)) = &change.copy {
+            self.check_reachable(&copy.to.access)?;
+        }
         if change.keys.is_some() {
             self.check_former_keys_limit(full)?;
         }
@@ -361,6 +367,7 @@ impl Apply<'_> {
             | JobSpec::Verify(_)
             | JobSpec::CheckFiles(_)
             | JobSpec::Expire(_)
+            | JobSpec::Copy(_)
             | JobSpec::Follow(_) => None,
         };
         let Some(record) = self.ledger.schedules.get_mut(&run.schedule) else {
@@ -408,6 +415,12 @@ impl Apply<'_> {
 
 /// Applies the changes that a pair shares, and this schedule's own cadence.
 fn alter(record: &mut ScheduleRecord, change: &ScheduleChange, cadence: Option<&Cadence>) {
+    if let Some(change) = &change.copy {
+        Arc::make_mut(&mut record.template).copy = match change {
+            CopyChange::Set(copy) => Some(Box::new(copy.clone())),
+            CopyChange::Drop => None,
+        };
+    }
     if let Some(label) = &change.label {
         record.label.clone_from(label);
     }

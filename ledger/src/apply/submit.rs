@@ -50,6 +50,7 @@ impl Apply<'_> {
                 self.check_turn(spec, request)?;
                 None
             }
+            JobSpec::Copy(_) => None,
             JobSpec::Follow(_) => {
                 let message = "a follow job cannot be submitted";
                 return Err(

@@ -30,7 +30,7 @@ impl Apply<'_> {
             version: version.to_owned(),
             registered_at: self.at,
             leases: Default::default(),
-            following: 0,
+            slotless: 0,
             lingering: 0,
         };
         if let Some(before) = self.ledger.workers.get(id) {
@@ -45,7 +45,7 @@ impl Apply<'_> {
                 ));
             }
             let held = u32::try_from(before.leases.len()).unwrap_or(u32::MAX);
-            let held = held.saturating_sub(before.following);
+            let held = held.saturating_sub(before.slotless);
             if slots < held {
                 return Err(Fault::precondition(format!(
                     "worker {id} holds {held} tasks and offers {slots} slots"
@@ -54,7 +54,7 @@ impl Apply<'_> {
             }
             record.registered_at = before.registered_at;
             record.leases = before.leases.clone();
-            record.following = before.following;
+            record.slotless = before.slotless;
             record.lingering = before.lingering;
             if *before == record {
                 return Ok(Outcome::NoOp);

@@ -77,17 +77,17 @@ pub(super) fn check_job(ledger: &Ledger, job: &Job, findings: &mut Violations) {
 pub(super) fn check_workers(ledger: &Ledger, findings: &mut Violations) {
     for worker in ledger.workers() {
         let id = &worker.id;
-        let following = worker.leases().filter(|task| ledger.is_follower(*task));
-        let following = following.count();
+        let slotless = worker.leases().filter(|task| ledger.is_slotless(*task));
+        let slotless = slotless.count();
         findings.expect(
             InvariantId::K1,
-            following == worker.following as usize,
+            slotless == worker.slotless as usize,
             || format!("worker {id} miscounts the members that it follows"),
         );
         findings.expect(
             InvariantId::B1,
-            worker.leases.len() - following <= worker.slots as usize
-                && following <= MAX_FOLLOWED_MEMBERS as usize,
+            worker.leases.len() - slotless <= worker.slots as usize
+                && slotless <= MAX_FOLLOWED_MEMBERS as usize,
             || {
                 format!(
                     "worker {id} holds {} tasks in {} slots",

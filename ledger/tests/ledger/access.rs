@@ -105,7 +105,8 @@ pub(crate) fn commands() -> Vec<Command> {
         name: "require_authentication".to_owned(),
         value: 1,
     });
-    for name in Role::ALL {
+    // The fixture has the roles of release 0.2.0.
+    for name in Role::ALL.into_iter().filter(|it| *it != Role::Undoer) {
         world.done(Action::Access(AccessChange::Grant(
             ann(),
             role(name, "app"),

@@ -510,7 +510,9 @@ pub(crate) fn play(choices: Vec<Choice>, mut look: impl FnMut(&Ledger)) -> World
         let Some(action) = fuzz.action(choice) else {
             continue;
         };
-        if choice.1.is_multiple_of(11) && !matches!(action, Action::Reports { .. }) {
+        // A job that a batch forgets and submits anew would seem to go backwards. No leader reuses an id.
+        let is_alone = matches!(action, Action::Reports { .. } | Action::ForgetJobs { .. });
+        if choice.1.is_multiple_of(11) && !is_alone {
             batch.push(action);
             continue;
         }

@@ -2,8 +2,8 @@
 
 use holdfast_ledger::{Action, LastExpiry, Ledger, Outcome};
 use holdfast_types::{
-    ErrorCode, JobId, JobSpec, Keep, KeepChange, Millis, RequestKey, RunResult, ScheduleChange,
-    ScheduleId, ScheduleVerb, Target, Timestamp,
+    Calendar, CalendarChange, ErrorCode, JobId, JobSpec, Keep, KeepChange, Millis, RequestKey,
+    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, Target, Timestamp,
 };
 
 use crate::specs;
@@ -17,6 +17,7 @@ fn keep(schedule: ScheduleId, hours: Option<u64>, fulls: Option<u32>) -> Action 
     Action::KeepChains {
         schedule,
         change: KeepChange {
+            calendar: CalendarChange::default(),
             age: hours.map(|hours| Millis(hours * HOUR)),
             fulls,
         },
@@ -90,6 +91,7 @@ fn what_is_said_is_that_of_the_pair_and_goes_with_it() {
     world.done(keep(INCREMENTAL, Some(30), None));
     world.done(keep(FULL, None, Some(8)));
     let expected = Keep {
+        calendar: Calendar::default(),
         age: Some(Millis(30 * HOUR)),
         fulls: Some(8),
     };
@@ -184,6 +186,7 @@ fn who_keeps_the_same_longest_decides() {
     assert_eq!(common(&world), Err(ScheduleId(9)), "it keeps all for ever");
     world.done(keep(ScheduleId(9), Some(50), Some(3)));
     let both = Keep {
+        calendar: Calendar::default(),
         age: Some(Millis(50 * HOUR)),
         fulls: Some(3),
     };

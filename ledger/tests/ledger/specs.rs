@@ -140,6 +140,7 @@ pub(crate) fn verify() -> JobSpec {
 
 pub(crate) fn expire(chains: &[&str]) -> JobSpec {
     JobSpec::Expire(ExpireSpec {
+        shed: Vec::new(),
         collection: COLLECTION.to_owned(),
         access: CollectionAccess::default(),
         chains: chains.iter().map(ToString::to_string).collect(),
@@ -167,6 +168,7 @@ pub(crate) fn schedule(full: u64, incremental: Option<u64>, next: Timestamp) -> 
     NewSchedule {
         label: format!("schedule {full}"),
         template: BackupTemplate {
+            copy: None,
             source: "app".parse().expect("a name"),
             target: Target::Source,
             collection: COLLECTION.to_owned(),

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::{Action, LastExpiry, LayerRecord, Outcome, RunDecision, ScheduleRecord};
 use holdfast_types::{
-    BackupSpec, ControlVerb, ErrorCode, Hlc, HoldId, JobId, JobSpec, JobState, KeepChange, Millis,
-    RequestKey, RunResult, ScheduleId, ScheduledLayer, Timestamp,
+    BackupSpec, CalendarChange, ControlVerb, ErrorCode, Hlc, HoldId, JobId, JobSpec, JobState,
+    KeepChange, Millis, RequestKey, RunResult, ScheduleId, ScheduledLayer, Timestamp,
 };
 
 use crate::specs::{self, COLLECTION};
@@ -68,6 +68,7 @@ impl Year {
         world.done(Action::KeepChains {
             schedule: INCREMENTAL,
             change: KeepChange {
+                calendar: CalendarChange::default(),
                 age: Some(Millis(KEPT)),
                 fulls: None,
             },

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use holdfast_types::changes::{ChangeFilter, RowQuery};
 use holdfast_types::undo::Undo;
 use holdfast_types::{
-    Digest, Fault, HoldId, JobOptions, MemberRecord, RestoreSpec, SourceKind, TableName, Target,
+    CopySpec, Digest, ExportPart, Fault, HoldId, JobOptions, JobSpec, MemberRecord, RestoreSpec,
+    SourceKind, TableName, Target,
 };
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +48,33 @@ pub enum CheckWhat {
     TakenEndings(Vec<TableName>, Vec<String>),
     /// A question about its changes in a chain. Its address is empty if only the chain is to be read.
     Changes(Box<ChangeOrder>),
+    /// Nothing of the member, but a copy of a chain's log.
+    CopyLog(Box<LogCopyOrder>),
+    /// Nothing of the member, but a chunk of an export.
+    Export(Box<ExportOrder>),
+}
+
+/// An order to bring the log of a chain's copy up to date. The report is `true`, or `null` while the
+/// worker is still copying.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogCopyOrder {
+    /// Equal for all orders that wait for the same copy.
+    pub id: Digest,
+    /// It names one chain, and no layers.
+    pub spec: CopySpec,
+}
+
+/// An order for a chunk of an export. The report is the encoded [`v1::ExportChunk`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExportOrder {
+    /// It names the export.
+    pub id: Digest,
+    /// The restore that selects the state. Only the first chunk of a part needs it.
+    pub spec: Option<JobSpec>,
+    /// `None` closes the export.
+    pub part: Option<ExportPart>,
+    /// The number of the chunk within the part.
+    pub chunk: u64,
 }
 
 /// A question about a chain's changes. The report is the JSON of its answer, or `null` while the
@@ -131,6 +159,16 @@ impl From<&CheckOrder> for v1::CheckOrder {
                 changes: to_json(order.as_ref()),
                 ..wire
             },
+            CheckWhat::CopyLog(order) => Self {
+                hold: NO_HOLD,
+                copy_log: to_json(order.as_ref()),
+                ..wire
+            },
+            CheckWhat::Export(order) => Self {
+                hold: NO_HOLD,
+                export: to_json(order.as_ref()),
+                ..wire
+            },
             CheckWhat::Missing(target) => Self {
                 target: to_json(target),
                 ..wire
@@ -156,6 +194,12 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
                 _ if wire.all_holds => CheckWhat::AllHolds,
                 _ if !wire.changes.is_empty() => {
                     CheckWhat::Changes(from_json(&wire.changes, "check_order.changes")?)
+                }
+                _ if !wire.copy_log.is_empty() => {
+                    CheckWhat::CopyLog(from_json(&wire.copy_log, "check_order.copy_log")?)
+                }
+                _ if !wire.export.is_empty() => {
+                    CheckWhat::Export(from_json(&wire.export, "check_order.export")?)
                 }
                 (0, true) if wire.target.is_empty() => CheckWhat::Backup,
                 (0, true) => match from_json::<Target>(&wire.target, "check_order.target")? {

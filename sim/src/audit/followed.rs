@@ -42,13 +42,13 @@ impl Audit<'_> {
     }
 
     /// Restores and compares a time. The inner error means that the log does not reach it.
-    async fn restore_until(
+    pub(super) async fn restore_until(
         &mut self,
         chain: (&str, &str),
         until: Timestamp,
     ) -> Result<Result<(), Fault>, Failure> {
         let at = Hlc::at(until);
-        if chain.0 == LOG_COLLECTION {
+        if chain.0.starts_with(LOG_COLLECTION) {
             return self.restore_log_at(chain, at).await;
         }
         let request = self.restore_request(chain, at);

@@ -7,6 +7,7 @@
 
 mod check;
 mod definition;
+mod export;
 mod follow;
 mod history;
 mod logged;
@@ -18,6 +19,7 @@ mod steps;
 
 pub use check::{CheckFinding, CheckLevel, DatabaseSize, HoldStatus, MemberCheck};
 pub use definition::{Definitions, ObjectDefinition};
+pub use export::{ExportPiece, Exporter};
 pub use follow::{LogFollower, LogReader, LogRound, LogSink, LoggedFollow};
 pub use history::ChangeHistory;
 pub use holdfast_types::SettledDatabase;

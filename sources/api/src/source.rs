@@ -10,8 +10,9 @@ use holdfast_types::{
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use crate::export::Exporter;
 use crate::history::ChangeHistory;
-use crate::logged::LoggedSource;
+use crate::logged::{LayerReader, LoggedRestore, LoggedSource};
 use crate::row::RowBatch;
 
 /// The features that a source supports. A job that needs others is rejected at submission.
@@ -234,6 +235,22 @@ pub trait SourceFactory: Debug + Send + Sync {
         let _ = member;
         Err(Fault::unsupported(format!(
             "this build cannot read the changes of a source of kind {kind}"
+        )))
+    }
+
+    /// Creates a reader of the one database that `restore` selects. It needs no server.
+    ///
+    /// # Errors
+    /// The kind has no such reader.
+    fn exporter(
+        &self,
+        kind: SourceKind,
+        restore: LoggedRestore,
+        layers: Arc<dyn LayerReader>,
+    ) -> Result<Arc<dyn Exporter>, Fault> {
+        let _ = (restore, layers);
+        Err(Fault::unsupported(format!(
+            "this build cannot export a source of kind {kind}"
         )))
     }
 }

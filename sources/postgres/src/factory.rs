@@ -1,11 +1,13 @@
 //! Creates clients of members from their records.
 
 use holdfast_env::Env;
+use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, MemberLimits, MemberRecord, Secret};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
 use crate::backup::{Limits, PostgresMember, ScratchDirs};
+use crate::export::PostgresExporter;
 use crate::history::PostgresHistory;
 use crate::server::dsn::Dsn;
 
@@ -129,6 +131,21 @@ impl PostgresFactory {
             server,
             Arc::clone(&self.scratch_dirs),
         ))
+    }
+
+    /// Returns a reader of the one database that a restore selects.
+    #[must_use]
+    pub fn exporter(
+        &self,
+        restore: LoggedRestore,
+        layer_reader: Arc<dyn LayerReader>,
+    ) -> PostgresExporter {
+        PostgresExporter::new(
+            self.env.clone(),
+            restore,
+            layer_reader,
+            Arc::clone(&self.scratch_dirs),
+        )
     }
 
     /// Returns the default limits, overridden by the member's own.

@@ -4,12 +4,13 @@
 //! No snapshot is held for long. Page ranges are read under different snapshots, and the changes
 //! since the hold was placed make them exact (fuzzy base, exact finish).
 //!
-//! The crate has five parts, and each uses only those before it: [`server`]; [`schema`], [`log`] and
-//! [`layer`]; [`restore`]; [`history`]; [`backup`].
+//! Each part of the crate uses only those before it: [`server`]; [`schema`], [`log`] and
+//! [`layer`]; [`restore`]; [`history`] and [`export`]; [`backup`].
 
 #![warn(missing_debug_implementations)]
 
 pub mod backup;
+pub mod export;
 pub mod factory;
 pub mod history;
 pub mod layer;

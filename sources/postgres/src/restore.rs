@@ -53,7 +53,11 @@ pub use load::copy::{LoadOutcome, LoadTarget, RowBlock, load_noted};
 pub(crate) use load::copy::{copy, prefer_fast_compression, verify_noted, without_values};
 pub(crate) use load::group_copy::{TableRows, load_together};
 pub use load::large_object_writer::load_large_objects;
+pub(crate) use load::large_objects::read_chunks;
+pub(crate) use load::postponed_rows::find_reading_tables;
 pub(crate) use load::rejected_rows::{RowDifferences, is_check_violation};
+pub(crate) use load::text_values::{BinaryFormat, TextValues};
+pub(crate) use plan::definitions::select_definitions;
 pub use plan::{
     Finding, Level, RestoredDatabase, TablePlan, TargetFacts, keep_rights, limit_rights,
     spare_missing_roles,

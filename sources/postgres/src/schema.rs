@@ -24,13 +24,13 @@ pub use pg_dump::archive::Archive;
 pub(crate) use pg_dump::entry::PG_CLASS;
 pub use pg_dump::entry::{Entry, EntryId, Kind, Section};
 pub use pg_dump::exclusions::DumpExclusions;
-pub use pg_dump::schema_dump::{DumpOptions, dump, try_connection};
-pub use pg_dump::tools::DumpTool;
+pub use pg_dump::schema_dump::{DumpOptions, dump, libpq_environment, try_connection};
+pub use pg_dump::tools::{DumpTool, find_postgres_program};
 pub use plan::{
     IndexStep, OrderedStep, Ownership, Plan, PlanOptions, SplitConstraint, Step, ValidatedStep,
 };
 pub(crate) use plan::{OWN_PUBLICATIONS, is_kept, manual_sql};
-pub(crate) use statement::{UniqueIndex, unique_index};
+pub(crate) use statement::{UniqueIndex, owner as owner_statement, unique_index};
 
 /// The prefix of the hidden databases and schemas of restores. Backups skip them.
 pub(crate) const HIDDEN: &str = "holdfast_restore_";

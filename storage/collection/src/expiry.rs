@@ -6,6 +6,8 @@
 //! `docs/internals/FORMAT.md` (2.5) explains why the order is also safe for readers that ignore
 //! marks.
 
+mod shedding;
+
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use holdfast_format::KeyInfoName;
@@ -334,7 +336,7 @@ impl CollectionStore {
     /// Returns whether another job has completely removed a chain, which may have happened since
     /// this job was requested. There is then nothing to mark. A chain that was copied back
     /// afterwards counts as present.
-    async fn is_removed(&self, full: &str) -> Result<bool, Fault> {
+    pub(crate) async fn is_removed(&self, full: &str) -> Result<bool, Fault> {
         let default_store = self.default_store();
         Ok(default_store.head(&layout::removed(full)).await?.is_some()
             && default_store.head(&layout::mark(full)).await?.is_none()

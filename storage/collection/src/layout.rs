@@ -29,6 +29,12 @@ pub(crate) const INDEX: &str = "metadata/index";
 pub(crate) const EXPIRED: &str = "metadata/expired";
 /// The directory of the records of removed chains.
 const REMOVED: &str = "metadata/removed";
+/// The directory of the records of chains that have shed their log and incrementals.
+const SHED: &str = "metadata/shed";
+/// The directory of the pins of chains.
+pub(crate) const PINS: &str = "metadata/pins";
+/// The directory of the records that say what copied chains hold.
+pub(crate) const COPIES: &str = "metadata/copies";
 /// The name suffix of a full's index entry.
 const FULL: &str = "full";
 /// The name suffix of an encrypted full's index entry.
@@ -137,16 +143,36 @@ pub(crate) fn removed(full: &str) -> Path {
     Path::from(format!("{REMOVED}/{}", full.replace('/', "")))
 }
 
-/// Returns the chain that a mark belongs to, or `None` if the key is not a mark.
-pub(crate) fn chain_of_mark(at: &Path) -> Option<String> {
-    let digits = at.filename()?;
+/// Returns the key of a shed chain's record.
+pub(crate) fn shed(full: &str) -> Path {
+    Path::from(format!("{SHED}/{}", full.replace('/', "")))
+}
+
+/// Returns the key of one of several records of a chain in a directory.
+pub(crate) fn record(directory: &str, full: &str, name: &str) -> Path {
+    Path::from(format!("{directory}/{}_{name}", full.replace('/', "")))
+}
+
+/// Parses such a key into its chain and its own name.
+pub(crate) fn read_record(at: &Path) -> Option<(String, &str)> {
+    let (chain, name) = at.filename()?.split_once('_')?;
+    Some((read_chain(chain)?, name))
+}
+
+/// Parses the directory of a full without its slashes.
+fn read_chain(digits: &str) -> Option<String> {
     let full = format!(
         "{}/{}/{}",
         digits.get(..4)?,
         digits.get(4..6)?,
         digits.get(6..)?
     );
-    (is_full_subdir(&full) && mark(&full) == *at).then_some(full)
+    is_full_subdir(&full).then_some(full)
+}
+
+/// Returns the chain that a mark belongs to, or `None` if the key is not a mark.
+pub(crate) fn chain_of_mark(at: &Path) -> Option<String> {
+    read_chain(at.filename()?).filter(|full| mark(full) == *at)
 }
 
 /// Parses the key of an index entry into its layer and content, or returns `None` if it is not one.
@@ -155,12 +181,7 @@ pub(crate) fn indexed(at: &Path) -> Option<(LayerPath, IndexLine)> {
     let [.., chain, line] = parts.as_slice() else {
         return None;
     };
-    let full = format!(
-        "{}/{}/{}",
-        chain.get(..4)?,
-        chain.get(4..6)?,
-        chain.get(6..)?
-    );
+    let full = read_chain(chain)?;
     let (end, own) = line.split_once('_')?;
     let end = read_position(&ascending(end)?)?;
     let path = match own {
@@ -175,7 +196,7 @@ pub(crate) fn indexed(at: &Path) -> Option<(LayerPath, IndexLine)> {
             .all(|(level, name)| is_incremental_component(level, name)),
     };
     let is_sealed = own == SEALED;
-    (is_full_subdir(&full) && is_own).then_some((path, IndexLine { end, is_sealed }))
+    is_own.then_some((path, IndexLine { end, is_sealed }))
 }
 
 /// Formats a position for use in names. The length is fixed, so that names sort like positions.

@@ -24,13 +24,13 @@ use crate::deadline::within;
 use crate::names::DataName;
 use crate::store::{CollectionStore, LIST_DEADLINE, StoredObject, damaged};
 pub use check::HourCheck;
-use point_names::PointMark;
+pub(crate) use point_names::{PointMark, marks_directory};
 pub use upload::{LogUpload, PackedObject};
 
 /// The directory of all logs.
 pub(crate) const LOG: &str = "log";
 /// The directory of the objects that segments name.
-const DATA: &str = "data";
+pub(crate) const DATA: &str = "data";
 /// The name of an hour's directory.
 const HOUR: &str = "%Y%m%d-%H";
 /// The compression level. The log is written all the time, so speed matters most.
@@ -106,12 +106,9 @@ impl CollectionStore {
             let store = self.numbered(number)?;
             for database in store.directories_in(&root).await? {
                 let directory = root.clone().join(database);
-                let mut hours = store.directories_in(&directory).await?;
+                let mut hours = store.list_hours(&directory).await?;
                 // The newest directory may have only unfinished uploads.
                 while let Some(hour) = hours.pop() {
-                    if !is_hour(&hour) {
-                        continue;
-                    }
                     let hour = directory.clone().join(hour);
                     let segments = store.list_objects::<SegmentId>(&hour).await?;
                     if let Some(last) = segments.iter().map(|(id, _)| id.until).max() {
@@ -124,8 +121,15 @@ impl CollectionStore {
         Ok(until)
     }
 
+    /// Lists the hours in the directory of a database's log, oldest first.
+    pub(crate) async fn list_hours(&self, at: &Path) -> Result<Vec<String>, Fault> {
+        let mut hours = self.directories_in(at).await?;
+        hours.retain(|name| is_hour(name));
+        Ok(hours)
+    }
+
     /// Lists the names of a directory's directories, in order.
-    async fn directories_in(&self, at: &Path) -> Result<Vec<String>, Fault> {
+    pub(crate) async fn directories_in(&self, at: &Path) -> Result<Vec<String>, Fault> {
         let listing = self.retrying(|| {
             let list = self.objects().list_with_delimiter(Some(at));
             within(LIST_DEADLINE, "listing", at, list)
@@ -328,9 +332,7 @@ impl DatabaseLog {
     /// # Errors
     /// The store's error.
     pub async fn hours(&self) -> Result<Vec<String>, Fault> {
-        let mut hours = self.store.directories_in(&self.directory).await?;
-        hours.retain(|name| is_hour(name));
-        Ok(hours)
+        self.store.list_hours(&self.directory).await
     }
 
     async fn segments_of(&self, hour: &str) -> Result<Vec<SegmentId>, Fault> {

@@ -1,15 +1,14 @@
 //! The collection handle: write-once objects, verified reads, retries and deadlines.
 
+mod write;
+
 use bytes::Bytes;
 use futures::TryStreamExt;
 use holdfast_env::Env;
-use holdfast_format::{Envelope, FramedObject, Manifest};
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hasher, fail_point};
+use holdfast_format::{Envelope, Manifest};
+use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hasher};
 use object_store::path::Path;
-use object_store::{
-    Attribute, Attributes, GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
-    PutOptions, PutPayload,
-};
+use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt};
 use std::fmt;
 use std::future::Future;
 use std::ops::Range;
@@ -30,8 +29,6 @@ pub(crate) const READS: u32 = 3;
 /// The backoff before the second attempt, which doubles with each further one. It is short because
 /// it only covers brief errors. The job handles outages.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The deadline for writing one object, enough for a 64 MiB part at 2 Mbit/s.
-const PUT_DEADLINE: Duration = Duration::from_secs(300);
 /// How many small operations run at once.
 pub(crate) const CONCURRENCY: usize = 8;
 
@@ -50,6 +47,8 @@ pub struct CollectionStore {
     at: usize,
     /// How the bodies of its objects are framed.
     envelope: Envelope,
+    /// The number under which errors name its default store.
+    first_number: usize,
 }
 
 impl fmt::Debug for CollectionStore {
@@ -136,6 +135,7 @@ impl CollectionStore {
             }),
             at: 0,
             envelope: Envelope::Clear,
+            first_number: 0,
         })
     }
 
@@ -169,6 +169,14 @@ impl CollectionStore {
     pub fn with_envelope(&self, envelope: Envelope) -> Self {
         Self {
             envelope,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a handle whose errors number its stores after those of another collection.
+    pub(crate) fn numbered_after(&self, other: &Self) -> Self {
+        Self {
+            first_number: other.stores(),
             ..self.clone()
         }
     }
@@ -432,106 +440,9 @@ impl CollectionStore {
             .await
     }
 
-    async fn digested(&self, chunks: &[Bytes]) -> StoredObject {
-        let chunks = chunks.to_vec();
-        let digesting = move || {
-            let mut hasher = Hasher::new();
-            chunks.iter().for_each(|chunk| {
-                hasher.update(chunk);
-            });
-            StoredObject {
-                length: ByteCount(chunks.iter().map(|chunk| chunk.len() as u64).sum()),
-                digest: hasher.finish(),
-            }
-        };
-        self.env().blocking(digesting).await
-    }
-
-    /// Writes a metadata object that must not exist yet, or must have identical content.
-    pub(crate) async fn put_once(
-        &self,
-        at: &Path,
-        chunks: Vec<Bytes>,
-    ) -> Result<StoredObject, Fault> {
-        let stored = self.digested(&chunks).await;
-        self.put_known(at, chunks, stored, Purpose::Metadata).await
-    }
-
-    /// Like [`CollectionStore::put_once`], for an object that is already framed.
-    pub(crate) async fn put_framed(
-        &self,
-        at: &Path,
-        framed: FramedObject,
-        purpose: Purpose,
-    ) -> Result<StoredObject, Fault> {
-        let stored = StoredObject {
-            length: framed.length,
-            digest: framed.digest,
-        };
-        self.put_known(at, framed.pieces, stored, purpose).await
-    }
-
-    /// Like [`CollectionStore::put_once`], with a known length and digest.
-    ///
-    /// An "already exists" error is resolved by comparing the content. The object may be our own,
-    /// from an attempt whose response was lost.
-    async fn put_known(
-        &self,
-        at: &Path,
-        chunks: Vec<Bytes>,
-        stored: StoredObject,
-        purpose: Purpose,
-    ) -> Result<StoredObject, Fault> {
-        let mut attributes = Attributes::new();
-        let class = self.store_uri().data_class();
-        if let (Purpose::Data, Some(class)) = (purpose, class) {
-            attributes.insert(Attribute::StorageClass, class.to_owned().into());
-        }
-        let payload: PutPayload = chunks.into_iter().collect();
-        let put = self
-            .retrying(|| {
-                let options = PutOptions {
-                    mode: if fail_point::is_active("overwrites") {
-                        PutMode::Overwrite
-                    } else {
-                        PutMode::Create
-                    },
-                    attributes: attributes.clone(),
-                    ..PutOptions::default()
-                };
-                let put = self.objects().put_opts(at, payload.clone(), options);
-                within(PUT_DEADLINE, "writing", at, put)
-            })
-            .await;
-        match put {
-            Ok(_) => Ok(stored),
-            Err(fault) if fault.code == ErrorCode::AlreadyExists => {
-                let is_ours = self.compare(at, stored).await;
-                is_ours.map_err(|fault| match fault.code {
-                    ErrorCode::Corrupted => other_content(at),
-                    // The object is gone again or never existed. Some stores answer a concurrent
-                    // write with "already exists".
-                    ErrorCode::NotFound => self.attribute_error(Fault::unavailable(format!(
-                        "writing {at}: the store reports that the object exists, but cannot \
-                             find it"
-                    ))),
-                    _ => fault,
-                })?;
-                let (provider, uri) = (Arc::clone(&self.inner.provider), self.store_uri().clone());
-                let key = at.to_string();
-                self.env()
-                    .blocking(move || provider.make_durable(&uri, &key))
-                    .await
-                    .map_err(|fault| self.attribute_error(fault))?;
-                Ok(stored)
-            }
-            Err(fault) => Err(fault),
-        }
-    }
-
     /// Attributes an error to this handle's store.
     pub(crate) fn attribute_error(&self, fault: Fault) -> Fault {
-        of_store(self.at, fault)
+        of_store(self.first_number + self.at, fault)
     }
 
     /// Retries an idempotent operation while its error is transient.
@@ -575,14 +486,6 @@ fn check_length(at: &Path, found: u64, expected: u64) -> Result<(), Fault> {
         let why = format!("it has {found} bytes and should have {expected}");
         Err(damaged(at, &why))
     }
-}
-
-fn other_content(at: &Path) -> Fault {
-    Fault::new(
-        ErrorCode::AlreadyExists,
-        format!("object {at} already exists with different content"),
-    )
-    .hint("Holdfast never overwrites objects: find out what else writes to this collection")
 }
 
 /// The deadline of one step of a listing.

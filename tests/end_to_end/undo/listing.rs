@@ -22,8 +22,9 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
     scene.psql(&small);
     let accident = scene.psql(&numbered("DELETE FROM customers WHERE id <= 10"));
     let event = scene.psql(&numbered("INSERT INTO events VALUES (1)"));
+    scene.run_to_point(&small).await;
     scene
-        .run_to_point(&format!("{small} CREATE INDEX by_state ON sales (state)"))
+        .run_to_point("CREATE INDEX by_state ON sales (state)")
         .await;
 
     let largest = scene.list(&["--largest", "--limit", "1"]);
@@ -41,7 +42,7 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
     assert_eq!(numbers(&scene.list(&["--table", "events"])), [&event]);
     assert_eq!(numbers(&scene.list(&["--transaction", &first])), [&first]);
     let schema = Value::from(scene.list(&["--kind", "schema"])).to_string();
-    assert!(schema.contains("by_state"), "{schema}");
+    assert!(schema.contains("public.sales"), "{schema}");
     assert_refused(&scene.undo("3", &[]), "has no transaction 3");
 
     let row = scene
@@ -132,7 +133,7 @@ async fn a_restore_gives_the_state_on_either_side_of_a_transaction_or_only_some_
         )
     };
     for (condition, reason) in [
-        ("true); DROP TABLE victims; --", "multiple commands"),
+        ("true); DROP TABLE victims; --", "syntax error"),
         ("id IN (SELECT 1)", "subquery"),
         ("pg_read_file('postgresql.conf') <> ''", "IMMUTABLE"),
         ("nothing = 1", "\"nothing\" does not exist"),

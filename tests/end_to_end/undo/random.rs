@@ -244,9 +244,13 @@ async fn play_round(scene: &Scene, workload: &mut Workload) -> bool {
         "a plan writes nothing"
     );
 
-    scene
-        .undo(&number, &["--apply", "--on-conflict", "skip"])
-        .assert_ok();
+    let undone = scene.undo(&number, &["--apply", "--on-conflict", "skip"]);
+    assert_eq!(
+        undone.code,
+        if conflicts.is_empty() { 0 } else { 8 },
+        "{}",
+        undone.stderr
+    );
     let state = read_state(&workload.client).await;
     assert_eq!(state, expected);
     if conflicts.is_empty() {

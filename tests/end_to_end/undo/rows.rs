@@ -68,9 +68,10 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
         assert!(stopped.stdout.contains(reason), "{}", stopped.stdout);
     }
     assert_eq!(sales(), "new 9 18, paid 0 0, new 0 0");
-    scene
-        .undo(&accident, &["--apply", "--on-conflict", "skip"])
-        .assert_ok();
+    assert_refused(
+        &scene.undo(&accident, &["--apply", "--on-conflict", "skip"]),
+        "succeeded with 3 problems",
+    );
     assert_eq!(sales(), "new 9 18, paid 0 0, new 4 8");
     scene
         .undo(&accident, &["--apply", "--on-conflict", "overwrite"])
@@ -85,7 +86,7 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
         .run("INSERT INTO customers VALUES (1, 'other', NULL), (99, 'other', '2@example.org')")
         .await;
     let skipped = scene.undo(&accident, &["--apply", "--on-conflict", "skip"]);
-    skipped.assert_ok();
+    assert_eq!(skipped.code, 8, "{}", skipped.stderr);
     for reason in [
         "another row has its key",
         "its value in index customers_email_key",

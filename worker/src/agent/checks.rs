@@ -5,7 +5,7 @@ use bytes::Bytes;
 use holdfast_proto::v1::worker_message::Body;
 use holdfast_proto::{ChangeOrder, CheckAnswer, CheckOrder, CheckReport, CheckWhat, to_json, v1};
 use holdfast_source::{CheckFinding, CheckLevel, HoldStatus, MemberCheck};
-use holdfast_types::{ErrorCode, Fault, Hlc, PositionKind, TableName};
+use holdfast_types::{Digest, ErrorCode, Fault, Hlc, PositionKind, TableName};
 use std::sync::Arc;
 use tracing::debug;
 
@@ -13,7 +13,7 @@ use super::agent_actor::Agent;
 use super::messages::CheckDone;
 use crate::bounds::{ANSWER_BYTES, CHECK_BYTES, CHECK_DEADLINE, CHECKS};
 use crate::core::Core;
-use crate::task::{answer_change_order, check_restore, definitions};
+use crate::task::{answer_change_order, catch_up_logs, check_restore, definitions};
 
 impl Agent {
     pub(super) fn order_check(&mut self, wire: v1::CheckOrder, context: &Context<Self>) {
@@ -74,6 +74,20 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
         CheckWhat::Restore(..) => format!("checking a restore onto member {}", order.member.name),
         CheckWhat::Definitions(..) => "reading the definitions in the backup".to_owned(),
         CheckWhat::Changes(changes) => return ask_about_changes(shared, changes).await,
+        CheckWhat::CopyLog(order) => {
+            let (core, spec) = (Arc::clone(shared), order.spec.clone());
+            return ask_long(shared, order.id, async move {
+                catch_up_logs(&core, &spec).await.map(|()| to_json(&true))
+            })
+            .await;
+        }
+        CheckWhat::Export(order) => {
+            let chunk = Box::pin(shared.exports.read(shared, order)).await?;
+            return Ok(CheckReport {
+                report: chunk,
+                holds: Vec::new(),
+            });
+        }
         CheckWhat::Missing(_) | CheckWhat::TakenEndings(..) => {
             format!("looking up names on member {}", order.member.name)
         }
@@ -105,7 +119,9 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
             }),
             CheckWhat::Hold(hold) => source.look_after_hold(*hold).await.map(standings),
             CheckWhat::AllHolds => source.look_at_holds().await.map(standings),
-            CheckWhat::Changes(changes) => ask_about_changes(shared, changes).await,
+            CheckWhat::Changes(_) | CheckWhat::CopyLog(_) | CheckWhat::Export(_) => {
+                Err(Fault::internal("the order is not about the member"))
+            }
         }
     };
     match tokio::time::timeout(CHECK_DEADLINE, checking).await {
@@ -119,10 +135,21 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
 
 async fn ask_about_changes(shared: &Arc<Core>, order: &ChangeOrder) -> Result<CheckReport, Fault> {
     let (core, own) = (Arc::clone(shared), order.clone());
-    let work = Box::pin(async move { answer_change_order(&core, &own).await });
+    ask_long(shared, order.id, async move {
+        answer_change_order(&core, &own).await
+    })
+    .await
+}
+
+/// Starts or continues work that may outlast the order.
+async fn ask_long(
+    shared: &Core,
+    id: Digest,
+    work: impl Future<Output = Result<Bytes, Fault>> + 'static,
+) -> Result<CheckReport, Fault> {
     let answer = shared
         .long_checks
-        .ask(order.id, shared.lifecycle.over.clone(), work)
+        .ask(id, shared.lifecycle.over.clone(), Box::pin(work))
         .await?;
     let report = answer.unwrap_or_else(|| Bytes::from_static(b"null"));
     if report.len() > ANSWER_BYTES {

@@ -57,9 +57,7 @@ impl LongChecks {
         let waited = tokio::time::timeout(WAIT, outcome.wait_for(Option::is_some)).await;
         match waited {
             Ok(Ok(outcome)) => outcome.clone().transpose(),
-            Ok(Err(_)) => Err(Fault::unavailable(
-                "the worker has stopped reading the changes",
-            )),
+            Ok(Err(_)) => Err(Fault::unavailable("the worker has stopped")),
             Err(_) => Ok(None),
         }
     }
@@ -85,8 +83,7 @@ impl LongChecks {
             .count()
             >= MAX_RUNNING
         {
-            let message =
-                format!("this worker is already answering {MAX_RUNNING} questions about changes");
+            let message = format!("this worker is already answering {MAX_RUNNING} long questions");
             return Err(
                 Fault::new(ErrorCode::ResourceExhausted, message).hint("try again in a moment")
             );

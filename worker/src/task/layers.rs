@@ -164,8 +164,8 @@ impl JobLayers {
                     .collect();
                 (&parent, None)
             }
-            // No worker takes part in an expiry, and a follower finds its own layers.
-            JobSpec::Expire(_) | JobSpec::Follow(_) => {
+            // No worker takes part in an expiry, and a follower and a copy find their own layers.
+            JobSpec::Expire(_) | JobSpec::Follow(_) | JobSpec::Copy(_) => {
                 parent = Vec::new();
                 (&parent, None)
             }

@@ -42,7 +42,8 @@ pub(crate) use definitions::definitions;
 pub(super) use follow::run as follow;
 pub(crate) use history::answer_change_order;
 pub(super) use listing::Listings;
-pub(crate) use restore_check::check_restore;
+pub(super) use notes::noting;
+pub(crate) use restore_check::{check_restore, open_exporter};
 
 use holdfast_proto::Work;
 use holdfast_types::{BackupSpec, Fault, RestoreSpec};

@@ -215,6 +215,7 @@ async fn perform(task_context: TaskContext) -> Result<(), Halt> {
         (JobSpec::Restore(spec), Work::Revert { member }) => {
             restore_end::revert(&task_context, spec, *member).await
         }
+        (JobSpec::Copy(spec), work) => Box::pin(super::copy::run(&task_context, spec, work)).await,
         (JobSpec::Verify(spec), work) => verify::run(&task_context, spec, Depth::Rows, work).await,
         (JobSpec::CheckFiles(spec), work) => {
             verify::run(&task_context, spec, Depth::Length, work).await

@@ -17,7 +17,7 @@ fn samples(option: &JobOption) -> (&'static str, &'static str) {
         ValueKind::Bool { default: true } => ("false", "true"),
         ValueKind::Patterns => ("log_*", ""),
         ValueKind::Duration => ("2h", ""),
-        ValueKind::Text if option.name == "point_budget" => ("20%", ""),
+        ValueKind::Text if ["point_budget", "alert_rows"].contains(&option.name) => ("20%", ""),
         ValueKind::Text => ("before the migration", ""),
     }
 }

@@ -32,10 +32,12 @@ enum Who {
     AnyRole,
     /// Admins and these roles, on the cluster or on the source that the call is about.
     Scoped(&'static [&'static str]),
+    /// Admins and these roles, on whichever source. Only who opened an export knows its name.
+    Anywhere(&'static [&'static str]),
     /// Admins of the cluster.
     Admin,
 }
-use Who::{Admin, AnyRole, Everybody, Scoped};
+use Who::{Admin, AnyRole, Anywhere, Everybody, Scoped};
 
 const VIEWER: Who = Scoped(&["viewer", "operator", "restorer", "undoer"]);
 const OPERATOR: Who = Scoped(&["operator"]);
@@ -87,6 +89,10 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         SubmitUndo: UNDOER, api.submit_undo(undo());
         ExpireBackups: SOURCE_ADMIN,
             api.expire_backups(with!(ExpireBackupsRequest { collection: VAULT }));
+        PinBackup: OPERATOR, api.pin_backup(with!(PinBackupRequest { collection: VAULT }));
+        SubmitCopy: SOURCE_ADMIN, api.submit_copy(with!(SubmitCopyRequest { from: VAULT, to: VAULT }));
+        OpenExport: RESTORER, api.open_export(with!(OpenExportRequest { from: VAULT }));
+        ReadExport: Anywhere(&["restorer", "undoer"]), api.read_export(empty());
         GetJob: VIEWER, api.get_job(ids.job);
         ListJobs: AnyRole, api.list_jobs(empty());
         WatchJob: VIEWER, api.watch_job(ids.job);
@@ -193,6 +199,7 @@ fn every_call_admits_exactly_its_roles() {
                 let admits = match who {
                     Everybody => true,
                     AnyRole => !role.is_empty(),
+                    Anywhere(roles) => *role == "admin" || roles.contains(role),
                     Scoped(roles) => *scope != "shop" && (*role == "admin" || roles.contains(role)),
                     Admin => (*role, *scope) == ("admin", ""),
                 };

@@ -26,6 +26,8 @@ pub enum Event {
     RestoreTestOverdue,
     /// A transaction changed more than an alert rule allows.
     LargeChange,
+    /// A schedule's second collection is behind.
+    CopyLag,
 }
 
 impl Event {
@@ -42,6 +44,7 @@ impl Event {
             Self::RestoreTestFailed => "restore_test_failed",
             Self::RestoreTestOverdue => "restore_test_overdue",
             Self::LargeChange => "large_change",
+            Self::CopyLag => "copy_lag",
         }
     }
 

@@ -1,7 +1,7 @@
 //! The list of schedules, and one schedule with its partner.
 
 use axum::extract::Path;
-use holdfast_client::{Cron, has_recovery_point, v1};
+use holdfast_client::{Cron, describe_copy, describe_retention, has_recovery_point, v1};
 use holdfast_types::{Fault, Role, ScheduledLayer};
 use maud::{Markup, html};
 
@@ -225,11 +225,17 @@ fn cadence(cx: &Context, schedule: &v1::Schedule) -> Markup {
 }
 
 fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
-    let retention = match (full.keep.as_str(), full.keep_fulls) {
-        ("", 0) => "For ever".to_owned(),
-        (age, 0) => age.to_owned(),
-        ("", fulls) => format!("The last {fulls} fulls"),
-        (age, fulls) => format!("{age}, and at least the last {fulls} fulls"),
+    let retention = ui::sentence(&describe_retention(
+        &full.keep,
+        full.keep_fulls,
+        full.keep_calendar,
+    ));
+    let copy = html! {
+        @if let Some(copy) = &full.copy {
+            @for store in &copy.stores { div { (store) } }
+            div { (ui::sentence(&describe_copy(copy))) }
+            div { "Keeps backups: " (describe_retention(&copy.keep, copy.keep_fulls, copy.keep_calendar)) }
+        }
     };
     let encryption = html! {
         @if let Some(keys) = &full.keys {
@@ -250,6 +256,8 @@ fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
             },
         ),
         ("Keeps backups", html! { (retention) }),
+        ("Second collection", copy),
+        ("Time zone", html! { (full.time_zone) }),
         (
             "Restorable times",
             html! {

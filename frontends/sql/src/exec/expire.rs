@@ -3,6 +3,7 @@
 use holdfast_client::v1;
 
 use super::columns::columns_of;
+use super::retention_options::{NAMES, RetentionOptions};
 use super::{Execution, StatementResult};
 use crate::error::{SqlError, state};
 use crate::rows::{Rows, Value};
@@ -73,6 +74,17 @@ impl Execution<'_> {
                     )
                 })?,
         };
+        let (options, mut rules) = (&expire.options, RetentionOptions::default());
+        for name in NAMES.into_iter().filter(|name| name.starts_with("keep_")) {
+            rules.0.extend(
+                self.option_text(options, name)?
+                    .map(|it| (name.to_owned(), it)),
+            );
+        }
+        rules.0.extend(
+            self.option_bool(options, "shed")?
+                .map(|it| ("shed".to_owned(), it.to_string())),
+        );
         Ok(v1::ExpireBackupsRequest {
             request_key: String::new(),
             collection,
@@ -81,6 +93,9 @@ impl Execution<'_> {
             keep_fulls,
             dry_run,
             encryption: None,
+            keep_calendar: rules.calendar("")?,
+            time_zone: self.option_text(options, "time_zone")?.unwrap_or_default(),
+            chain: self.option_text(options, "chain")?.unwrap_or_default(),
         })
     }
 
@@ -91,7 +106,11 @@ impl Execution<'_> {
     ) -> Result<(), SqlError> {
         let request = self.expire_request(expire, true)?;
         for chain in self.api().expire_backups(request).await?.chains {
-            let what = if chain.expires { "expires" } else { "stays" };
+            let what = match (chain.expires, chain.sheds) {
+                (true, _) => "expires",
+                (false, true) => "keeps only its full",
+                (false, false) => "stays",
+            };
             let why = match chain.reason.as_str() {
                 "" => String::new(),
                 reason => format!(": {reason}"),

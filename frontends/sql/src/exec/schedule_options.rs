@@ -3,6 +3,7 @@
 use holdfast_client::v1;
 
 use super::Execution;
+use super::retention_options::{NAMES, RetentionOptions};
 use crate::error::{SqlError, state};
 use crate::syntax::ast::ScheduleOption;
 use crate::syntax::expression::Str;
@@ -40,6 +41,7 @@ pub(super) struct ScheduleOptions {
     /// Its scratch source.
     pub(super) restore_test_into: Option<String>,
     recovery_point: Option<String>,
+    pub(super) retention: RetentionOptions,
 }
 
 impl ScheduleOptions {
@@ -73,6 +75,17 @@ impl ScheduleOptions {
                 self.keep_fulls = Some(read_count(&text(value)?)?);
                 return Ok(());
             }
+            name if NAMES.contains(&name) => {
+                let is_switch = name.ends_with("shed")
+                    || ["merge_localities", "restore_test_copy"].contains(&name);
+                let value = if is_switch && value.is_none() {
+                    true.to_string()
+                } else {
+                    text(value)?
+                };
+                let earlier = self.retention.0.insert(name.to_owned(), value);
+                return earlier.map_or(Ok(()), |_| Err(twice(&format!("schedule option {name}"))));
+            }
             "ignore_existing_backups" => {
                 self.ignores_existing = true;
                 return Ok(());
@@ -80,7 +93,7 @@ impl ScheduleOptions {
             // The metrics already report this for every schedule.
             "updates_cluster_last_backup_time_metric" => {
                 return match value {
-                    Some(value) => check_truth(&lower, &run.text(value)?),
+                    Some(value) => read_truth(&lower, &run.text(value)?).map(drop),
                     None => Ok(()),
                 };
             }
@@ -89,9 +102,10 @@ impl ScheduleOptions {
                     state::INVALID_PARAMETER_VALUE,
                     format!("there is no schedule option {}", name.escape_debug()),
                 );
-                return Err(match nearest(&lower, OPTIONS) {
+                let names = [OPTIONS.as_slice(), &NAMES].concat();
+                return Err(match nearest(&lower, names.clone()) {
                     Some(meant) => error.hint(format!("did you mean {meant}?")),
-                    None => error.hint(format!("the options are {}", OPTIONS.join(", "))),
+                    None => error.hint(format!("the options are {}", names.join(", "))),
                 });
             }
         };
@@ -131,12 +145,11 @@ pub(super) fn twice(what: &str) -> SqlError {
     )
 }
 
-fn check_truth(name: &str, text: &str) -> Result<(), SqlError> {
-    let words = [
-        "1", "0", "t", "f", "true", "false", "on", "off", "yes", "no",
-    ];
-    if words.contains(&text.to_ascii_lowercase().as_str()) {
-        return Ok(());
+pub(super) fn read_truth(name: &str, text: &str) -> Result<bool, SqlError> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "t" | "true" | "on" | "yes" => return Ok(true),
+        "0" | "f" | "false" | "off" | "no" => return Ok(false),
+        _ => {}
     }
     Err(SqlError::new(
         state::INVALID_PARAMETER_VALUE,

@@ -3,6 +3,7 @@
 use holdfast_client::v1;
 use holdfast_types::{ScheduledLayer, ValueKind};
 
+use super::retention_options::RetentionOptions;
 use crate::syntax::ast::{
     Backup, CreateSchedule, FullCadence, IntoClause, Statement, TablePattern, Targets,
 };
@@ -54,6 +55,12 @@ pub(super) fn created(schedule: &v1::Schedule, partner: Option<&v1::Schedule>) -
     if schedule.keep_fulls > 0 {
         schedule_options.push(option("keep_fulls", &schedule.keep_fulls.to_string()));
     }
+    schedule_options.extend(
+        RetentionOptions::of(fulls)
+            .0
+            .iter()
+            .map(|(name, value)| option(name, value)),
+    );
     if let Some(test) = &fulls.restore_test {
         schedule_options.push(option("restore_test", &test.recurrence));
         if !test.into_source.is_empty() {

@@ -93,6 +93,9 @@ impl Execution<'_> {
             restore_test: requested.restore_test.unwrap_or_default(),
             restore_test_into: requested.restore_test_into.unwrap_or_default(),
             options: job_options,
+            keep_calendar: requested.retention.calendar("")?,
+            time_zone: requested.retention.time_zone().unwrap_or_default(),
+            copy: requested.retention.copy()?,
         })
     }
 
@@ -186,6 +189,9 @@ impl Execution<'_> {
         request.on_previous_running = requested.on_previous;
         request.keep = requested.keep;
         request.keep_fulls = requested.keep_fulls;
+        request.keep_calendar = requested.retention.calendar("")?;
+        request.time_zone = requested.retention.time_zone();
+        request.copy = requested.retention.copy()?;
         request.restore_test = requested.restore_test;
         request.restore_test_into = requested.restore_test_into;
         let changed = self.api().alter_schedule(request).await?.schedules;

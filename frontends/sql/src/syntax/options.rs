@@ -350,7 +350,16 @@ pub(crate) static COMPACT: OptionTable = OptionTable {
 
 /// The options of EXPIRE BACKUPS.
 pub(crate) static EXPIRE: OptionTable = OptionTable {
-    options: &[option("detached", Switch)],
+    options: &[
+        option("detached", Switch),
+        option("keep_daily", Text),
+        option("keep_weekly", Text),
+        option("keep_monthly", Text),
+        option("keep_yearly", Text),
+        option("shed", Bool),
+        option("time_zone", Text),
+        option("chain", Text),
+    ],
     aliases: &[],
     refused: &[],
 };

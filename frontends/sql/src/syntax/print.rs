@@ -333,7 +333,11 @@ impl Printer<'_, '_> {
         match value {
             Some(value) => {
                 self.put(" = ")?;
-                self.text(value)
+                if name.eq_ignore_ascii_case("copy_to") {
+                    self.secret(value)
+                } else {
+                    self.text(value)
+                }
             }
             None => Ok(()),
         }

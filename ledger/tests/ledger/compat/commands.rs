@@ -4,9 +4,9 @@ use holdfast_ledger::{
     Action, Command, ExpiredChain, Grant, LastExpiry, PartRef, Report, ReportBody,
 };
 use holdfast_types::{
-    BackupSpec, ByteCount, ClusterId, ControlVerb, Digest, Epoch, Fault, HoldId, Incarnation,
-    JobId, JobOptions, JobSpec, KeepChange, LayerPath, Millis, Party, RowCount, RunResult,
-    ScheduleChange, ScheduleId, ScheduleVerb, TaskId, Timestamp,
+    BackupSpec, ByteCount, CalendarChange, ClusterId, ControlVerb, Digest, Epoch, Fault, HoldId,
+    Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, Millis, Party, RowCount,
+    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, TaskId, Timestamp,
 };
 
 use crate::specs;
@@ -23,6 +23,7 @@ pub(super) fn later_commands() -> Vec<Command> {
     world.done(Action::KeepChains {
         schedule: ScheduleId(8),
         change: KeepChange {
+            calendar: CalendarChange::default(),
             age: Some(Millis(1)),
             fulls: Some(8),
         },

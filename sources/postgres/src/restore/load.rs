@@ -8,7 +8,7 @@ pub(super) mod large_objects;
 pub(super) mod postponed_rows;
 pub(super) mod rejected_rows;
 mod small_tables;
-mod text_values;
+pub(super) mod text_values;
 
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -345,6 +345,15 @@ fn raise_statement(value: &SequenceValue) -> Option<String> {
 }
 
 impl SequenceValue {
+    /// Returns the statements that set the sequence once its table has its rows.
+    pub(crate) fn statements(&self) -> String {
+        let set = (!self.is_unknown).then(|| set_statement(self));
+        set.into_iter()
+            .chain(raise_statement(self))
+            .map(|sql| sql + ";\n")
+            .collect()
+    }
+
     /// Takes an earlier reading into account. If this one is behind it, the sequence was restarted
     /// in between.
     pub(crate) fn allow_for_restart(&mut self, earlier: &Self) {

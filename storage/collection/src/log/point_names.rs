@@ -19,7 +19,7 @@ const POINTS: &str = "points";
 const CONTENT: &[u8] = b"Holdfast reads only the name of this object.\n";
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum PointMark {
+pub(crate) enum PointMark {
     Request(u64),
     Name(Timestamp, PointName),
 }
@@ -51,7 +51,7 @@ impl FromStr for PointMark {
     }
 }
 
-fn marks_directory(full: &str) -> Path {
+pub(crate) fn marks_directory(full: &str) -> Path {
     directory(full).join(POINTS)
 }
 

@@ -170,19 +170,14 @@ export async function massDelete({ page, checkLooks }) {
   const accident = page.getByRole("row").filter({ hasText: "400 deleted" });
   assert.match(await accident.innerText(), /public\.<b>lines/);
   await checkLooks();
-  await shot(page, "list");
 
   await accident.getByRole("link", { name: "Restore to before" }).click();
   await page.getByText(/Dry run: nothing/).waitFor();
-  await shot(page, "source");
   await page.goBack();
 
   await accident.getByRole("link", { name: "Undo" }).click();
   await page.locator("ins").getByText("<script>alert(1)</script>").first().waitFor();
   await checkLooks();
-  await shot(page, "plan");
   await page.getByRole("button", { name: "Write 800 rows to the live database" }).click();
   await succeeds(page);
-  await shot(page, "job");
 }
-const shot = (page, name) => page.screenshot({ path: `/work/tmp/shot-${name}.png`, fullPage: true });

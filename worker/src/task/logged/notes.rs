@@ -43,7 +43,7 @@ fn report_of(noted: Vec<Note>) -> LeaseReportBody {
 
 /// Runs work that sends no reports of its own, and forwards its notes to the leader, even if it
 /// fails.
-pub(super) async fn noting<T>(
+pub(crate) async fn noting<T>(
     context: &TaskContext,
     notes: &Notes,
     doing: &str,

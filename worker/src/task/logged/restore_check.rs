@@ -1,7 +1,8 @@
 //! Predicts a restore's outcome for every object, without creating a job.
 
-use holdfast_source::{LoggedSource, MemberCheck};
+use holdfast_source::{Exporter, LoggedSource, MemberCheck, Notes};
 use holdfast_types::{Fault, JobId, JobSpec, RestoreSpec};
+use std::sync::Arc;
 
 use super::layer_reader::{JobLayerReader, restore_from};
 use crate::core::Core;
@@ -22,6 +23,22 @@ pub(crate) async fn check_restore(
     let layer_reader = open_without_job(shared, spec, member).await?;
     let restore = restore_from(&layer_reader, spec, NO_JOB);
     source.check_restore(&restore, &layer_reader).await
+}
+
+/// Prepares to export what a restore would read for its only member. Also returns its notes.
+pub(crate) async fn open_exporter(
+    shared: &Core,
+    spec: &RestoreSpec,
+) -> Result<(Arc<dyn Exporter>, Notes), Fault> {
+    let layer_reader = open_without_job(shared, spec, 0).await?;
+    let restore = restore_from(&layer_reader, spec, NO_JOB);
+    let notes = restore.notes.clone();
+    Ok((
+        shared
+            .sources
+            .exporter(spec.kind, restore, Arc::new(layer_reader))?,
+        notes,
+    ))
 }
 
 /// Opens the layers that a restore would read for one member of the backup.

@@ -284,11 +284,13 @@ impl Parser<'_> {
                 return Err(self.point_at(error, start));
             }
         }
-        if older_than.is_none() && keep_fulls.is_none() {
-            return Err(self.syntax_error());
-        }
+
         let is_dry_run = self.phrase("DRY", "RUN")?;
         let options = self.with_options(&options::EXPIRE)?;
+        let has_rule = options.iter().any(|(option, _)| option.name != "detached");
+        if older_than.is_none() && keep_fulls.is_none() && !has_rule {
+            return Err(self.syntax_error());
+        }
         Ok(Statement::Expire(Expire {
             collection,
             older_than,

@@ -28,6 +28,8 @@ struct TypeStructure {
 pub struct RowForms {
     shapes: Vec<ValueShape>,
     key: Vec<usize>,
+    /// Whether rows are only counted.
+    only_counts: bool,
 }
 
 impl RowForms {
@@ -78,6 +80,7 @@ impl RowForms {
         Ok(Self {
             shapes,
             key: layout.key.clone(),
+            only_counts: false,
         })
     }
 
@@ -132,6 +135,7 @@ impl RowForms {
                 Ok(Self {
                     shapes: shapes.collect::<Result<_, Fault>>()?,
                     key: layout.key.clone(),
+                    only_counts: false,
                 })
             });
         forms.collect()
@@ -163,14 +167,25 @@ impl RowForms {
                 })
                 .collect(),
             key: layout.key.clone(),
+            only_counts: false,
         });
         Ok(forms.collect())
+    }
+
+    /// Returns forms that only count rows. A digest needs a server that knows the types.
+    pub(crate) fn counting() -> Self {
+        Self {
+            shapes: Vec::new(),
+            key: Vec::new(),
+            only_counts: true,
+        }
     }
 
     fn plain(layout: &Layout) -> Self {
         Self {
             shapes: vec![ValueShape::Plain; layout.columns.len()],
             key: layout.key.clone(),
+            only_counts: false,
         }
     }
 
@@ -192,6 +207,10 @@ impl RowForms {
         row: &[u8],
         key: &mut Vec<u8>,
     ) -> Result<(), Fault> {
+        if self.only_counts {
+            sum.rows.0 += 1;
+            return Ok(());
+        }
         if self.shapes.iter().all(ValueShape::is_plain) {
             return self.add_plain(sum, row, key);
         }

@@ -34,6 +34,19 @@ impl RestoreName {
         }
     }
 
+    /// Creates the names for a scratch database in which somebody looks at a backup.
+    pub(crate) fn of_query(mark: ScratchMark) -> Self {
+        Self {
+            base: format!("{}{mark}", Self::query_prefix()),
+            test_mark: Some(mark),
+        }
+    }
+
+    /// Returns what precedes the mark in those names.
+    pub(crate) fn query_prefix() -> String {
+        format!("{HIDDEN}query{TEST}")
+    }
+
     /// Returns the mark, if the database belongs to a restore test.
     pub(super) fn test_mark(&self) -> Option<ScratchMark> {
         self.test_mark

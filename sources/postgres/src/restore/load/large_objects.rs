@@ -3,18 +3,21 @@
 
 use crate::layer::large_object_chunks::{COLUMNS, Chunks, chunk, merge};
 use futures::{StreamExt, TryStreamExt, stream};
+use holdfast_env::Env;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, RestoreOptions};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::large_object_writer::load_large_objects;
 use crate::layer::catalog::from_json;
 use crate::layer::point::PG_LARGEOBJECT;
 use crate::log::fold::{FoldedRows, KeepVersions, Op};
+use crate::log::scratch_dirs::ScratchDirs;
 use crate::restore::Marks;
 use crate::restore::Restorer;
 use crate::restore::select::SelectedDatabase;
-use crate::restore::select::point::{RestoredPoint, RowOrder};
+use crate::restore::select::point::RowOrder;
 use crate::restore::select::relation_changes::new_fold;
 use crate::schema::globals::of_roles;
 use crate::schema::large_objects::{LargeObject, LargeObjectChunk, offset};
@@ -56,11 +59,10 @@ impl Restorer {
         let newest = database.newest()?;
         let parts = &newest.catalog.large_objects;
         let layer = newest.layer;
-        let chunks = match database.point() {
-            _ if parts.count == 0 => return Ok(()),
-            Some(point) => self.read_scanned_chunks(point, layer_reader).await?,
-            None => merge(&database.layers, layer_reader).await?.0,
-        };
+        if parts.count == 0 {
+            return Ok(());
+        }
+        let chunks = read_chunks(self.env(), &self.scratch_dirs, database, layer_reader).await?;
         let mut ahead = PeekedChunks { chunks, next: None };
         for (number, name) in parts.descriptions.iter().enumerate() {
             let mut objects: Vec<LargeObject> = from_json(&layer_reader.blob(layer, name).await?)?;
@@ -86,35 +88,40 @@ impl Restorer {
         }
         Ok(())
     }
+}
 
-    /// Sorts the pages that a complete point has of `pg_largeobject`.
-    async fn read_scanned_chunks(
-        &self,
-        point: &RestoredPoint,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<Chunks<'static>, Fault> {
-        let (env, scratch) = (self.env().clone(), self.scratch_dirs.take().await?);
-        let own = scratch.clone();
-        let fold = env
-            .blocking(move || new_fold(&own, KeepVersions::Last, "pages"))
-            .await?;
-        let table = (PG_LARGEOBJECT, COLUMNS.into(), RowOrder::Columns(&[0, 1]));
-        let fold = point.fold_rows(&env, table, fold, layer_reader).await?;
-        let sorted = env.blocking(move || fold.finish()).await?;
-        let (page_bytes, rows) = (point.contents.page_bytes, sorted.rows());
-        // The files must outlive their reader.
-        let batches = stream::try_unfold((rows, (sorted, scratch)), move |(mut rows, files)| {
-            let env = env.clone();
-            async move {
-                let work = move || read_pages(&mut rows, page_bytes).map(|pages| (pages, rows));
-                let (pages, rows) = env.blocking(work).await?;
-                let has_pages = !pages.is_empty();
-                let pages = stream::iter(pages).map(Ok);
-                Ok::<_, Fault>(has_pages.then_some((pages, (rows, files))))
-            }
-        });
-        Ok(batches.try_flatten().boxed())
-    }
+/// Returns the contents of a database's large objects, sorted by OID and offset.
+pub(crate) async fn read_chunks<'a>(
+    env: &Env,
+    scratch_dirs: &Arc<ScratchDirs>,
+    database: &'a SelectedDatabase,
+    layer_reader: &'a dyn LayerReader,
+) -> Result<Chunks<'a>, Fault> {
+    let Some(point) = database.point() else {
+        return Ok(merge(&database.layers, layer_reader).await?.0);
+    };
+    // A complete point has the pages of `pg_largeobject` in any order.
+    let (env, scratch) = (env.clone(), scratch_dirs.take().await?);
+    let own = scratch.clone();
+    let fold = env
+        .blocking(move || new_fold(&own, KeepVersions::Last, "pages"))
+        .await?;
+    let table = (PG_LARGEOBJECT, COLUMNS.into(), RowOrder::Columns(&[0, 1]));
+    let fold = point.fold_rows(&env, table, fold, layer_reader).await?;
+    let sorted = env.blocking(move || fold.finish()).await?;
+    let (page_bytes, rows) = (point.contents.page_bytes, sorted.rows());
+    // The files must outlive their reader.
+    let batches = stream::try_unfold((rows, (sorted, scratch)), move |(mut rows, files)| {
+        let env = env.clone();
+        async move {
+            let work = move || read_pages(&mut rows, page_bytes).map(|pages| (pages, rows));
+            let (pages, rows) = env.blocking(work).await?;
+            let has_pages = !pages.is_empty();
+            let pages = stream::iter(pages).map(Ok);
+            Ok::<_, Fault>(has_pages.then_some((pages, (rows, files))))
+        }
+    });
+    Ok(batches.try_flatten().boxed())
 }
 
 /// Reads the next rows of `pg_largeobject`. Blocking.

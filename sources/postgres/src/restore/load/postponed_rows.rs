@@ -47,6 +47,14 @@ pub(crate) async fn postponed(marks: &Marks, session: &Session) -> Result<BTreeS
     marked_tables(marks, session, POSTPONED).await
 }
 
+/// Returns the schemas and names of the tables whose generated columns may read other tables.
+pub(crate) async fn find_reading_tables(
+    session: &Session,
+) -> Result<BTreeSet<(String, String)>, Fault> {
+    let rows = query_rows(session, "cannot list generated columns", READING_TABLES).await?;
+    Ok(rows.iter().map(|row| (row.text(0), row.text(1))).collect())
+}
+
 /// Postpones the tables whose generated columns may read other tables, and returns them.
 pub(crate) async fn postpone_generated(
     new: &DatabaseRestore,
@@ -60,8 +68,7 @@ pub(crate) async fn postpone_generated(
         return Ok(BTreeSet::new());
     }
     let session = new.session().await?;
-    let rows = query_rows(&session, "cannot list generated columns", READING_TABLES).await?;
-    let names: BTreeSet<_> = rows.iter().map(|row| (row.text(0), row.text(1))).collect();
+    let names = find_reading_tables(&session).await?;
     layouts.retain(|layout| names.contains(&(layout.schema.clone(), layout.name.clone())));
     let tables = layouts.iter().map(|layout| layout.oid).collect();
     postpone(new.marks(), &session, &tables).await?;

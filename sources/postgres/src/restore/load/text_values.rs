@@ -15,7 +15,7 @@ const ARRAY_HEADER: usize = 20;
 
 /// The binary formats that can be converted.
 #[derive(Debug, Clone, Copy)]
-enum BinaryFormat {
+pub(crate) enum BinaryFormat {
     /// PostGIS rejects open rings and lines of one point, unless the same bytes come in hex.
     Geometry,
     /// The server rejects an empty `int2vector`.
@@ -58,7 +58,7 @@ fn vector(value: &[u8], element: impl Fn(&mut &[u8]) -> Option<i64>) -> Option<S
 
 /// The format of each column of a table that is converted.
 #[derive(Debug)]
-pub(super) struct TextValues(Vec<Option<BinaryFormat>>);
+pub(crate) struct TextValues(pub(crate) Vec<Option<BinaryFormat>>);
 
 impl TextValues {
     /// Finds the columns to convert, and marks them as text in `target`.

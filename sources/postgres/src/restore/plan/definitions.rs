@@ -2,7 +2,7 @@
 //! roles.
 
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, RestoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::restore::Restorer;
@@ -49,21 +49,7 @@ impl Restorer {
             .await?;
         let archive = Archive::parse(&bytes)?;
         let chosen = database.chosen();
-        let mut made = archive.clone();
-        made.remove(&database.without.entries);
-        let mut differences = Vec::new();
-        if let (TargetDatabase::New(Some(chosen)), true) =
-            (&database.into, options.skip_missing_foreign_keys)
-        {
-            differences.extend(skip_foreign_keys(&mut made, chosen));
-        }
-        if let Some(chosen) = &chosen {
-            made = made.subset(chosen)?;
-            if options.skip_missing_sequence_owners {
-                differences.extend(free_sequences(&mut made, chosen));
-                made = made.subset(chosen)?;
-            }
-        }
+        let (mut made, mut differences) = select_definitions(archive.clone(), database, options)?;
         if let (Some(chosen), TargetDatabase::Existing(_)) = (&chosen, &database.into) {
             // Tables that exist only temporarily need no owner.
             let own = made.own(chosen);
@@ -107,6 +93,29 @@ impl Restorer {
             differences,
         })
     }
+}
+
+/// Keeps the definitions of what a restore selects. Also returns the differences that this causes.
+pub(crate) fn select_definitions(
+    mut made: Archive,
+    database: &SelectedDatabase,
+    options: &RestoreOptions,
+) -> Result<(Archive, Vec<Finding>), Fault> {
+    made.remove(&database.without.entries);
+    let mut differences = Vec::new();
+    if let (TargetDatabase::New(Some(chosen)), true) =
+        (&database.into, options.skip_missing_foreign_keys)
+    {
+        differences.extend(skip_foreign_keys(&mut made, chosen));
+    }
+    if let Some(chosen) = &database.chosen() {
+        made = made.subset(chosen)?;
+        if options.skip_missing_sequence_owners {
+            differences.extend(free_sequences(&mut made, chosen));
+            made = made.subset(chosen)?;
+        }
+    }
+    Ok((made, differences))
 }
 
 /// Leaves out foreign keys to tables that are not restored.

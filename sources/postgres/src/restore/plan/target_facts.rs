@@ -157,7 +157,7 @@ impl TargetFacts {
 
     /// Whether the C library's locale is known, in any spelling of its encoding: `en_US.UTF-8`,
     /// `en_US.utf8`.
-    pub(super) fn knows_locale(&self, name: &str) -> bool {
+    pub(crate) fn knows_locale(&self, name: &str) -> bool {
         let plain = |name: &str| name.replace('-', "").to_lowercase();
         ["C", "POSIX"].contains(&name)
             || self.locales.iter().any(|known| plain(known) == plain(name))

@@ -12,9 +12,9 @@ use crate::server::layout::{Handling, Oid, WholeReason};
 
 /// The extension that a restore test leaves out. It can exist in only one database of a server, and
 /// would run its jobs there.
-const PG_CRON: &str = "pg_cron";
+pub(crate) const PG_CRON: &str = "pg_cron";
 /// The schema of that extension's objects.
-const CRON_SCHEMA: &str = "cron";
+pub(crate) const CRON_SCHEMA: &str = "cron";
 
 /// The objects of a database that a restore does not create.
 #[derive(Debug, Default)]
@@ -107,12 +107,7 @@ impl SkippedObjects {
 
     /// Skips pg_cron, its tables, the privileges on its objects, and whatever depends on it.
     fn skip_cron(&mut self, archive: &Archive, newest: &LayerCatalog) {
-        let on_schema = format!("SCHEMA \"{CRON_SCHEMA}\"");
-        let own = archive.entries.iter().filter(|entry| match entry.kind() {
-            Kind::Extension => entry.name == PG_CRON,
-            _ => entry.schema.as_deref() == Some(CRON_SCHEMA) || entry.name == on_schema,
-        });
-        let gone = archive.with_dependents(own.map(|entry| entry.id).collect());
+        let gone = find_cron_entries(archive);
         let tables = archive.entries.iter();
         let tables = tables.filter(|table| table.kind() == Kind::Table && gone.contains(&table.id));
         self.relations.extend(tables.map(|entry| entry.oid));
@@ -167,6 +162,16 @@ impl SkippedObjects {
         let cron = (self.skips_cron).then(|| Finding::changed(format!("extension {PG_CRON}"), how));
         (missing.map(|(object, why)| Finding::missing(object, why))).chain(cron)
     }
+}
+
+/// Returns pg_cron, the privileges on its objects, and whatever depends on it.
+pub(crate) fn find_cron_entries(archive: &Archive) -> BTreeSet<EntryId> {
+    let on_schema = format!("SCHEMA \"{CRON_SCHEMA}\"");
+    let own = archive.entries.iter().filter(|entry| match entry.kind() {
+        Kind::Extension => entry.name == PG_CRON,
+        _ => entry.schema.as_deref() == Some(CRON_SCHEMA) || entry.name == on_schema,
+    });
+    archive.with_dependents(own.map(|entry| entry.id).collect())
 }
 
 fn is_relation(entry: &Entry) -> bool {

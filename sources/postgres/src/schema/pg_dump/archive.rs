@@ -9,6 +9,7 @@ use super::text;
 use crate::server::backslashes;
 use crate::server::layout::Oid;
 use holdfast_types::Fault;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The first bytes of every archive.
@@ -40,7 +41,7 @@ const fn version(major: u8, minor: u8) -> u32 {
 }
 
 /// A schema as pg_dump wrote it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Archive {
     /// The database that was dumped.
     pub database: String,

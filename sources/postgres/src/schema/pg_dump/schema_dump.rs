@@ -80,7 +80,7 @@ async fn dump_once(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<
         })
         .arg("--quote-all-identifiers")
         .arg("--no-password")
-        .envs(environment(dsn)?);
+        .envs(libpq_environment(dsn)?);
     if let Some(snapshot) = &options.snapshot {
         program = program.arg(format!("--snapshot={snapshot}"));
     }
@@ -115,7 +115,7 @@ pub async fn try_connection(tool: &DumpTool, dsn: &Dsn) -> Result<(), Fault> {
         // This schema does not exist. If the connection works, pg_dump reports "no matching schemas
         // were found" before it reads any other schema.
         .arg(format!("--schema=\"{HIDDEN}\""))
-        .envs(environment(dsn)?);
+        .envs(libpq_environment(dsn)?);
     match program.output(MAX_ARCHIVE_BYTES).await {
         Err(fault) if !fault.message.contains("schemas") => Err(fault
             .context("pg_dump cannot connect to the server")
@@ -129,7 +129,7 @@ pub async fn try_connection(tool: &DumpTool, dsn: &Dsn) -> Result<(), Fault> {
 ///
 /// `PGOPTIONS` contains only the DSN's own options. Poolers reject options, and pg_dump overrides
 /// role and database limits itself.
-fn environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault> {
+pub fn libpq_environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault> {
     let host = match &dsn.host {
         Host::Tcp(host) => host,
         Host::Local(directory) => directory,
@@ -221,7 +221,7 @@ mod tests {
             let dsn = format!("postgres://a@h?{settings}")
                 .parse()
                 .expect(settings);
-            let list = environment(&dsn).expect(settings);
+            let list = libpq_environment(&dsn).expect(settings);
             ["PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY", "PGSSLCRL"].map(|name| {
                 let found = list.iter().find(|(variable, _)| *variable == name);
                 found.expect(name).1.clone()

@@ -4,6 +4,7 @@
 //! is for private use. Statements with such bytes are sent hex-encoded, because our statements must
 //! be UTF-8.
 
+use bytes::Bytes;
 use std::borrow::Cow;
 
 /// The code point for byte 0. Only bytes from 128 up are mapped.
@@ -45,6 +46,18 @@ pub(crate) fn read(bytes: &[u8]) -> String {
     text
 }
 
+/// Returns the bytes that [`read`] has decoded.
+pub(crate) fn write(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(text.len());
+    for character in text.chars() {
+        match as_byte(character) {
+            Some(byte) => bytes.push(byte),
+            None => bytes.extend(character.encode_utf8(&mut [0; 4]).bytes()),
+        }
+    }
+    bytes
+}
+
 /// Returns whether the text contains mapped invalid bytes.
 pub(crate) fn has_bytes(text: &str) -> bool {
     text.chars().any(|character| as_byte(character).is_some())
@@ -55,17 +68,7 @@ pub(crate) fn as_sent(sql: String) -> String {
     if !has_bytes(&sql) {
         return sql;
     }
-    let mut digits = String::with_capacity(sql.len() * 2);
-    let mut buffer = [0; 4];
-    for character in sql.chars() {
-        match as_byte(character) {
-            Some(byte) => digits.push_str(&format!("{byte:02x}")),
-            None => {
-                let bytes = character.encode_utf8(&mut buffer).bytes();
-                digits.extend(bytes.map(|byte| format!("{byte:02x}")));
-            }
-        }
-    }
+    let digits = format!("{:x}", Bytes::from(write(&sql)));
     format!(
         "DO LANGUAGE plpgsql $$BEGIN EXECUTE pg_catalog.convert_from(pg_catalog.decode('{digits}', 'hex'), 'SQL_ASCII'); END$$;"
     )

@@ -56,30 +56,55 @@ impl DumpTool {
         server_major: u32,
         preferred: Option<&str>,
     ) -> Result<Self, Fault> {
-        let mut found = BTreeMap::new();
-        for directory in directories(env, preferred).await {
-            let path = format!("{directory}/pg_dump");
-            let (disk, probed) = (env.disk.clone(), path.clone());
-            let exists = env
-                .blocking(move || disk.exists(&probed).unwrap_or(false))
-                .await;
-            if !exists {
-                continue;
-            }
-            let major = match packaged_version(&directory) {
-                Some(major) => Some(major),
-                None => version_of(&path).await,
-            };
-            if let Some(major) = major {
-                // The first directory wins, so the operator's choice takes precedence.
-                found.entry(major).or_insert(path);
-                if major == server_major {
-                    break;
-                }
+        choose(
+            &find_versions(env, "pg_dump", server_major, preferred).await,
+            server_major,
+        )
+    }
+}
+
+/// Returns the path of one of PostgreSQL's programs, of the major version `major` or else the next
+/// newer one. It searches as [`DumpTool::find`] does.
+pub async fn find_postgres_program(
+    env: &Env,
+    name: &str,
+    major: u32,
+    preferred: Option<&str>,
+) -> Option<String> {
+    let found = find_versions(env, name, major, preferred).await;
+    found.range(major..).next().map(|(_, path)| path.clone())
+}
+
+/// Returns a program's paths by major version. The search ends at `server_major`.
+async fn find_versions(
+    env: &Env,
+    name: &str,
+    server_major: u32,
+    preferred: Option<&str>,
+) -> BTreeMap<u32, String> {
+    let mut found = BTreeMap::new();
+    for directory in directories(env, preferred).await {
+        let path = format!("{directory}/{name}");
+        let (disk, probed) = (env.disk.clone(), path.clone());
+        let exists = env
+            .blocking(move || disk.exists(&probed).unwrap_or(false))
+            .await;
+        if !exists {
+            continue;
+        }
+        let major = match packaged_version(&directory) {
+            Some(major) => Some(major),
+            None => version_of(&path).await,
+        };
+        if let Some(major) = major {
+            // The first directory wins, so the operator's choice takes precedence.
+            found.entry(major).or_insert(path);
+            if major == server_major {
+                break;
             }
         }
-        choose(&found, server_major)
     }
+    found
 }
 
 fn choose(found: &BTreeMap<u32, String>, server_major: u32) -> Result<DumpTool, Fault> {
@@ -166,7 +191,7 @@ async fn version_of(path: &str) -> Option<u32> {
 /// Parses the major version from `pg_dump (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`, or from a
 /// beta such as `19beta1`.
 fn parse_version(text: &str) -> Option<u32> {
-    let rest = text.trim().strip_prefix("pg_dump (PostgreSQL) ")?;
+    let (_, rest) = text.split_once(" (PostgreSQL) ")?;
     let digits = rest
         .find(|letter: char| !letter.is_ascii_digit())
         .map_or(rest, |end| rest.get(..end).unwrap_or_default());

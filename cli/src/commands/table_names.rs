@@ -1,43 +1,43 @@
 //! Resolves table names that lack their database or schema.
 
-use holdfast_client::ControlApi;
+use holdfast_client::v1;
 use holdfast_types::{Fault, printable};
 use std::collections::BTreeSet;
 
-use super::RestoreInvocation;
 use crate::context::Context;
 use crate::table_name::{split_name, table_in};
 
 /// The number of dots in a fully qualified PostgreSQL table name.
 const DOTS: usize = 2;
 
-impl RestoreInvocation {
-    /// Qualifies each table name that matches exactly one table of the backup, and prints the
-    /// result.
-    pub(super) async fn complete_tables(
-        &mut self,
-        context: &Context,
-        api: &dyn ControlApi,
-    ) -> Result<(), Fault> {
-        let is_whole = |table: &String| split_name(table).len() > DOTS;
-        if self.arguments.target.table.iter().all(is_whole) {
-            return Ok(());
-        }
-        let shown = self.show_chain(api).await?;
-        let tables = shown.layers.into_iter().flat_map(|layer| layer.tables);
-        let tables = tables.filter(|table| !table.table.is_empty());
-        let held: BTreeSet<String> = tables
-            .map(|table| format!("{}.{}", table.database, table.table))
-            .collect();
-        for table in &mut self.arguments.target.table {
-            if let Some(whole) = whole_name(table, &held)? {
-                let note = printable(&format!("table {table} resolves to {whole}"));
-                context.output.note(note);
-                *table = whole;
-            }
-        }
-        Ok(())
+/// Qualifies each table name that matches exactly one table of the backup, and prints the result.
+/// `show` describes the backup's chain.
+pub(super) async fn complete_tables(
+    context: &Context,
+    names: &mut [String],
+    show: impl Future<Output = Result<v1::ShowBackupResponse, Fault>>,
+) -> Result<(), Fault> {
+    if names.iter().all(|table| split_name(table).len() > DOTS) {
+        return Ok(());
     }
+    let tables = show
+        .await?
+        .layers
+        .into_iter()
+        .flat_map(|layer| layer.tables);
+    let tables = tables.filter(|table| !table.table.is_empty());
+    let held: BTreeSet<String> = tables
+        .map(|table| format!("{}.{}", table.database, table.table))
+        .collect();
+    for table in names {
+        if let Some(whole) = whole_name(table, &held)? {
+            context
+                .output
+                .note(printable(&format!("table {table} resolves to {whole}")));
+            *table = whole;
+        }
+    }
+    Ok(())
 }
 
 /// Resolves a name to a table of the backup, or to the tables of a schema. Returns `None` if the

@@ -1,0 +1,221 @@
+//! Opens the state of a database for `export`, `query` and `open`, and cleans up after them.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_postgres::export::{Contents, ScratchDatabase};
+use holdfast_source::Notes;
+use holdfast_types::{Fault, JobOption};
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
+use super::table_names::complete_tables;
+use super::{print_resolved_time, wire_target, wire_text};
+use crate::args::{RestoreTime, StateArgs, TableChoice, TargetArgs};
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::export::{PrivateServer, RemoteExport};
+use crate::one_shot::{OpenServer, read_server};
+use crate::output::StepDisplay;
+use crate::roles::{interrupted, terminated};
+
+/// One database of a backup at one time.
+pub(super) struct BackupState<'a> {
+    context: &'a Context,
+    arguments: &'a StateArgs,
+    pub(super) export: RemoteExport<'a>,
+    pub(super) database: String,
+    pub(super) as_of: String,
+    /// Whether Ctrl-C is meant for another program.
+    pub(super) is_at_prompt: Cell<bool>,
+    is_interrupted: Cell<bool>,
+    has_problems: Cell<bool>,
+}
+
+/// Opens a state, and runs `work` on it. Prints the notes and problems that come up.
+pub(super) async fn with_state(
+    context: &Context,
+    title: &str,
+    (arguments, tables): (&StateArgs, &TableChoice),
+    work: impl AsyncFnOnce(&BackupState<'_>) -> Result<(), Fault>,
+) -> Result<Exit, Fault> {
+    let reading = async |api: &dyn ControlApi, stores| {
+        let request = build_request(context, api, (arguments, tables), stores).await?;
+        let opened = api.open_export(request).await?;
+        opened
+            .notes
+            .iter()
+            .for_each(|note| context.output.note(note));
+        let state = BackupState {
+            context,
+            arguments,
+            export: RemoteExport {
+                api,
+                id: opened.export,
+                notes: if arguments.strict {
+                    Notes::strict()
+                } else {
+                    Notes::default()
+                },
+                progress: StepDisplay::new(context.output, title),
+            },
+            database: opened.database,
+            as_of: opened.as_of,
+            is_at_prompt: Cell::new(false),
+            is_interrupted: Cell::new(false),
+            has_problems: Cell::new(false),
+        };
+        let done = Box::pin(work(&state)).await;
+        state.print_notes();
+        state.export.close().await;
+        match done {
+            Err(_) if state.is_interrupted.get() => Ok(Exit::Interrupted),
+            Err(fault) => Err(fault),
+            Ok(()) if state.has_problems.get() => Ok(Exit::Problems),
+            Ok(()) => Ok(Exit::Ok),
+        }
+    };
+    arguments
+        .source
+        .read(context, arguments.local, reading)
+        .await
+}
+
+async fn build_request(
+    context: &Context,
+    api: &dyn ControlApi,
+    (arguments, tables): (&StateArgs, &TableChoice),
+    stores: Vec<String>,
+) -> Result<v1::OpenExportRequest, Fault> {
+    let chosen = arguments.source.resolve(context, api, stores).await?;
+    let (from, more_from) = chosen.stores;
+    if let Some(RestoreTime::At(time)) = &arguments.as_of {
+        print_resolved_time(context, "as of", Some(*time));
+    }
+    let showing = async {
+        let request = v1::ShowBackupRequest {
+            collection: from.clone(),
+            more_collections: more_from.clone(),
+            subdir: arguments.subdir.clone(),
+            encryption: chosen.keys.clone(),
+            ..v1::ShowBackupRequest::default()
+        };
+        let mut shown = api.show_backup(request).await?;
+        for layer in &mut shown.layers {
+            layer.tables.retain(|table| {
+                chosen
+                    .database
+                    .as_ref()
+                    .is_none_or(|it| *it == table.database)
+            });
+        }
+        Ok(shown)
+    };
+    let mut table = tables.table.clone();
+    complete_tables(context, &mut table, showing).await?;
+    let database = Vec::from_iter(chosen.database.filter(|_| table.is_empty()));
+    let options = [
+        (
+            "strict",
+            Vec::from_iter(arguments.strict.then(|| true.to_string())),
+        ),
+        ("exclude_tables", tables.exclude_table.clone()),
+        ("exclude_schemas", tables.exclude_schema.clone()),
+    ];
+    let options = options.into_iter().filter(|(_, values)| !values.is_empty());
+    Ok(v1::OpenExportRequest {
+        from,
+        more_from,
+        subdir: arguments.subdir.clone(),
+        target: Some(wire_target(&TargetArgs { database, table })?),
+        as_of: wire_text(arguments.as_of.as_ref()),
+        encryption: chosen.keys,
+        options: v1::JobOptions::of(
+            options.filter_map(|(name, values)| Some((JobOption::named(name)?, values))),
+        ),
+        member: arguments.source.member.clone().unwrap_or_default(),
+    })
+}
+
+impl BackupState<'_> {
+    /// Clears the bar, and prints the notes so far. Problems come last, where they are noticed.
+    pub(super) fn print_notes(&self) {
+        self.export.progress.finish();
+        let (mut notes, mut seen) = (self.export.notes.take_all(), BTreeSet::new());
+        notes.retain(|note| seen.insert(note.text.clone()));
+        notes.sort_by_key(|note| note.is_problem);
+        for note in notes {
+            let kind = if note.is_problem { "problem" } else { "note" };
+            self.context
+                .output
+                .warning(&format!("{kind}: {}", note.text));
+            self.has_problems
+                .set(self.has_problems.get() || note.is_problem);
+        }
+    }
+
+    /// Runs `work` until the user stops the command.
+    pub(super) async fn until_stopped<T>(
+        &self,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        let (mut work, mut terminated) = (Box::pin(work), std::pin::pin!(terminated()));
+        loop {
+            tokio::select! {
+                biased;
+                done = &mut work => return done,
+                () = &mut terminated => break,
+                () = interrupted() => if !self.is_at_prompt.get() { break },
+            }
+        }
+        self.is_interrupted.set(true);
+        Err(Fault::precondition("interrupted"))
+    }
+
+    /// Runs `work` on a scratch database that has the definitions, and removes that again.
+    pub(super) async fn with_scratch<T>(
+        &self,
+        work: impl AsyncFnOnce(&mut ScratchDatabase<'_>, &Contents) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        let (context, export) = (self.context, &self.export);
+        let contents = self.until_stopped(Contents::fetch(export)).await?;
+        let mut private = None;
+        let connecting = async {
+            let dsn = if let Some(server) = &self.arguments.server {
+                let mut server = read_server(context, server, None).await?;
+                OpenServer::open(context, &mut server).await?.dsn
+            } else {
+                let starting = PrivateServer::start(
+                    &context.env,
+                    &contents,
+                    self.arguments.pg_tools.as_deref(),
+                );
+                private.insert(starting.await?).dsn.clone()
+            };
+            ScratchDatabase::connect(
+                &context.env,
+                dsn,
+                (export, &contents),
+                &export.progress,
+                export.notes.clone(),
+            )
+            .await
+        };
+        let mut scratch = self.until_stopped(connecting).await?;
+        let working = async {
+            if private.is_some() {
+                scratch.create_roles().await?;
+            }
+            scratch.create().await?;
+            work(&mut scratch, &contents).await
+        };
+        let done = self.until_stopped(working).await;
+        if let Some(server) = private {
+            server.stop().await;
+        } else if let Err(fault) = scratch.remove().await {
+            export.notes.add(format!(
+                "the scratch database is left, until the next such command removes it: {}",
+                fault.message
+            ));
+        }
+        done
+    }
+}

@@ -1,0 +1,91 @@
+//! Finds the collection that a command names by its place, or by what it has backups of.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_types::Fault;
+
+use super::known_backups::find_named;
+use crate::args::{CollectionArg, CollectionChoice, StoreUris, first_and_others};
+use crate::collection_api::CollectionApi;
+use crate::context::{AccessMode, Context};
+use crate::keys;
+
+/// A collection, and what a request needs to read it.
+pub(super) struct ChosenCollection {
+    pub(super) stores: StoreUris,
+    pub(super) keys: Option<v1::EncryptionKeys>,
+    pub(super) database: Option<String>,
+}
+
+impl CollectionChoice {
+    /// Returns the stores, if every word is the place of one.
+    pub(super) fn typed(&self) -> Vec<CollectionArg> {
+        let first = self.what.iter().cloned().map(CollectionArg::from);
+        first.chain(self.from.clone()).collect()
+    }
+
+    /// Returns the stores. There are none if the cluster must find them by a name.
+    pub(super) fn collection(&self, context: &Context) -> Vec<CollectionArg> {
+        let is_place = |what: &String| what.contains(['/', ':']) || what.starts_with(['.', '~']);
+        if self.what.as_ref().is_some_and(is_place) || context.lacks_cluster() {
+            self.typed()
+        } else {
+            self.from.clone()
+        }
+    }
+
+    /// Chooses between the cluster and this process, and runs `read` with the URIs of the stores.
+    pub(super) async fn read<T>(
+        &self,
+        context: &Context,
+        local: bool,
+        read: impl AsyncFnOnce(&dyn ControlApi, Vec<String>) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        let collection = if local {
+            self.typed()
+        } else {
+            self.collection(context)
+        };
+        let access = if collection.is_empty() {
+            AccessMode::OfCluster
+        } else {
+            AccessMode::Read
+        };
+        let api = CollectionApi::choose(context, &collection, local, access).await?;
+        let reading = async { read(api.api(), api.uris(context, &collection)?).await };
+        let result = Box::pin(reading).await;
+        api.end(context).await;
+        result
+    }
+
+    /// Reads the keys, and asks the cluster for the stores if there are none.
+    pub(super) async fn resolve(
+        &self,
+        context: &Context,
+        api: &dyn ControlApi,
+        mut stores: Vec<String>,
+    ) -> Result<ChosenCollection, Fault> {
+        let mut schedule = self.schedule_keys.map_or(0, u64::from);
+        let mut database = self.database.clone();
+        let typed_keys = keys::read_keys(context, &self.keys, None, false)
+            .await?
+            .filter(|_| schedule == 0);
+        if let (Some(name), true) = (&self.what, stores.is_empty()) {
+            let hint = format!("to read a directory without a cluster, write ./{name}");
+            let found = find_named(context, api, name).await;
+            let (found, with_keys, is_source) =
+                found.map_err(|fault| context.add_cluster_hint(fault, &hint))?;
+            stores = found;
+            schedule = if schedule == 0 { with_keys } else { schedule };
+            database = database.or((!is_source).then(|| name.clone()));
+        }
+        let of_schedule = (schedule != 0).then(|| v1::EncryptionKeys {
+            schedule,
+            ..v1::EncryptionKeys::default()
+        });
+        Ok(ChosenCollection {
+            stores: first_and_others(stores),
+            keys: typed_keys.or(of_schedule),
+            database,
+        })
+    }
+}

@@ -1,0 +1,241 @@
+//! `holdfast export`.
+
+use futures::TryStreamExt;
+use holdfast_postgres::export::{Contents, ScratchDatabase};
+use holdfast_source::Exporter;
+use holdfast_types::{ArchiveFormat, Digest, ExportPart, Fault};
+use std::io::IsTerminal;
+use std::path::Path;
+
+use super::backup_state::{BackupState, with_state};
+use crate::args::{ExportArgs, ExportFormat};
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::export::{Destination, ResultStyle, SpooledResult};
+
+const ARCHIVE_NOTE: &str = "note: load it with `pg_restore -d DATABASE`. Its rows are binary, so `pg_restore -f` cannot make a script of it; --format plain writes one.
+note: unlike pg_restore, `holdfast restore` checks the server first, resumes after a kill, shows the database only when it is whole, \
+keeps rows that violate a constraint, and finds functions that rely on the search path.";
+/// The length of a file's name that most file systems allow, less its ending.
+const MAX_NAME_BYTES: usize = 200;
+
+pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit, Fault> {
+    let (format, tables) = (choose_format(&arguments)?, &arguments.tables.table);
+    let is_one_table = matches!(tables.as_slice(), [only] if !only.ends_with('*'));
+    let is_directory =
+        format == ExportFormat::Directory || format == ExportFormat::Csv && !is_one_table;
+    let mut output = Destination::create(&context.env, &arguments.output, is_directory)?;
+    let needs_roles = format != ExportFormat::Csv && tables.is_empty() && !output.is_stream();
+    let beside =
+        needs_roles.then(|| format!("{}.roles.sql", arguments.output.trim_end_matches('/')));
+    let roles_path = arguments.roles.clone().or(beside);
+    let mut roles = roles_path
+        .as_ref()
+        .map(|path| Destination::create(&context.env, path, false))
+        .transpose()?;
+    let exporting = async |state: &BackupState<'_>| {
+        if let Some(roles) = &mut roles {
+            state
+                .until_stopped(write_part(state, ExportPart::Roles, roles))
+                .await?;
+        }
+        let archive = |format| ExportPart::Archive(format, arguments.compress);
+        match format {
+            ExportFormat::Directory => {
+                state
+                    .until_stopped(write_part(
+                        state,
+                        archive(ArchiveFormat::Directory),
+                        &mut output,
+                    ))
+                    .await?
+            }
+            ExportFormat::Custom => {
+                state
+                    .until_stopped(write_part(
+                        state,
+                        archive(ArchiveFormat::Custom),
+                        &mut output,
+                    ))
+                    .await?
+            }
+            ExportFormat::Plain => {
+                state
+                    .with_scratch(async |scratch: &mut ScratchDatabase<'_>, _: &Contents| {
+                        let mut write = async |bytes: &[u8]| output.write(bytes).await;
+                        scratch
+                            .write_script(arguments.condition.as_deref(), &mut write)
+                            .await
+                    })
+                    .await?
+            }
+            ExportFormat::Csv => {
+                state
+                    .with_scratch(
+                        async |scratch: &mut ScratchDatabase<'_>, contents: &Contents| {
+                            write_csv((scratch, contents), &arguments, &mut output, is_directory)
+                                .await
+                        },
+                    )
+                    .await?
+            }
+        }
+        let is_stream = output.is_stream();
+        if let Some(roles) = roles {
+            roles.finish().await?;
+        }
+        output.finish().await?;
+        state.export.progress.finish();
+        let mut text = format!(
+            "exported database {} as of {} to {}",
+            state.database, state.as_of, arguments.output
+        );
+        text.extend(
+            roles_path
+                .as_ref()
+                .map(|path| format!(", and the roles to {path}")),
+        );
+        if is_stream {
+            context.output.note(text);
+        } else {
+            let document = serde_json::json!({ "database": state.database, "as_of": state.as_of, "output": arguments.output, "roles": roles_path });
+            context.output.result(&document, || text);
+        }
+        if matches!(format, ExportFormat::Directory | ExportFormat::Custom) {
+            context.output.note(ARCHIVE_NOTE);
+        }
+        Ok(())
+    };
+    with_state(
+        context,
+        "EXPORT",
+        (&arguments.state, &arguments.tables),
+        exporting,
+    )
+    .await
+}
+
+/// Returns the format, if the other options go with it.
+fn choose_format(arguments: &ExportArgs) -> Result<ExportFormat, Fault> {
+    let ending = Path::new(&arguments.output)
+        .extension()
+        .map(|it| it.to_string_lossy().to_lowercase());
+    let format = arguments.format.unwrap_or(match ending.as_deref() {
+        Some("sql") => ExportFormat::Plain,
+        Some("csv") => ExportFormat::Csv,
+        Some("dump") => ExportFormat::Custom,
+        _ if arguments.output == "-" => ExportFormat::Custom,
+        _ => ExportFormat::Directory,
+    });
+    let is_archive = matches!(format, ExportFormat::Directory | ExportFormat::Custom);
+    if is_archive && arguments.condition.is_some() {
+        return Err(
+            Fault::invalid("an archive is written without a server, which --where needs")
+                .hint("use --format plain or --format csv"),
+        );
+    }
+    if arguments.spreadsheet_safe && format != ExportFormat::Csv {
+        return Err(Fault::invalid("--spreadsheet-safe is an option of CSV"));
+    }
+    if arguments.output == "-" && format != ExportFormat::Csv && std::io::stdout().is_terminal() {
+        return Err(
+            Fault::invalid("an archive or a script is not written to a terminal")
+                .hint("name a file, or pipe it into a program"),
+        );
+    }
+    Ok(format)
+}
+
+async fn write_part(
+    state: &BackupState<'_>,
+    part: ExportPart,
+    output: &mut Destination,
+) -> Result<(), Fault> {
+    let (mut pieces, mut file) = (state.export.read(part), String::new());
+    let is_directory = matches!(part, ExportPart::Archive(ArchiveFormat::Directory, _));
+    while let Some(piece) = pieces.try_next().await? {
+        if is_directory && piece.file != file {
+            file = piece.file;
+            output.begin_file(&file).await?;
+        }
+        output.write(&piece.data).await?;
+    }
+    Ok(())
+}
+
+async fn write_csv(
+    (scratch, contents): (&mut ScratchDatabase<'_>, &Contents),
+    arguments: &ExportArgs,
+    output: &mut Destination,
+    is_directory: bool,
+) -> Result<(), Fault> {
+    let style = if arguments.spreadsheet_safe {
+        ResultStyle::Spreadsheet
+    } else {
+        ResultStyle::Csv
+    };
+    let selects = contents.list_selects();
+    if !is_directory && selects.len() != 1 {
+        return Err(Fault::invalid(format!(
+            "a CSV file holds one table, but the choice has {}",
+            selects.len()
+        ))
+        .hint("select the rows with `holdfast query --format csv`"));
+    }
+    let condition = arguments
+        .condition
+        .as_ref()
+        .map_or(String::new(), |it| format!(" WHERE ({it}\n)"));
+    scratch.prepare_queries(&condition).await?;
+    for (table, select) in selects {
+        let mut result = SpooledResult::create()?;
+        scratch
+            .query(&(select + &condition), &mut result)
+            .await
+            .map_err(|fault| fault.context(format!("table {table}")))?;
+        if is_directory {
+            output.begin_file(&name_csv_file(&table)).await?;
+        }
+        output
+            .write_with(move |file| result.print(style, file))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns a name that means nothing to a shell, and that only this table has, even where case is ignored.
+fn name_csv_file(table: &str) -> String {
+    let is_plain = |it: char| it.is_alphanumeric() || "_.".contains(it);
+    let mut name = table
+        .replace(|it| !is_plain(it), "_")
+        .trim_start_matches('.')
+        .to_owned();
+    while name.len() > MAX_NAME_BYTES {
+        name.pop();
+    }
+    if name != table.to_lowercase() || name != table || name.matches('.').count() > 1 {
+        name += &format!("-{:.8}", Digest::of(table.as_bytes()).to_string());
+    }
+    name + ".csv"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_table_chooses_the_place_of_its_file() {
+        assert_eq!(name_csv_file("public.größe"), "public.größe.csv");
+        for table in ["../../etc.passwd", "-rf.$(x)", "public.Orders"] {
+            let name = name_csv_file(table);
+            assert!(
+                !name.contains(['/', '$']) && !name.starts_with(['.', '-']),
+                "{name}"
+            );
+            assert_ne!(
+                name.to_lowercase(),
+                name_csv_file(&table.replace(['/', '$', 'O'], "o"))
+            );
+        }
+    }
+}

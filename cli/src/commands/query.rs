@@ -1,0 +1,173 @@
+//! `holdfast query` and `holdfast open`.
+
+use holdfast_postgres::export::{Contents, ScratchDatabase};
+use holdfast_postgres::schema::{find_postgres_program, libpq_environment};
+use holdfast_postgres::server::dsn::{Dsn, Host};
+use holdfast_types::Fault;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use std::io::{self, IsTerminal};
+use tokio::process::Command;
+
+use super::backup_state::{BackupState, with_state};
+use crate::args::{OpenArgs, QueryArgs, QueryFormat, TableChoice};
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::export::{Destination, ResultStyle, SpooledResult};
+
+pub(super) async fn run(context: &Context, mut arguments: QueryArgs) -> Result<Exit, Fault> {
+    let style = match (arguments.format, arguments.spreadsheet_safe) {
+        (None | Some(QueryFormat::Csv), true) => ResultStyle::Spreadsheet,
+        (_, true) => return Err(Fault::invalid("--spreadsheet-safe is an option of CSV")),
+        (None, _) if context.output.is_json() => ResultStyle::Json,
+        (None | Some(QueryFormat::Table), _) => ResultStyle::Table,
+        (Some(QueryFormat::Csv), _) => ResultStyle::Csv,
+        (Some(QueryFormat::Json), _) => ResultStyle::Json,
+    };
+    let source = &mut arguments.state.source;
+    let statement = match arguments
+        .statement
+        .or_else(|| source.what.take_if(|_| !source.from.is_empty()))
+    {
+        Some(statement) => statement,
+        None => read_statement(context).await?,
+    };
+    let mut result = SpooledResult::create()?;
+    let querying = async |state: &BackupState<'_>| {
+        state
+            .with_scratch(async |scratch: &mut ScratchDatabase<'_>, _: &Contents| {
+                scratch.prepare_queries(&statement).await?;
+                scratch.query(&statement, &mut result).await
+            })
+            .await
+    };
+    let exit = with_state(
+        context,
+        "QUERY",
+        (&arguments.state, &TableChoice::default()),
+        querying,
+    )
+    .await?;
+    if exit != Exit::Interrupted {
+        let printing = move |file: &_| match result.print(style, file) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            other => other,
+        };
+        Destination::create(&context.env, "-", false)?
+            .write_with(printing)
+            .await?;
+    }
+    Ok(exit)
+}
+
+async fn read_statement(context: &Context) -> Result<String, Fault> {
+    let read = if io::stdin().is_terminal() {
+        Ok(String::new())
+    } else {
+        context
+            .env
+            .blocking(|| io::read_to_string(io::stdin()))
+            .await
+    };
+    let text =
+        read.map_err(|error| Fault::invalid(format!("cannot read the statement: {error}")))?;
+    match text.trim_start_matches('\u{feff}').trim() {
+        "" => Err(Fault::invalid("the statement is missing")
+            .hint("write it after the collection; for a prompt, use `holdfast open`")),
+        statement => Ok(statement.to_owned()),
+    }
+}
+
+pub(super) async fn open(context: &Context, arguments: OpenArgs) -> Result<Exit, Fault> {
+    let opening = async |state: &BackupState<'_>| {
+        state
+            .with_scratch(
+                async |scratch: &mut ScratchDatabase<'_>, contents: &Contents| {
+                    let psql = if arguments.address {
+                        None
+                    } else {
+                        Some(find_psql(context, &arguments, contents).await?)
+                    };
+                    let dsn = scratch.open_to_clients().await?;
+                    state.print_notes();
+                    context.output.note(format!(
+                        "database {} as of {} is open, read-only",
+                        state.database, state.as_of
+                    ));
+                    if let Some(psql) = psql {
+                        state.is_at_prompt.set(true);
+                        return run_psql(&psql, &dsn, &state.database).await;
+                    }
+                    // The user knows the password of a named server.
+                    let address = format_address(&dsn, arguments.state.server.is_none());
+                    context
+                        .output
+                        .item(&serde_json::json!({ "address": address }), || {
+                            address.clone()
+                        });
+                    context.output.note("press Ctrl-C to close it");
+                    crate::roles::interrupted().await;
+                    Ok(())
+                },
+            )
+            .await
+    };
+    with_state(
+        context,
+        "OPEN",
+        (&arguments.state, &arguments.tables),
+        opening,
+    )
+    .await
+}
+
+fn format_address(dsn: &Dsn, has_password: bool) -> String {
+    let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+    let password = dsn.password.as_ref().filter(|_| has_password);
+    let password = password.map_or(String::new(), |it| format!(":{}", encode(it.expose())));
+    let server = match &dsn.host {
+        Host::Tcp(_) => dsn.address(),
+        Host::Local(directory) => format!("{}:{}", encode(directory), dsn.port),
+    };
+    format!(
+        "postgres://{}{password}@{server}/{}",
+        encode(&dsn.user),
+        dsn.database
+    )
+}
+
+async fn find_psql(
+    context: &Context,
+    arguments: &OpenArgs,
+    contents: &Contents,
+) -> Result<String, Fault> {
+    for major in [contents.server_major(), 0] {
+        if let Some(path) = find_postgres_program(
+            &context.env,
+            "psql",
+            major,
+            arguments.state.pg_tools.as_deref(),
+        )
+        .await
+        {
+            return Ok(path);
+        }
+    }
+    Err(Fault::unsupported("this machine has no psql")
+        .hint("install it, or use another client with --address"))
+}
+
+async fn run_psql(path: &str, dsn: &Dsn, database: &str) -> Result<(), Fault> {
+    // A prompt can run commands.
+    let name = database.replace(|it: char| !it.is_alphanumeric(), "_");
+    let mut psql = Command::new(path);
+    psql.env_remove("PGSERVICE")
+        .env_remove("PGHOSTADDR")
+        .env_remove("HOLDFAST_PASSPHRASE")
+        .envs(libpq_environment(dsn)?);
+    psql.args(["PROMPT1", "PROMPT2"].map(|prompt| format!("--set={prompt}={name} (backup)%R> ")));
+    let ended = psql.kill_on_drop(true).status().await;
+    match ended.map_err(|error| Fault::precondition(format!("cannot run {path}: {error}")))? {
+        status if status.success() => Ok(()),
+        status => Err(Fault::precondition(format!("psql ended with {status}"))),
+    }
+}

@@ -1,0 +1,232 @@
+//! A temporary PostgreSQL server from this machine's own programs.
+//!
+//! A shell watches a pipe from this process. When that closes, even by `kill -9`, the shell stops the
+//! server and removes its files.
+
+use holdfast_env::Env;
+use holdfast_postgres::export::Contents;
+use holdfast_postgres::schema::find_postgres_program;
+use holdfast_postgres::server::dsn::Dsn;
+use holdfast_types::{Fault, Secret};
+use std::fs::{self, Permissions};
+use std::io;
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::process::{Child, Command};
+
+use crate::temporary::TemporaryDirectory;
+
+const ROLE: &str = "holdfast";
+/// Runs its arguments until its input ends. Its output closes when they end.
+const SUPERVISOR: &str = r#"
+"$@" 2>log &
+server=$!
+exec >&-
+read -r _
+while kill -QUIT "$server" 2>/dev/null; do sleep 0.01; done
+[ -e data/started ] && rm -rf "$PWD" "${PWD%/*}" 2>/dev/null
+"#;
+/// Nothing has to outlive the server.
+const SETTINGS: [&str; 11] = [
+    "listen_addresses=127.0.0.1",
+    "unix_socket_directories=",
+    "fsync=off",
+    "full_page_writes=off",
+    "synchronous_commit=off",
+    "wal_level=minimal",
+    "max_wal_senders=0",
+    "max_logical_replication_workers=0",
+    "max_locks_per_transaction=256",
+    "dynamic_shared_memory_type=mmap",
+    "log_min_error_statement=panic",
+];
+const TIMESCALE_SETTINGS: [&str; 3] = [
+    "shared_preload_libraries=timescaledb",
+    "timescaledb.max_background_workers=0",
+    "timescaledb.telemetry_level=off",
+];
+/// Another program may take a free port before the server does.
+const PORT_ATTEMPTS: usize = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const OTHER_SERVER: &str = "or name a server for a scratch database: --server postgres://ROLE@HOST";
+
+/// A running server that only this machine reaches, and only with a random password.
+#[derive(Debug)]
+pub(crate) struct PrivateServer {
+    pub(crate) dsn: Dsn,
+    supervisor: Child,
+    _directory: TemporaryDirectory,
+}
+
+/// The directory and the account of a server.
+struct Home {
+    path: PathBuf,
+    /// The user and group, if they are not those of this process. PostgreSQL refuses to run as root.
+    account: Option<(u32, u32)>,
+}
+
+impl PrivateServer {
+    /// Starts a server that can hold `contents`. `tools` is searched first for its programs.
+    pub(crate) async fn start(
+        env: &Env,
+        contents: &Contents,
+        tools: Option<&str>,
+    ) -> Result<Self, Fault> {
+        let major = contents.server_major();
+        let initdb = find_postgres_program(env, "initdb", major, tools).await.ok_or_else(|| {
+            Fault::unsupported(format!("this machine has no server programs of PostgreSQL {major} or newer"))
+                .hint(format!("install them (postgresql-{major}), name their directory with --pg-tools, {OTHER_SERVER}"))
+        })?;
+        let mut random = [0; 16];
+        env.entropy.fill(&mut random);
+        let password = format!("{:032x}", u128::from_be_bytes(random));
+        let directory = TemporaryDirectory::create()?;
+        let mut settings = SETTINGS.to_vec();
+        if contents.has_extension("timescaledb") {
+            settings.extend(TIMESCALE_SETTINGS);
+        }
+        let starting = async {
+            let initdb = fs::canonicalize(initdb)?;
+            let home = Home::create(directory.path()).await?;
+            home.initialise(&initdb, &password).await?;
+            home.serve(&initdb.with_file_name("postgres"), &settings)
+                .await
+        };
+        let (supervisor, port) = starting.await.map_err(|error| {
+            Fault::precondition(format!("cannot start a private server: {error}"))
+                .hint(format!("check TMPDIR and --pg-tools, {OTHER_SERVER}"))
+        })?;
+        let mut dsn: Dsn =
+            format!("postgres://{ROLE}@127.0.0.1:{port}/postgres?sslmode=disable").parse()?;
+        dsn.password = Some(Secret::new(password));
+        Ok(Self {
+            dsn,
+            supervisor,
+            _directory: directory,
+        })
+    }
+
+    /// Stops the server, and removes its files.
+    pub(crate) async fn stop(mut self) {
+        // Waiting closes its input.
+        let _ = self.supervisor.wait().await;
+    }
+}
+
+impl Home {
+    async fn create(parent: &Path) -> io::Result<Self> {
+        let path = parent.join("server");
+        fs::create_dir(&path)?;
+        fs::set_permissions(&path, Permissions::from_mode(0o700))?;
+        let mut account = None;
+        if rustix::process::geteuid().is_root() {
+            let (user, group) = (
+                read_id_of_nobody("-u").await?,
+                read_id_of_nobody("-g").await?,
+            );
+            fs::set_permissions(parent, Permissions::from_mode(0o711))?;
+            chown(&path, Some(user), Some(group))?;
+            account = Some((user, group));
+        }
+        Ok(Self { path, account })
+    }
+
+    /// Returns a command that gets neither this process's secrets nor the terminal's signals.
+    fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        let kept = ["PATH", "LD_LIBRARY_PATH"]
+            .into_iter()
+            .filter_map(|name| Some((name, std::env::var_os(name)?)));
+        command
+            .current_dir(&self.path)
+            .process_group(0)
+            .env_clear()
+            .envs(kept)
+            .env("LC_ALL", "C");
+        if let Some((user, group)) = self.account {
+            command.uid(user).gid(group);
+        }
+        command
+    }
+
+    async fn initialise(&self, initdb: &Path, password: &str) -> io::Result<()> {
+        let file = self.path.join("password");
+        fs::write(&file, password)?;
+        fs::set_permissions(&file, Permissions::from_mode(0o644))?;
+        let mut command = self.command(initdb);
+        command.args([
+            "-D",
+            "data",
+            "-U",
+            ROLE,
+            "-E",
+            "UTF8",
+            "--no-locale",
+            "--no-sync",
+            "--auth=scram-sha-256",
+            "--pwfile=password",
+        ]);
+        let ended = command.kill_on_drop(true).output().await?;
+        fs::remove_file(file)?;
+        if ended.status.success() {
+            Ok(())
+        } else {
+            Err(io::Error::other(
+                String::from_utf8_lossy(&ended.stderr).trim(),
+            ))
+        }
+    }
+
+    /// Starts the server, and returns its supervisor and its port.
+    async fn serve(&self, postgres: &Path, settings: &[&str]) -> io::Result<(Child, u16)> {
+        for _ in 0..PORT_ATTEMPTS {
+            let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
+                .local_addr()?
+                .port();
+            let mut command = self.command(Path::new("/bin/sh"));
+            command
+                .args(["-c", SUPERVISOR, "holdfast-private-server"])
+                .arg(postgres)
+                .args(["-D", "data", "-p", &port.to_string()]);
+            command.args(settings.iter().flat_map(|setting| ["-c", setting]));
+            let mut supervisor = command
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .stderr(Stdio::null())
+                .spawn()?;
+            let mut output = supervisor.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+            tokio::select! {
+                biased;
+                _ = output.read_u8() => drop(supervisor.wait().await?),
+                () = self.wait_until_ready() => {
+                    fs::write(self.path.join("data/started"), "")?;
+                    return Ok((supervisor, port));
+                }
+            }
+        }
+        Err(io::Error::other(
+            fs::read_to_string(self.path.join("log"))?.trim(),
+        ))
+    }
+
+    async fn wait_until_ready(&self) {
+        let path = self.path.join("data/postmaster.pid");
+        while !fs::read_to_string(&path).is_ok_and(|it| it.trim_end().ends_with("\nready")) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+async fn read_id_of_nobody(kind: &str) -> io::Result<u32> {
+    let printed = Command::new("id")
+        .args([kind, "nobody"])
+        .output()
+        .await?
+        .stdout;
+    let id = String::from_utf8_lossy(&printed).trim().parse();
+    id.map_err(|_| io::Error::other("root needs the account nobody to run it"))
+}

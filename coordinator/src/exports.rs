@@ -1,0 +1,113 @@
+//! Exports: states of databases that a client reads chunk by chunk from a worker.
+//!
+//! An export writes nothing, so it is no job. It lives in the leader's memory and in that of one worker.
+
+use holdfast_proto::{CheckWhat, ExportOrder, v1};
+use holdfast_types::{AsOf, Digest, ErrorCode, ExportPart, Fault, JobSpec, RestoreSpec, Target};
+use parking_lot::Mutex;
+use prost::Message;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::core::Core;
+use crate::location::for_worker;
+use crate::submit::export_spec;
+use crate::worker_requests::member_checks::no_leader;
+use crate::worker_requests::{ask_member, too_old};
+
+/// How long an export stays open without being read.
+const PATIENCE: Duration = Duration::from_secs(600);
+
+/// The number of exports that may be open at once.
+const MAX_OPEN: usize = 256;
+
+/// The open exports, each with the monotonic time at which it was last used.
+#[derive(Debug, Default)]
+pub(crate) struct Exports(Mutex<BTreeMap<Digest, (Arc<RestoreSpec>, Duration)>>);
+
+pub(crate) async fn open(
+    core: &Core,
+    request: v1::OpenExportRequest,
+) -> Result<v1::OpenExportResponse, Fault> {
+    let term = core.current_term.handle().ok_or_else(no_leader)?.term;
+    let (spec, notes) = export_spec(core, request).await?;
+    let database = match &spec.target {
+        Target::Databases(names) => names.first(),
+        Target::Tables(names) => names.first().map(|it| &it.database),
+        Target::Source => None,
+    };
+    // Whoever knows this name may read the export.
+    let mut secret = [0; 32];
+    core.env.entropy.fill(&mut secret);
+    let (id, now) = (Digest::of(&secret), core.env.clock.monotonic());
+    let opened = v1::OpenExportResponse {
+        export: id.to_string(),
+        database: database.cloned().unwrap_or_default(),
+        as_of: AsOf::from(spec.as_of).to_string(),
+        notes,
+    };
+    let mut all = term.exports.0.lock();
+    all.retain(|_, (_, used)| now.saturating_sub(*used) < PATIENCE);
+    if all.len() >= MAX_OPEN {
+        return Err(Fault::new(
+            ErrorCode::ResourceExhausted,
+            format!("{MAX_OPEN} exports are open"),
+        )
+        .hint("try again in a few minutes"));
+    }
+    all.insert(id, (Arc::new(spec), now));
+    Ok(opened)
+}
+
+pub(crate) async fn read(
+    core: &Core,
+    request: v1::ReadExportRequest,
+) -> Result<v1::ExportChunk, Fault> {
+    let term = core.current_term.handle().ok_or_else(no_leader)?.term;
+    let part = Some(request.part.as_str()).filter(|it| !it.is_empty());
+    let part = part
+        .map(|name| ExportPart::read(name, request.table, request.compression))
+        .transpose()?;
+    let is_closed = || {
+        Fault::not_found("the export is no longer open: the leader has changed, or it was not read for ten minutes").hint("run the command again")
+    };
+    let id: Digest = request.export.parse().map_err(|_| is_closed())?;
+    let spec = {
+        let mut all = term.exports.0.lock();
+        let (spec, _) = all.remove(&id).ok_or_else(is_closed)?;
+        all.extend(part.map(|_| (id, (Arc::clone(&spec), core.env.clock.monotonic()))));
+        spec
+    };
+    let resolve = || {
+        core.replica.read(|ledger| {
+            for_worker(
+                ledger,
+                &core.config.cluster_key,
+                &JobSpec::Restore(RestoreSpec::clone(&spec)),
+            )
+        })
+    };
+    let order = ExportOrder {
+        id,
+        spec: (request.chunk == 0).then(resolve).transpose()?,
+        part,
+        chunk: request.chunk,
+    };
+    let member = &spec.members.first().ok_or_else(is_closed)?.member;
+    let (worker, outcome) = ask_member(
+        core,
+        &term,
+        spec.kind,
+        member,
+        CheckWhat::Export(Box::new(order)),
+    )
+    .await;
+    let report = outcome?.report;
+    // A chunk always has its fraction.
+    if report.is_empty() {
+        return Err(too_old(&worker, "export"));
+    }
+    v1::ExportChunk::decode(report)
+        .map_err(|_| Fault::internal(format!("cannot read the chunk of worker {worker}")))
+}

@@ -1,0 +1,116 @@
+//! Chooses the chains that a calendar keeps, as restic chooses snapshots.
+
+use holdfast_client::Zone;
+use holdfast_types::{Calendar, Timestamp};
+use std::collections::BTreeMap;
+
+/// The day, week, month and year of a full.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Periods([String; 4]);
+
+impl Periods {
+    pub(crate) fn of(time: Timestamp, zone: &Zone) -> Self {
+        Self(["%Y-%m-%d", "%G-W%V", "%Y-%m", "%Y"].map(|pattern| zone.format(time, pattern)))
+    }
+}
+
+/// Returns the chains of one lineage that are kept, each with the rules that keep it. A rule that has
+/// periods to spare also keeps the oldest chain.
+pub(super) fn choose<'a>(
+    chains: impl Iterator<Item = (&'a str, &'a Periods)>,
+    calendar: Calendar,
+) -> BTreeMap<&'a str, String> {
+    let chains = BTreeMap::from_iter(chains);
+    let mut kept: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (rule, (name, mut left)) in Calendar::RULES
+        .into_iter()
+        .zip(calendar.periods)
+        .enumerate()
+    {
+        let mut last = None;
+        for (older, (full, periods)) in chains.iter().enumerate().rev() {
+            let period = &periods.0[rule];
+            let is_newest = last.replace(period) != Some(period);
+            if left > 0 && (is_newest || older == 0) {
+                left -= 1;
+                kept.entry(full).or_default().push(if is_newest {
+                    format!("{name} {period}")
+                } else {
+                    format!("oldest {name}")
+                });
+            }
+        }
+    }
+    kept.into_iter()
+        .map(|(full, rules)| (full, rules.join(", ")))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::decide::{ChainFacts, decide};
+    use super::super::rule::Rule;
+    use super::*;
+    use holdfast_types::{Digest, Millis};
+    use std::collections::BTreeSet;
+
+    /// Backups are taken and expire for ten years. At every step, the chains that are left must be
+    /// those that the rules choose among all that were ever taken, apart from spare periods.
+    #[test]
+    fn ten_years_of_expiries_keep_what_a_single_one_would() {
+        let zone = Zone::of_schedule("Pacific/Auckland").expect("a zone");
+        let calendar = Calendar {
+            periods: [7, 5, 14, 6],
+            sheds: false,
+        };
+        let rule = Rule {
+            calendar,
+            ..Rule::default()
+        };
+        let (mut now, mut stored, mut random) =
+            (Timestamp::from_millis(1_790_000_000_000), Vec::new(), 7_u64);
+        // The newest chain of each period that ever had one.
+        let mut newest: [BTreeMap<String, String>; 4] = Default::default();
+        for _ in 0..2800 {
+            random = random
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            // Now and then, nothing is backed up for weeks.
+            let hours = if random >> 58 == 0 {
+                24 * 30
+            } else {
+                1 + (random >> 33) % 40
+            };
+            now = now.plus(Millis(hours * 3_600_000));
+            let (full, periods) = (now.to_string(), Periods::of(now, &zone));
+            for (of_rule, period) in newest.iter_mut().zip(&periods.0) {
+                of_rule.insert(period.clone(), full.clone());
+            }
+            stored.push(ChainFacts {
+                full,
+                periods,
+                end: now,
+                lineage: Some(Digest::default()),
+                is_restorable: true,
+                ..ChainFacts::default()
+            });
+            let mut decisions = decide(&stored, rule, now).into_iter();
+            stored.retain(|_| !decisions.next().expect("a decision").goes());
+
+            let last = newest
+                .iter()
+                .zip(calendar.periods)
+                .flat_map(|(all, count)| all.values().rev().take(count as usize));
+            let (wanted, left) = (
+                BTreeSet::from_iter(last),
+                BTreeSet::from_iter(stored.iter().map(|it| &it.full)),
+            );
+            let has_spare = newest[3].len() < 6;
+            assert!(
+                wanted.is_subset(&left) && left.len() <= wanted.len() + usize::from(has_spare),
+                "{now}: {left:?}"
+            );
+        }
+        assert!(newest[3].len() > 10, "{now}");
+    }
+}

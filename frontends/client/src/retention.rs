@@ -1,0 +1,65 @@
+//! Retention rules as clients see them.
+
+use holdfast_proto::v1;
+use holdfast_types::Fault;
+
+use crate::api::ControlApi;
+
+/// Describes how long backups are kept, such as `30d and 12 monthly`.
+#[must_use]
+pub fn describe_retention(age: &str, fulls: u32, calendar: Option<v1::Calendar>) -> String {
+    let calendar = v1::Calendar::read_whole(calendar);
+    let mut rules = Vec::from_iter((!age.is_empty()).then(|| age.to_owned()));
+    rules.extend((fulls > 0).then(|| format!("{fulls} fulls")));
+    rules.extend(
+        calendar
+            .rules()
+            .map(|(rule, periods)| format!("{periods} {rule}")),
+    );
+    let Some(last) = rules.pop() else {
+        return "for ever".to_owned();
+    };
+    let shed = if calendar.sheds {
+        ", without their logs and incrementals"
+    } else {
+        ""
+    };
+    match rules.as_slice() {
+        [] => format!("{last}{shed}"),
+        first => format!("{} and {last}{shed}", first.join(", ")),
+    }
+}
+
+/// Describes how current a schedule's copy is, and what is in its way.
+#[must_use]
+pub fn describe_copy(copy: &v1::ScheduleCopy) -> String {
+    let mut text = match (copy.current_as_of.as_str(), copy.lag_seconds) {
+        ("", _) => "not compared yet".to_owned(),
+        (_, lag) if lag < 120.0 => format!("at most {:.0} s behind", lag.ceil()),
+        (_, lag) => format!("at most {:.0} min behind", (lag / 60.0).ceil()),
+    };
+    text.extend((copy.running != 0).then(|| format!(", job {} is copying", copy.running)));
+    text.extend((!copy.error.is_empty()).then(|| format!(": {}", copy.error)));
+    text
+}
+
+/// Fails if a coordinator would ignore those fields of a request, and so remove too much.
+pub(crate) async fn check_calendar_and_copies(api: &dyn ControlApi) -> Result<(), Fault> {
+    let is_older = |it: &&v1::Coordinator| it.version.is_empty() || it.version.starts_with("0.2.");
+    let status = api.cluster_status().await?;
+    match status
+        .coordinators
+        .iter()
+        .filter(|it| it.silent_since.is_empty())
+        .find(is_older)
+    {
+        None => Ok(()),
+        Some(older) => {
+            let message = format!(
+                "coordinator {} runs a release without time zones, copies and retention by the calendar",
+                older.node
+            );
+            Err(Fault::unsupported(message).hint("upgrade all coordinators first"))
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Writes an export as a script for `psql`. The definitions are the backup's own. Only the rows pass
+//! through the scratch database, which turns them into text.
+
+use futures::TryStreamExt;
+use holdfast_types::{ExportPart, Fault};
+use std::collections::BTreeSet;
+
+use super::{CONTEXT, ScratchDatabase, is_of_cron};
+use crate::export::contents::Table;
+use crate::export::frames;
+use crate::export::table_data::{name_columns, name_destination};
+use crate::export::toc::{Data, list_entries};
+use crate::restore::RestoreProgress;
+use crate::schema::pg_dump::text;
+use crate::schema::{Entry, Kind, owner_statement};
+use crate::server::identifier::{Spelling, literal, qualified, quote};
+use crate::server::session::{Session, fault as session_fault};
+use crate::server::text_row::run;
+
+/// The settings of pg_dump's own scripts.
+const SETTINGS: &str = "SET statement_timeout = 0;\nSET lock_timeout = 0;\nSET idle_in_transaction_session_timeout = 0;\n\
+    SET check_function_bodies = false;\nSET xmloption = content;\nSET client_min_messages = warning;\nSET row_security = off;\n";
+
+impl ScratchDatabase<'_> {
+    /// Writes the script, with the rows that meet `condition`.
+    ///
+    /// # Errors
+    /// Any error of the server, the export or `output`.
+    pub async fn write_script(
+        &mut self,
+        condition: Option<&str>,
+        output: &mut impl AsyncFnMut(&[u8]) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        self.load_all_tables().await?;
+        let session = self.open_for_text().await?;
+        // Values that name objects must name their schemas too, and amounts must not depend on a locale.
+        run(
+            &session,
+            CONTEXT,
+            "SET search_path = ''; SET lc_monetary = 'C'; SET bytea_output = hex",
+        )
+        .await?;
+        let mut entries = list_entries(self.contents);
+        let triggers = BTreeSet::from_iter(
+            entries
+                .iter()
+                .filter(|(it, _)| it.kind() == Kind::EventTrigger)
+                .map(|(it, _)| it.id),
+        );
+        entries.retain(|(entry, _)| entry.kind() != Kind::Database);
+        // As in `pg_restore`, privileges come late, and whatever runs under them later still.
+        entries.sort_by_key(|(entry, _)| match entry.kind() {
+            Kind::Rights => 1,
+            Kind::EventTrigger => 2,
+            _ if entry.label == "MATERIALIZED VIEW DATA"
+                || entry.needs.iter().any(|id| triggers.contains(id)) =>
+            {
+                2
+            }
+            _ => 0,
+        });
+        output(format!("{SETTINGS}SET lc_monetary = 'C';\n").as_bytes()).await?;
+        for (entry, data) in &entries {
+            match data {
+                Data::None => output(&text::write(&write_definition(entry))).await?,
+                Data::Rows(table) => self.write_rows(&session, table, condition, output).await?,
+                Data::LargeObjects => {
+                    let mut chunks =
+                        frames::read_chunks(self.export.read(ExportPart::LargeObjects));
+                    output(b"\nBEGIN;\n").await?;
+                    while let Some(chunk) = chunks.try_next().await? {
+                        output(
+                            format!(
+                                "SELECT pg_catalog.lo_put({}, {}, '\\x{:x}');\n",
+                                chunk.oid, chunk.offset, chunk.bytes
+                            )
+                            .as_bytes(),
+                        )
+                        .await?;
+                    }
+                    output(b"COMMIT;\n").await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_rows(
+        &self,
+        session: &Session,
+        table: &Table,
+        condition: Option<&str>,
+        output: &mut impl AsyncFnMut(&[u8]) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let (layout, name) = (&table.layout, table.layout.display_name());
+        let own = (layout.schema.clone(), layout.name.clone());
+        if self.empty.contains(&own) || is_of_cron(self.contents, table) {
+            return self.reporter.problem(
+                &format!(
+                    "the rows of {} are missing, because the scratch database lacks the table",
+                    name.escape_debug()
+                ),
+                None,
+            );
+        }
+        self.reporter.progress.show(&format!("text of {name}"));
+        let (table_name, columns) = (
+            qualified(&layout.schema, &layout.name),
+            name_columns(table, Spelling::Direct),
+        );
+        // An extension has brought rows of its own.
+        let filter = layout
+            .filter
+            .clone()
+            .or(condition.map(|it| format!("WHERE ({it}\n)")));
+        let source = match filter {
+            Some(filter) => format!(
+                "(SELECT {} FROM ONLY {table_name} {filter})",
+                columns.trim().trim_start_matches('(').trim_end_matches(')')
+            ),
+            None => format!("{table_name}{columns}"),
+        };
+        output(&text::write(&format!(
+            "\nCOPY {} FROM stdin;\n",
+            name_destination(table, Spelling::Direct)
+        )))
+        .await?;
+        let fault = |error: tokio_postgres::Error| {
+            session_fault(&error).context(format!("cannot read {name}"))
+        };
+        let mut rows = std::pin::pin!(
+            session
+                .client()
+                .copy_out(&format!("COPY {source} TO STDOUT"))
+                .await
+                .map_err(fault)?
+        );
+        while let Some(bytes) = rows.try_next().await.map_err(fault)? {
+            output(&bytes).await?;
+        }
+        output(b"\\.\n").await
+    }
+}
+
+fn write_definition(entry: &Entry) -> String {
+    let mut sql = "\n".to_owned();
+    sql.extend(
+        entry
+            .tablespace
+            .as_ref()
+            .map(|name| format!("SET default_tablespace = {};\n", literal(name))),
+    );
+    sql.extend(
+        entry
+            .access_method
+            .as_ref()
+            .map(|name| format!("SET default_table_access_method = {};\n", quote(name))),
+    );
+    sql += entry.definition.trim_end();
+    sql.push('\n');
+    let of_large_object = entry.owner.as_ref().filter(|_| entry.label == "BLOB");
+    let owner = of_large_object
+        .map(|owner| format!("ALTER LARGE OBJECT {} OWNER TO {}", entry.oid, quote(owner)));
+    sql.extend(
+        owner
+            .or_else(|| owner_statement(entry))
+            .map(|owner| owner + ";\n"),
+    );
+    sql
+}

@@ -1,0 +1,122 @@
+//! Writes objects once.
+
+use bytes::Bytes;
+use holdfast_format::FramedObject;
+use holdfast_types::{ByteCount, ErrorCode, Fault, Hasher, fail_point};
+use object_store::path::Path;
+use object_store::{Attribute, Attributes, PutMode, PutOptions, PutPayload};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{CollectionStore, Purpose, StoredObject};
+use crate::deadline::within;
+
+/// The deadline for writing one object, enough for a 64 MiB part at 2 Mbit/s.
+const PUT_DEADLINE: Duration = Duration::from_secs(300);
+
+impl CollectionStore {
+    pub(crate) async fn digested(&self, chunks: &[Bytes]) -> StoredObject {
+        let chunks = chunks.to_vec();
+        let digesting = move || {
+            let mut hasher = Hasher::new();
+            chunks.iter().for_each(|chunk| {
+                hasher.update(chunk);
+            });
+            StoredObject {
+                length: ByteCount(chunks.iter().map(|chunk| chunk.len() as u64).sum()),
+                digest: hasher.finish(),
+            }
+        };
+        self.env().blocking(digesting).await
+    }
+
+    /// Writes a metadata object that must not exist yet, or must have identical content.
+    pub(crate) async fn put_once(
+        &self,
+        at: &Path,
+        chunks: Vec<Bytes>,
+    ) -> Result<StoredObject, Fault> {
+        let stored = self.digested(&chunks).await;
+        self.put_known(at, chunks, stored, Purpose::Metadata).await
+    }
+
+    /// Like [`CollectionStore::put_once`], for an object that is already framed.
+    pub(crate) async fn put_framed(
+        &self,
+        at: &Path,
+        framed: FramedObject,
+        purpose: Purpose,
+    ) -> Result<StoredObject, Fault> {
+        let stored = StoredObject {
+            length: framed.length,
+            digest: framed.digest,
+        };
+        self.put_known(at, framed.pieces, stored, purpose).await
+    }
+
+    /// Like [`CollectionStore::put_once`], with a known length and digest.
+    ///
+    /// An "already exists" error is resolved by comparing the content. The object may be our own,
+    /// from an attempt whose response was lost.
+    pub(crate) async fn put_known(
+        &self,
+        at: &Path,
+        chunks: Vec<Bytes>,
+        stored: StoredObject,
+        purpose: Purpose,
+    ) -> Result<StoredObject, Fault> {
+        let mut attributes = Attributes::new();
+        let class = self.store_uri().data_class();
+        if let (Purpose::Data, Some(class)) = (purpose, class) {
+            attributes.insert(Attribute::StorageClass, class.to_owned().into());
+        }
+        let payload: PutPayload = chunks.into_iter().collect();
+        let put = self
+            .retrying(|| {
+                let options = PutOptions {
+                    mode: if fail_point::is_active("overwrites") {
+                        PutMode::Overwrite
+                    } else {
+                        PutMode::Create
+                    },
+                    attributes: attributes.clone(),
+                    ..PutOptions::default()
+                };
+                let put = self.objects().put_opts(at, payload.clone(), options);
+                within(PUT_DEADLINE, "writing", at, put)
+            })
+            .await;
+        match put {
+            Ok(_) => Ok(stored),
+            Err(fault) if fault.code == ErrorCode::AlreadyExists => {
+                let is_ours = self.compare(at, stored).await;
+                is_ours.map_err(|fault| match fault.code {
+                    ErrorCode::Corrupted => other_content(at),
+                    // The object is gone again or never existed. Some stores answer a concurrent
+                    // write with "already exists".
+                    ErrorCode::NotFound => self.attribute_error(Fault::unavailable(format!(
+                        "writing {at}: the store reports that the object exists, but cannot \
+                             find it"
+                    ))),
+                    _ => fault,
+                })?;
+                let (provider, uri) = (Arc::clone(&self.inner.provider), self.store_uri().clone());
+                let key = at.to_string();
+                self.env()
+                    .blocking(move || provider.make_durable(&uri, &key))
+                    .await
+                    .map_err(|fault| self.attribute_error(fault))?;
+                Ok(stored)
+            }
+            Err(fault) => Err(fault),
+        }
+    }
+}
+
+fn other_content(at: &Path) -> Fault {
+    Fault::new(
+        ErrorCode::AlreadyExists,
+        format!("object {at} already exists with different content"),
+    )
+    .hint("Holdfast never overwrites objects: find out what else writes to this collection")
+}

@@ -1,0 +1,262 @@
+//! Second collections, and chains that are kept by the calendar or by a pin.
+
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_store_testing::Seaweed;
+use holdfast_tests::{
+    Cluster, Output, Shape, TestDirectory, backup_line, eventually, holdfast_binary,
+    register_servers, run, server_with_bank,
+};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::Value;
+use std::fs;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use crate::exactness::follow_scene::{ORDERS, Scene};
+
+fn list_chains(collection: &str) -> Vec<Value> {
+    let listed = run(&["backups", "list", collection, "--local", "--json"]);
+    listed.json()["chains"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_that_is_killed_again_and_again_outlives_the_first_store() {
+    let scene = Scene::new(
+        "CREATE TABLE keyless AS SELECT n, md5(n::text) FROM generate_series(1, 50000) n",
+    )
+    .await;
+    for round in 0..3 {
+        scene
+            .run_to_point(&format!(
+                "UPDATE orders SET state = '{round}'; DELETE FROM keyless WHERE n % 7 = {round}"
+            ))
+            .await;
+    }
+    let all = format!("{ORDERS}; SELECT sum(n) FROM keyless");
+    let expected = scene.server.psql(&scene.database, &all);
+    let (weed, place) = (Seaweed::shared(), TestDirectory::create());
+    let stores = [
+        scene.followed.world.cluster.collection(),
+        weed.uri(&weed.bucket(), ""),
+        place.collection(),
+    ];
+    let mut rng = StdRng::seed_from_u64(45);
+    for pair in stores.windows(2) {
+        let line = ["copy", &pair[0], &pair[1], "--local"];
+        for _ in 0..5 {
+            let mut child = Command::new(holdfast_binary())
+                .args(line)
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+                .expect("it starts");
+            tokio::time::sleep(Duration::from_millis(rng.random_range(50..500))).await;
+            child.kill().and_then(|()| child.wait()).expect("it ends");
+        }
+        run(&line).assert_ok();
+    }
+    let (server, database) = (scene.server, scene.database.clone());
+    drop(scene);
+    for (store, name) in stores[1..].iter().zip(["of_s3", "of_directory"]) {
+        run(&["verify", store, "--local"]).assert_ok();
+        let options = [
+            "--database",
+            &database,
+            "--as-of",
+            "latest",
+            "--state-dir",
+            &place.path(name),
+        ];
+        run(&[
+            &["restore", "FROM", store, "--to", &server.dsn(name)],
+            options.as_slice(),
+        ]
+        .concat())
+        .assert_ok();
+        assert_eq!(server.psql(name, &all), expected);
+    }
+}
+
+#[test]
+fn a_copy_needs_no_keys_and_passes_no_damage_on() {
+    let ((server, bank), place) = (server_with_bank(1), TestDirectory::create());
+    fs::write(place.path("key"), "correct horse").expect("a file");
+    let (keys, first) = (
+        ["--passphrase-file", &place.path("key")],
+        place.collection(),
+    );
+    run(&backup_line(
+        &server.dsn(&bank),
+        &first,
+        &place.path("state"),
+        &keys,
+    ))
+    .assert_ok();
+    let second = place.path("second");
+    run(&["copy", &first, &second, "--local"]).assert_ok();
+    run(&[&["verify", &second, "--local"], keys.as_slice()].concat()).assert_ok();
+
+    run(&backup_line(
+        &server.dsn(&bank),
+        &place.path("plain"),
+        &place.path("state"),
+        &[],
+    ))
+    .assert_ok();
+    let chain = list_chains(&place.path("plain")).remove(0);
+    let data = place
+        .root()
+        .join("plain")
+        .join(chain["subdir"].as_str().expect("a name"))
+        .join("data");
+    let object = fs::read_dir(data)
+        .expect("objects")
+        .flatten()
+        .next()
+        .expect("an object")
+        .path();
+    let mut bytes = fs::read(&object).expect("it can be read");
+    bytes[0] ^= 1;
+    fs::write(&object, bytes).expect("it can be written");
+    let damaged = run(&["copy", &place.path("plain"), &second, "--local"]);
+    assert!([6, 8].contains(&damaged.code), "{}", damaged.stderr);
+    assert_eq!(list_chains(&second).len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schedule_keeps_its_copy_current_through_an_outage() {
+    let cluster = Cluster::start(Shape {
+        coordinators: 1,
+        zones: 1,
+        workers_per_zone: 1,
+        slots: 3,
+    })
+    .await;
+    let (server, place) = (Server::start(Options::default()), TestDirectory::create());
+    server.psql("postgres", "CREATE DATABASE shop");
+    server.psql("shop", "CREATE TABLE orders (id int PRIMARY KEY)");
+    register_servers(&cluster, "shop", &[("main", &server, 0)]).await;
+    let command = |line: &str| {
+        let output = cluster.command(&Vec::from_iter(line.split(' ')));
+        output.assert_ok();
+        output
+    };
+    let (first, second) = (cluster.collection(), place.path("away/copy"));
+    command(&format!(
+        "schedule create shop INTO {first} --label nightly --database shop --recurring @yearly --first-run now --recovery-point 2s \
+         --time-zone Europe/Berlin --keep-monthly 12 --copy-to {second} --copy-keep-yearly 7"
+    ));
+    let count = |collection: &str| {
+        let line = [
+            "query",
+            collection,
+            "--as-of",
+            "latest",
+            "--server",
+            &server.dsn("postgres"),
+            "--json",
+            "SELECT count(*) FROM orders",
+        ];
+        Some(cluster.command(&line))
+            .filter(|it| it.code == 0)
+            .and_then(|it| it.json()[0]["count"].as_u64())
+    };
+    let until_count = async |collection: &str, rows| {
+        eventually("the rows arrive", || async {
+            count(collection).filter(|it| *it == rows)
+        })
+        .await
+    };
+    until_count(&first, 0).await;
+    server.psql("shop", "INSERT INTO orders VALUES (1)");
+    until_count(&second, 1).await;
+
+    // The second store is lost, and a file in place of its parent makes it fail.
+
+    eventually("the store fails", || async {
+        fs::remove_dir_all(place.path("away")).ok();
+        fs::write(place.path("away"), "").ok()
+    })
+    .await;
+    server.psql("shop", "INSERT INTO orders VALUES (2)");
+    until_count(&first, 2).await;
+    eventually("the error is shown", || async {
+        command("schedule show nightly")
+            .stdout
+            .contains(" behind: ")
+            .then_some(())
+    })
+    .await;
+    fs::remove_file(place.path("away")).expect("it goes");
+    until_count(&second, 2).await;
+
+    let created = cluster
+        .command(&["sql", "SHOW CREATE ALL SCHEDULES"])
+        .stdout;
+    for option in [
+        "copy_keep_yearly = '7'",
+        "keep_monthly = '12'",
+        "time_zone = 'Europe/Berlin'",
+    ] {
+        assert!(created.contains(option), "{created}");
+    }
+    cluster
+        .command(&[
+            "sql",
+            "ALTER BACKUP SCHEDULE 'nightly' SET SCHEDULE OPTION copy_to = ''",
+        ])
+        .assert_ok();
+    assert!(
+        !command("schedule show nightly")
+            .stdout
+            .contains("copied to")
+    );
+}
+
+#[test]
+fn a_pin_outweighs_every_rule_and_the_calendar_can_shed() {
+    let (server, place) = (Server::start(Options::default()), TestDirectory::create());
+    server.psql("postgres", "CREATE DATABASE shop");
+    let (dsn, collection, state) = (server.dsn("shop"), place.collection(), place.path("state"));
+    for options in [&["--start-chain"] as &[&str], &["--append"], &[], &[], &[]] {
+        run(&backup_line(&dsn, &collection, &state, options)).assert_ok();
+    }
+    let names = || {
+        Vec::from_iter(
+            list_chains(&collection)
+                .iter()
+                .map(|it| it["subdir"].as_str().expect("a name").to_owned()),
+        )
+    };
+    let backups = |command: &str, more: &[&str]| -> Output {
+        run(&[&["backups", command, &collection, "--local"], more].concat())
+    };
+    let all = names();
+    backups("pin", &[&all[1], "--reason", "the audit"]).assert_ok();
+    assert!(backups("list", &[]).stdout.contains("pinned: the audit"));
+    let refused = backups("remove", &[&all[1], "--apply"]);
+    assert!(
+        refused.code == 4 && refused.stderr.contains("the audit"),
+        "{}",
+        refused.stderr
+    );
+
+    // A rule with periods to spare keeps the oldest chain too.
+    backups("expire", &["--keep-yearly", "5", "--shed"]).assert_ok();
+    assert_eq!(names(), [0, 1, 3].map(|it| all[it].clone()));
+    assert_eq!(list_chains(&collection)[0]["layers"], 1);
+    backups("show", &[&all[0], "--check-files"]).assert_ok();
+
+    backups("unpin", &[&all[1]]).assert_ok();
+    assert!(
+        backups("remove", &[&all[1]])
+            .stderr
+            .contains("nothing was removed")
+    );
+    backups("remove", &[&all[1], "--apply"]).assert_ok();
+    assert_eq!(names(), [0, 3].map(|it| all[it].clone()));
+}

@@ -1,0 +1,89 @@
+//! Takes the databases through `holdfast export` and PostgreSQL's own programs.
+
+use holdfast_postgres_testing::Server;
+use holdfast_tests::{TestDirectory, backup_line, run};
+use std::process::Command;
+
+use super::compare::{differences, dump_and_restore};
+use super::files::{Database, databases};
+use super::server;
+
+/// Returns what is worse than after `pg_dump | pg_restore`.
+fn compare_exports(databases: &[Database], formats: &[&str]) -> Vec<String> {
+    let (source, peer, place) = (server(), server(), TestDirectory::create());
+    for database in databases {
+        database.create(&source);
+        dump_and_restore(&source, &peer, database);
+    }
+    let (from, state) = (source.dsn("postgres"), place.path("state"));
+    run(&backup_line(&from, &place.collection(), &state, &[])).assert_ok();
+    let mut wrong = Vec::new();
+    for format in formats {
+        let target = server();
+        for database in databases {
+            let name = &database.name;
+            let path = place.path(&format!("{name}-{format}"));
+            let exported = run(&[
+                "export",
+                &place.collection(),
+                "--local",
+                "--database",
+                name,
+                "--format",
+                format,
+                "-o",
+                &path,
+            ]);
+            database.create_empty(&target);
+            let errors = load(&target, name, format, &path);
+            let mut worse = differences(&source, &target, name);
+            if !worse.is_empty() {
+                let theirs = differences(&source, &peer, name);
+                // A script cannot have rows that no scratch database takes, and says so.
+                let is_named = |it: &str| {
+                    *format == "plain"
+                        && it.split(' ').nth(2).is_some_and(|table| {
+                            exported.stderr.contains(&format!("{table} are missing"))
+                        })
+                };
+                worse.retain(|it| !theirs.contains(it) && !is_named(it));
+            }
+            if !worse.is_empty() || ![0, 8].contains(&exported.code) {
+                wrong.push(format!(
+                    "{name} as {format}: {worse:?}\n{}\n{errors}",
+                    exported.stderr
+                ));
+            }
+        }
+    }
+    wrong
+}
+
+/// Loads an export, and returns the errors.
+fn load(target: &Server, database: &str, format: &str, path: &str) -> String {
+    let (program, options): (_, &[&str]) = match format {
+        "plain" => ("psql", &["-Xq", "-f"]),
+        _ => ("pg_restore", &["-j2"]),
+    };
+    let mut command = Command::new(target.binaries().join(program));
+    let output = command
+        .args(["-d", &target.dsn(database)])
+        .args(options)
+        .arg(path)
+        .output();
+    String::from_utf8_lossy(&output.expect(program).stderr).into_owned()
+}
+
+#[test]
+fn every_kind_of_object_is_exported_as_well_as_by_pg_dump() {
+    let every_kind = Vec::from_iter(databases().pop());
+    let wrong = compare_exports(&every_kind, &["directory", "plain"]);
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+#[ignore = "long"]
+fn no_export_is_worse_than_that_of_pg_dump() {
+    let wrong = compare_exports(&databases(), &["directory", "custom", "plain"]);
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}

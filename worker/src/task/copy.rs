@@ -1,0 +1,354 @@
+//! Copies chains into another collection.
+//!
+//! A span is a range of the objects that one layer lacks, or the log of one database. Spans only move
+//! bytes, and leave damaged objects behind. The finish task commits the layers in order, and reports
+//! each chain that it cannot complete.
+
+use bytes::Bytes;
+use holdfast_collection::{ChainCopier, CollectionStore, LogScan, ObjectToCopy};
+use holdfast_proto::{SpanWork, Work};
+use holdfast_source::Notes;
+use holdfast_types::{ByteCount, CopySpec, ErrorCode, Fault, KeyRange, Party, RelationId};
+use parking_lot::Mutex;
+
+use super::backup_span::note;
+use super::context::{TaskContext, envelope};
+use super::frontier::{Frontier, SpanProgress};
+use super::halt::Halt;
+use super::logged::noting;
+use super::plan_batches::PlanBatches;
+use crate::bounds::{LOGGED_DEADLINE, MANIFEST_DEADLINE, STORE_DEADLINE};
+use crate::core::Core;
+
+/// The number of spans of one layer. Each of them lists the whole layer.
+const MAX_SPANS: u64 = 64;
+
+/// The objects and bytes that one checkpoint covers.
+const GROUP_OBJECTS: usize = 64;
+const GROUP_BYTES: u64 = 64 << 20;
+
+/// Both collections of a copy.
+struct Collections<'a> {
+    spec: &'a CopySpec,
+    from: CollectionStore,
+    to: CollectionStore,
+}
+
+impl<'a> Collections<'a> {
+    async fn open(shared: &Core, spec: &'a CopySpec) -> Result<Self, Fault> {
+        let from = shared.open_existing(&spec.collection, &spec.access).await?;
+        let first = u16::try_from(from.location().stores().len()).unwrap_or(u16::MAX);
+        let of_target = |fault: Fault| Fault {
+            party: Some(Party::Store(first)),
+            ..fault
+        };
+        let to = shared
+            .open_collection(&spec.to.collection, &spec.to.access)
+            .await
+            .map_err(of_target)?;
+        Ok(Self {
+            spec,
+            from: from.with_envelope(envelope(shared, spec.encryption.as_ref())?),
+            to,
+        })
+    }
+
+    async fn copier(&self, full: &str) -> Result<ChainCopier, Fault> {
+        ChainCopier::open(&self.from, &self.to, full, self.spec.to.merges_localities).await
+    }
+}
+
+/// Brings the copies of the chains' logs up to date, without a job.
+pub(crate) async fn catch_up_logs(shared: &Core, spec: &CopySpec) -> Result<(), Fault> {
+    let both = Collections::open(shared, spec).await?;
+    for full in &spec.chains {
+        match both.copier(full).await {
+            // The chain has just expired.
+            Err(fault) if fault.code == ErrorCode::NotFound => {}
+            copier => copier?.catch_up_logs().await?,
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn run(context: &TaskContext, spec: &CopySpec, work: &Work) -> Result<(), Halt> {
+    let opening = Collections::open(&context.shared, spec);
+    let both = context
+        .read("opening the collections", STORE_DEADLINE, opening)
+        .await?;
+    match work {
+        Work::Plan { span_size, .. } => Box::pin(plan(context, &both, *span_size)).await,
+        Work::Span(span) => match usize::try_from(span.relation.0)
+            .unwrap_or(usize::MAX)
+            .checked_sub(spec.layers.len())
+        {
+            None => copy_objects(context, &both, span).await,
+            Some(chain) => copy_logs(context, &both, chain, span).await,
+        },
+        Work::Finish { .. } => Box::pin(finish(context, &both)).await,
+        Work::Revert { .. } => Err(Halt::Failed(Fault::internal("a copy has nothing to undo"))),
+    }
+}
+
+/// Returns whether an error concerns one object, so that the others can still be copied.
+fn is_damage(fault: &Fault) -> bool {
+    matches!(
+        fault.code,
+        ErrorCode::Corrupted
+            | ErrorCode::NotFound
+            | ErrorCode::AlreadyExists
+            | ErrorCode::Unsupported
+    )
+}
+
+/// Leaves damage for the finish task to find.
+async fn skip_damage<T: Default>(work: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+    work.await.or_else(|fault| {
+        if is_damage(&fault) {
+            Ok(T::default())
+        } else {
+            Err(fault)
+        }
+    })
+}
+
+/// Cuts sorted keys into spans of at least `size` bytes.
+fn cut<'a>(
+    keys: impl Iterator<Item = (&'a str, ByteCount)>,
+    size: u64,
+) -> Vec<(KeyRange, ByteCount)> {
+    let mut spans: Vec<(KeyRange, ByteCount)> = Vec::new();
+    for (key, length) in keys {
+        let start = match spans.last_mut() {
+            Some((range, weight)) if weight.0 < size || range.start == key.as_bytes() => {
+                *weight += length;
+                continue;
+            }
+            Some((range, _)) => {
+                range.end = Bytes::copy_from_slice(key.as_bytes());
+                range.end.clone()
+            }
+            None => Bytes::new(),
+        };
+        spans.push((
+            KeyRange {
+                start,
+                end: Bytes::new(),
+            },
+            length,
+        ));
+    }
+    spans
+}
+
+async fn plan(
+    context: &TaskContext,
+    both: &Collections<'_>,
+    span_size: ByteCount,
+) -> Result<(), Halt> {
+    let (spec, mut batches, mut relations) =
+        (both.spec, PlanBatches::new(context), (0..).map(RelationId));
+    for (path, relation) in spec.layers.iter().zip(&mut relations) {
+        let listing = Box::pin(skip_damage(async {
+            both.copier(&path.full).await?.missing_objects(path).await
+        }));
+        let objects = context
+            .read(&format!("listing layer {path}"), MANIFEST_DEADLINE, listing)
+            .await?;
+        let size = span_size
+            .0
+            .max(objects.iter().map(|it| it.length().0).sum::<u64>() / MAX_SPANS);
+        for (range, weight) in cut(objects.iter().map(|it| (it.key(), it.length())), size) {
+            batches.span(relation, &range, weight).await?;
+        }
+    }
+    for (full, relation) in spec
+        .chains
+        .iter()
+        .filter(|_| spec.copies_logs)
+        .zip(relations)
+    {
+        let listing = skip_damage(async {
+            let (copier, mut logs) = (both.copier(full).await?, Vec::new());
+            for log in copier.logs().await? {
+                logs.push((copier.weigh_log(&log).await?, log));
+            }
+            Ok(logs)
+        });
+        let logs = context
+            .read(
+                &format!("listing the log of {full}"),
+                MANIFEST_DEADLINE,
+                listing,
+            )
+            .await?;
+        for (range, weight) in cut(
+            logs.iter()
+                .filter(|(weight, _)| weight.0 > 0)
+                .map(|(weight, log)| (log.key(), *weight)),
+            1,
+        ) {
+            batches.span(relation, &range, weight).await?;
+        }
+    }
+    batches.finish().await
+}
+
+fn no_such_span() -> Fault {
+    Fault::internal("the span is of no layer or chain of the copy")
+}
+
+fn moved(bytes: ByteCount) -> SpanProgress {
+    SpanProgress {
+        read: bytes,
+        written: bytes,
+        ..SpanProgress::default()
+    }
+}
+
+async fn copy_objects(
+    context: &TaskContext,
+    both: &Collections<'_>,
+    span: &SpanWork,
+) -> Result<(), Halt> {
+    let path = usize::try_from(span.relation.0)
+        .ok()
+        .and_then(|it| both.spec.layers.get(it))
+        .ok_or_else(no_such_span)?;
+    let (doing, range) = (
+        format!("copying layer {path}"),
+        context.open_range(&span.frontier, &span.end)?,
+    );
+    let copier = context
+        .read(&doing, STORE_DEADLINE, both.copier(&path.full))
+        .await?;
+    let mut objects = context
+        .read(
+            &doing,
+            MANIFEST_DEADLINE,
+            skip_damage(copier.missing_objects(path)),
+        )
+        .await?;
+    objects.retain(|it| range.contains(it.key().as_bytes()));
+    let (reporter, mut frontier, mut rest) =
+        (context.reporter(), Frontier::of(span), objects.as_slice());
+    loop {
+        context.activity.committed(0);
+        let mut bytes = 0;
+        let fits = |it: &&ObjectToCopy| {
+            let has_room = bytes < GROUP_BYTES;
+            bytes += it.length().0;
+            has_room
+        };
+        let group;
+        (group, rest) = rest.split_at(rest.iter().take(GROUP_OBJECTS).take_while(fits).count());
+        let copied = context
+            .write(
+                &doing,
+                STORE_DEADLINE,
+                skip_damage(copier.copy_objects(group)),
+            )
+            .await?;
+        context.activity.read(copied.0);
+        note(context, copied.0, copied);
+        let next = rest.first().map(|it| context.seal(it.key().as_bytes()));
+        context
+            .report(&reporter, frontier.checkpoint(next, moved(copied)))
+            .await?;
+        if rest.is_empty() {
+            return Ok(());
+        }
+    }
+}
+
+async fn copy_logs(
+    context: &TaskContext,
+    both: &Collections<'_>,
+    chain: usize,
+    span: &SpanWork,
+) -> Result<(), Halt> {
+    let full = both.spec.chains.get(chain).ok_or_else(no_such_span)?;
+    let (range, total, activity) = (
+        context.open_range(&span.frontier, &span.end)?,
+        Mutex::new(ByteCount(0)),
+        &context.activity,
+    );
+    let progress = |bytes: ByteCount| {
+        *total.lock() += bytes;
+        activity.read(bytes.0);
+    };
+    let copying = async {
+        let copier = both.copier(full).await?;
+        for log in copier
+            .logs()
+            .await?
+            .iter()
+            .filter(|it| range.contains(it.key().as_bytes()))
+        {
+            skip_damage(copier.copy_log(log, LogScan::Whole, &progress)).await?;
+        }
+        Ok(())
+    };
+    context
+        .write(
+            &format!("copying the log of {full}"),
+            LOGGED_DEADLINE,
+            copying,
+        )
+        .await?;
+    let copied = *total.lock();
+    note(context, copied.0, copied);
+    context
+        .report(
+            &context.reporter(),
+            Frontier::of(span).checkpoint(None, moved(copied)),
+        )
+        .await
+}
+
+async fn finish(context: &TaskContext, both: &Collections<'_>) -> Result<(), Halt> {
+    let (spec, notes) = (both.spec, Notes::default());
+    for full in &spec.chains {
+        let committing = async {
+            let copier = both.copier(full).await?;
+            copier.copy_keys().await?;
+            let mut outcome = Ok(());
+            for path in spec.layers.iter().filter(|it| it.full == *full) {
+                outcome = copier
+                    .commit_layer(path)
+                    .await
+                    .map_err(|it| it.context(format_args!("layer {path} and those after it")));
+                if outcome.is_err() {
+                    break;
+                }
+            }
+            if spec.copies_logs && outcome.as_ref().err().is_none_or(is_damage) {
+                outcome = outcome.and(
+                    copier
+                        .catch_up_logs()
+                        .await
+                        .map_err(|it| it.context("the rest of its log")),
+                );
+            }
+            outcome
+        };
+        let reporting = async {
+            match committing.await {
+                Err(fault) if is_damage(&fault) => notes.problem(
+                    format!("chain {full} is not copied whole: {}", fault.message),
+                    fault.hint.as_deref(),
+                ),
+                other => other,
+            }
+        };
+        let doing = format!("committing the copy of {full}");
+        noting(
+            context,
+            &notes,
+            &doing,
+            context.write(&doing, LOGGED_DEADLINE, Box::pin(reporting)),
+        )
+        .await?;
+    }
+    context.report_done(None).await
+}
