@@ -13,10 +13,11 @@ mod redact;
 use std::error::Error;
 use std::path::PathBuf;
 
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "control.proto",
     "changes.proto",
     "copies.proto",
+    "trends.proto",
     "worker.proto",
     "raft.proto",
     "mvcc.proto",

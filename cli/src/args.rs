@@ -21,6 +21,7 @@ mod node;
 mod notify;
 mod options;
 mod point;
+mod protect;
 mod schedule;
 mod store;
 mod times;
@@ -57,6 +58,7 @@ pub use node::{
 };
 pub use notify::{ChannelArgs, NotifyCommand};
 pub use point::{CreatePointArgs, PointCommand};
+pub use protect::ProtectArgs;
 pub use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
 pub use store::StoreArgs;
 pub use times::RestoreTime;
@@ -115,6 +117,9 @@ pub struct Globals {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Protect a server for good: schedule, encryption, tests, console
+    #[command(after_help = help::PROTECT)]
+    Protect(Box<ProtectArgs>),
     /// Back up a PostgreSQL server, or a registered source
     #[command(after_help = help::BACKUP)]
     Backup(BackupArgs),

@@ -25,6 +25,7 @@ mod login;
 mod mvcc;
 mod notify;
 mod point;
+mod protect;
 mod query;
 mod restore;
 mod schedule;
@@ -69,6 +70,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Connection(command) => connection::run(context, command).await,
         Command::User(command) => user::run(context, command).await,
         Command::Hold(command) => hold::run(context, command).await,
+        Command::Protect(arguments) => Box::pin(protect::run(context, *arguments)).await,
         Command::Backup(arguments) => backup::run(context, arguments).await,
         Command::Restore(arguments) => restore::run(context, arguments).await,
         Command::Changes(arguments) => Box::pin(changes::run(context, *arguments)).await,

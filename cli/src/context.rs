@@ -128,15 +128,21 @@ impl Context {
             (Cluster::Possible, AccessMode::Write) => return false,
             (Cluster::Possible, AccessMode::Read) => {}
         }
-        let connection = self.env.net.connect(DEFAULT_COORDINATOR);
-        let connection = tokio::time::timeout(ACCEPTS_WITHIN, connection).await;
-        if let Ok(Ok(_)) = connection {
+        if self.is_listening(DEFAULT_COORDINATOR).await {
             return false;
         }
         self.output.warning(&format!(
             "no coordinator answers at {DEFAULT_COORDINATOR}: this process reads the collection itself"
         ));
         true
+    }
+
+    /// Returns whether a process of this machine accepts connections at an address.
+    pub async fn is_listening(&self, address: &str) -> bool {
+        matches!(
+            tokio::time::timeout(ACCEPTS_WITHIN, self.env.net.connect(address)).await,
+            Ok(Ok(_))
+        )
     }
 
     /// Adds a hint to an error that results from there being no cluster.

@@ -6,6 +6,7 @@ mod pipes;
 mod state;
 
 pub use state::StateDirectory;
+pub(crate) use state::state_home;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_collection::StoreOptions;

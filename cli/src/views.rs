@@ -65,7 +65,7 @@ pub(crate) fn readable(position: &str) -> String {
 }
 
 /// Formats `name: value` lines with aligned values, and omits empty values.
-fn sheet<const N: usize>(lines: [(&str, String); N]) -> String {
+pub(crate) fn sheet<const N: usize>(lines: [(&str, String); N]) -> String {
     let width = lines
         .iter()
         .filter(|(_, value)| !value.is_empty())

@@ -33,3 +33,4 @@ pub(crate) mod schedule_clock;
 pub(crate) mod starter;
 pub(crate) mod sweeper;
 pub(crate) mod term_loop;
+pub(crate) mod trend_clock;

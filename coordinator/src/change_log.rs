@@ -126,8 +126,12 @@ fn describe(action: &Action) -> Option<String> {
             NotifyChange::DropChannel(name) => format!("notification channel {name} dropped"),
             NotifyChange::Update { .. } | NotifyChange::Attempt { .. } => return None,
         },
+        Action::Acknowledge { warning, until } => {
+            format!("warning {warning} acknowledged until {until}")
+        }
         // The leader's own commands.
         Action::InitCluster { .. }
+        | Action::RecordTrends { .. }
         | Action::RegisterWorker { .. }
         | Action::ExpireWorker { .. }
         | Action::StartJob { .. }

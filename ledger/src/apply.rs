@@ -24,6 +24,7 @@ mod retention;
 mod schedules;
 mod sources;
 mod submit;
+mod trend;
 mod users;
 mod workers;
 
@@ -191,6 +192,8 @@ impl<'a> Apply<'a> {
             Action::DropUser { user } => self.drop_user(user),
             Action::Access(change) => self.change_access(change),
             Action::Notify(change) => self.change_notify(change),
+            Action::RecordTrends { days } => Ok(self.record_trends(days)),
+            Action::Acknowledge { warning, until } => self.acknowledge(warning, *until),
         };
         result.unwrap_or_else(Outcome::Refused)
     }

@@ -18,6 +18,7 @@ use crate::keep::LastExpiry;
 use crate::notify::NotifyChange;
 use crate::restore_test::RestoreTestChange;
 use crate::settings::Setting;
+use crate::trend::TrendDay;
 use crate::version_1;
 
 /// The level of commands that this release can read. It increases with each release that extends
@@ -350,6 +351,18 @@ pub enum Action {
     },
     /// Changes notification channels, or their notifications and queues.
     Notify(NotifyChange),
+    /// Adds to the daily figures of sources.
+    RecordTrends {
+        /// At most one for each source.
+        days: Vec<TrendDay>,
+    },
+    /// Keeps a warning out of the cluster's health for a while.
+    Acknowledge {
+        /// Its id.
+        warning: String,
+        /// When it counts again.
+        until: Timestamp,
+    },
 }
 
 impl Action {
@@ -367,6 +380,7 @@ impl Action {
             _ if self.job_options().is_some_and(JobOptions::needs_level_2) => 2,
             Self::Access(change) if change.names_undoer() => 2,
             _ if self.has_copy_or_calendar() => 2,
+            Self::RecordTrends { .. } | Self::Acknowledge { .. } => 2,
 
             // No user requests these.
             Self::Reports { .. }

@@ -25,6 +25,7 @@ use crate::schedule::ScheduleRecord;
 use crate::settings::Settings;
 use crate::snapshot;
 use crate::tasks::Lease;
+use crate::trend::TrendDay;
 use crate::worker::WorkerRecord;
 
 /// The position of an entry in the replicated log.
@@ -59,6 +60,8 @@ pub struct Ledger {
     pub(crate) access: AccessState,
     pub(crate) audit: AuditLog,
     pub(crate) notify: NotifyState,
+    pub(crate) trends: BTreeMap<SourceName, BTreeMap<Timestamp, TrendDay>>,
+    pub(crate) acknowledgements: BTreeMap<String, Timestamp>,
     pub(crate) requests: BTreeMap<RequestKey, JobId>,
     pub(crate) schedules: BTreeMap<ScheduleId, ScheduleRecord>,
     /// The retention records, keyed by full schedule.

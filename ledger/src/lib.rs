@@ -51,6 +51,7 @@ mod secrets;
 mod settings;
 mod snapshot;
 mod tasks;
+mod trend;
 mod version_1;
 mod worker;
 
@@ -83,4 +84,5 @@ pub use schedule::{LastRun, RunDecision, ScheduleRecord};
 pub use settings::{MAX_BACKOFF, Setting, Settings};
 pub use snapshot::SNAPSHOT_VERSION;
 pub use tasks::{Lease, ReadyTask, TaskKind, TaskView};
+pub use trend::{MAX_ACKNOWLEDGEMENTS, TREND_DAYS, TrendDay};
 pub use worker::WorkerRecord;

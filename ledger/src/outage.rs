@@ -76,27 +76,27 @@ impl Outage {
         (self.member, self.party) == (other.member, other.party)
     }
 
-    /// Describes the party, the start and the limit: `member west since 2026-12-22T04:48:54Z, given
-    /// up after 1d`. A follow job has no limit worth naming.
+    /// Describes the party, the start and the limit: `member west since 2026-12-22T04:48:54Z, for at
+    /// most 1d`. A follow job has no limit worth naming.
     #[must_use]
     pub fn in_words(&self, job: &Job, limit: Millis) -> String {
+        self.describe(job, "for at most", limit)
+    }
+
+    fn describe(&self, job: &Job, ending: &str, limit: Millis) -> String {
         let who = match self.who(job) {
             (kind, name) if name.is_empty() => format!("a {kind}"),
             (kind, name) => format!("{kind} {name}"),
         };
         match job.follow() {
             Some(_) => format!("{who} since {}", self.since),
-            None => format!(
-                "{who} since {}, given up after {}",
-                self.since,
-                limit.in_words()
-            ),
+            None => format!("{who} since {}, {ending} {}", self.since, limit.in_words()),
         }
     }
 
     /// Builds the error for a job that stops waiting.
     pub(crate) fn given_up(&self, job: &Job, limit: Millis) -> Fault {
-        let waited = self.in_words(job, limit);
+        let waited = self.describe(job, "given up after", limit);
         Fault {
             message: format!("{} (waited for {waited})", self.fault.message),
             ..self.fault.clone()

@@ -76,11 +76,13 @@ enum Tag {
     Channels = 20,
     Notifications = 21,
     RestoreTests = 22,
+    Trends = 23,
+    Acknowledgements = 24,
 }
 
 impl Tag {
     /// Every tag, with its name in errors.
-    const ALL: [(Self, &str); 22] = [
+    const ALL: [(Self, &str); 24] = [
         (Self::Head, "head"),
         (Self::Sources, "sources"),
         (Self::Workers, "workers"),
@@ -103,6 +105,8 @@ impl Tag {
         (Self::Channels, "notification channels"),
         (Self::Notifications, "notifications"),
         (Self::RestoreTests, "restore tests"),
+        (Self::Trends, "daily figures"),
+        (Self::Acknowledgements, "acknowledged warnings"),
     ];
 
     fn from_byte(byte: u8) -> Option<Self> {

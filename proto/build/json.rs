@@ -26,6 +26,7 @@ const SKIP: &str = "skip";
 
 #[rustfmt::skip]
 const MESSAGES: &[(&str, &[Rule])] = &[
+    ("Acknowledgement", &[(NULL, "until")]),
     // The prefix is redacted for requests, where it may hold credentials by mistake.
     ("AllowedStore", &[(r#"rename = "prefix""#, "prefix"), (NULL, "source")]),
     ("AllowStoreResponse", &[]),
@@ -44,7 +45,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ClusterStatusResponse", &[
         (NULL, "cluster_id leader leader_address ledger_digest"),
         (SORTED, "settings"),
-        (SKIP, "catching_up cluster_keys foreign_slots notification_channels"),
+        (SKIP, "acknowledgements catching_up cluster_keys foreign_slots notification_channels"),
     ]),
     ("ColumnChange", &[]),
     ("Connection", &[]),
@@ -125,7 +126,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ]),
     ("ScheduleKeys", &[(r#"rename = "former_keys_kept""#, "former")]),
     ("SecurityStatusResponse", &[]),
-    ("Source", &[(NULL, "registered"), (SKIP, "collections protection notes")]),
+    ("Source", &[(NULL, "registered"), (SKIP, "collections protection notes stored_bytes")]),
     ("StoreResidency", &[(NULL, "tier")]),
     ("RowChange", &[]),
     ("RowVersion", &[]),

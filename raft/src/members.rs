@@ -170,6 +170,7 @@ impl Core {
             self.apply_change(ChangeMembers::AddVoterIds(BTreeSet::new()))
                 .await?;
         }
+        self.record_own_address().await?;
         match change {
             NodeChange::Add { node, address } => {
                 self.add_learner(node, &address).await?;
@@ -200,6 +201,21 @@ impl Core {
                 self.apply_change(ChangeMembers::ReplaceAllVoters(voters))
                     .await
             }
+        }
+    }
+
+    /// Lets a cluster of one move to another address before it grows. Nobody else knows the old one.
+    async fn record_own_address(&self) -> Result<(), Fault> {
+        let (node, address) = (self.config.node, &self.config.advertised_address);
+        match self.nodes().as_slice() {
+            [only] if only.node == node && only.address != *address => {
+                self.apply_change(ChangeMembers::SetNodes(BTreeMap::from([(
+                    node.0,
+                    BasicNode::new(address),
+                )])))
+                .await
+            }
+            _ => Ok(()),
         }
     }
 

@@ -7,3 +7,4 @@ mod guards;
 mod notifications;
 mod pages;
 mod sessions;
+mod setup;

@@ -25,6 +25,7 @@ mod one_shot;
 mod operations;
 mod ordinary;
 mod postgres;
+mod protect;
 mod restore_test;
 mod retention;
 mod scenarios;

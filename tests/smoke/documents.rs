@@ -21,7 +21,7 @@ type Event = (&'static str, &'static str);
 const SETUP: &str = r#"
 set -eu
 exec 2>&1
-trap 'kill $(jobs -p) 2>/dev/null || true' EXIT
+trap 'kill $(jobs -p) $(cat ~/.local/state/holdfast/cluster/holdfast.pid) 2>/dev/null || true' EXIT
 export PATH="$PWD/bin:$PATH" PGHOST=localhost PGUSER=postgres
 mkdir bin
 cat >bin/holdfast <<'END'
@@ -47,6 +47,7 @@ case "$0" in
 esac
 case "$1 $2" in
   "start "*) set -- "$@" --listen "$HOLDFAST_COORDINATOR" ;;
+  "protect "*) set -- "$@" --listen "$HOLDFAST_COORDINATOR" --http-addr "$CONSOLE" --yes ;;
   "mvcc serve") set -- "$@" --listen "$MEMBER" ;;
   "mvcc "*) set -- "$@" --member "$MEMBER" ;;
 esac
@@ -99,9 +100,15 @@ fn commands(page: &str, events: &[Event]) -> String {
 
 /// Runs a page in its own home directory, with these variables.
 fn run(page: &str, events: &[Event], variables: &[(&str, String)]) {
+    run_script(page, &commands(page, events), variables);
+}
+
+/// Runs commands as those of a page, and returns all that they print.
+fn run_script(page: &str, commands: &str, variables: &[(&str, String)]) -> String {
     let home = tempfile::tempdir().expect("a temporary directory");
+
     let script = home.path().join("script");
-    let content = format!("{SETUP}{}", commands(page, events));
+    let content = format!("{SETUP}{commands}");
     std::fs::write(&script, content).expect("a file");
     // `timeout` also ends any background processes of the page.
     let output = Command::new("timeout")
@@ -117,11 +124,14 @@ fn run(page: &str, events: &[Event], variables: &[(&str, String)]) {
         .env_remove("HOLDFAST_PASSPHRASE")
         .env_remove("PGPASSWORD")
         .env_remove("XDG_STATE_HOME")
+        .env_remove("XDG_CONFIG_HOME")
+        .env_remove("HOLDFAST_PROFILE")
         .stdin(Stdio::null())
         .output()
         .expect("timeout and bash start");
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{page}: {}\n{said}", output.status);
+    said.into_owned()
 }
 
 #[test]
@@ -178,6 +188,48 @@ fn the_first_backup_runs() {
         FIRST_BACKUP,
         &[("PGPORT", port)],
     );
+}
+
+const PROTECT: &[Event] = &[(
+    "Print [EMERGENCY.md]",
+    r#"
+holdfast schedule show shop | grep "last test: *passed"
+test "$(stat -c %a ~/holdfast-shop.passphrase)" = 600
+holdfast audit --action CreateSchedule >before
+cd ~/.local/state/holdfast/cluster
+kill -9 $(cat holdfast.pid)
+while kill -0 $(cat holdfast.pid) && grep -qv '^[0-9]* ([^)]*) Z' /proc/$(cat holdfast.pid)/stat; do sleep 0.1; done
+cd
+holdfast protect postgres://backup@localhost/shop INTO /backups/shop 2>&1 | grep "nothing was changed"
+holdfast audit --action CreateSchedule | diff - before
+"#,
+)];
+
+#[test]
+fn one_command_names_what_a_server_lacks_and_then_protects_it() {
+    let server = shop();
+    server.psql("shop", "CREATE ROLE backup LOGIN");
+    let restart_after = |statement: &str| {
+        server.psql("shop", statement);
+        server.stop();
+        server.launch();
+    };
+    restart_after("ALTER SYSTEM SET wal_level = replica");
+    let variables = [
+        ("PGPORT", server.port().to_string()),
+        ("HOLDFAST_COORDINATOR", address()),
+        ("CONSOLE", address()),
+    ];
+    let refused = "holdfast protect postgres://backup@localhost/shop INTO /backups/shop >missing || test $? = 4
+        test ! -e .local && test ! -e holdfast-shop.passphrase && sed 's/^/missing: /' missing";
+    let said = run_script("the refusal", refused, &variables);
+    let statements = said
+        .lines()
+        .filter_map(|line| line.strip_prefix("missing: "));
+    let statements = Vec::from_iter(statements.filter(|line| !line.starts_with("--")));
+    assert_eq!(statements.len(), 4, "{said}");
+    statements.into_iter().for_each(restart_after);
+    run("docs/guides/PROTECT.md", PROTECT, &variables);
 }
 
 const EXPORT: &[Event] = &[

@@ -14,6 +14,7 @@ mod aws_partition;
 mod aws_role;
 mod chain_key;
 pub mod changes;
+pub mod check;
 mod complete_point;
 mod copy;
 mod digest;

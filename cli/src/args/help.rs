@@ -9,6 +9,7 @@ pub(super) const LEFT_OUT: &str = "Exclusions";
 pub(super) const NAMES: &str = "New names";
 pub(super) const ENCRYPTION: &str = "Encryption";
 pub(super) const COPYING: &str = "A second collection";
+pub(super) const NEW_CLUSTER: &str = "If a new cluster is started";
 pub(super) const HERE: &str = "Without a cluster";
 pub(super) const CLUSTER: &str = "With a cluster";
 
@@ -18,8 +19,8 @@ const GROUPS: [(&str, &[&str]); 2] = [
     (
         "Commands",
         &[
-            "backup", "restore", "changes", "undo", "query", "open", "export", "copy", "backups",
-            "verify", "point", "keys",
+            "protect", "backup", "restore", "changes", "undo", "query", "open", "export", "copy",
+            "backups", "verify", "point", "keys",
         ],
     ),
     (
@@ -76,6 +77,13 @@ Start with:
 pub(super) const EXIT_CODES: &str = "\
 Exit codes: 0 done; 1 the job or command failed; 2 bad usage; 3 not found; 4 not possible in the current state, or against the rules; \
 5 unreachable, or the outcome is unknown; 6 corrupted data; 7 storage full; 8 the job succeeded, but something is missing, or `health` found something; 9 not logged in, or not allowed; 130 interrupted while waiting (the job continues).";
+
+pub(super) const PROTECT: &str = "\
+This uses your cluster, or else starts one of a single process. Running it again changes nothing.
+
+Examples:
+  holdfast protect postgres://backup@db1/shop INTO 's3://bucket/shop?AUTH=implicit'
+  holdfast protect postgres://postgres@localhost INTO /backups/all --dry-run";
 
 pub(super) const BACKUP: &str = "\
 Examples:
@@ -310,7 +318,8 @@ mod tests {
     fn every_example_is_understood() {
         let texts = [
             START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
-            ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT, CHANGES, UNDO, QUERY, OPEN, EXPORT, COPY,
+            ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT, PROTECT, CHANGES, UNDO, QUERY, OPEN, EXPORT,
+            COPY,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

@@ -286,6 +286,15 @@ pub struct HealthArgs {
     /// OK, 1 WARNING, 2 CRITICAL
     #[arg(long)]
     pub nagios: bool,
+    /// Show the id of each problem
+    #[arg(long, conflicts_with = "nagios")]
+    pub ids: bool,
+    /// Leave the warning with this id out, until a time
+    #[arg(long, value_name = "ID", requires = "until", conflicts_with = "nagios")]
+    pub acknowledge: Option<String>,
+    /// That time, or a delay such as 7d; now withdraws the acknowledgement
+    #[arg(long, value_name = "TIME", requires = "acknowledge", value_parser = times::first_run)]
+    pub until: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]

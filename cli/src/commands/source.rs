@@ -132,7 +132,7 @@ async fn keep_passwords(
 }
 
 /// Returns whether two addresses have the same server and role.
-fn is_same_login(one: &str, other: &str) -> bool {
+pub(super) fn is_same_login(one: &str, other: &str) -> bool {
     let login = |address: &str| {
         let dsn: Dsn = address.parse().ok()?;
         Some((dsn.address().to_ascii_lowercase(), dsn.user))

@@ -107,7 +107,7 @@ fn take(disk: &dyn Disk, directory: &str) -> Result<Arc<dyn BlockFile>, Fault> {
 }
 
 /// Returns the user's state directory, according to the XDG base directory specification.
-fn state_home() -> String {
+pub(crate) fn state_home() -> String {
     let absolute = |name: &str| {
         let value = std::env::var(name).ok();
         value.filter(|value| value.starts_with('/'))

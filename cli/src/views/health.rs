@@ -76,6 +76,7 @@ impl ProtectionView {
 /// A problem that needs attention.
 #[derive(Debug, Serialize)]
 pub(super) struct ProblemView {
+    id: String,
     level: String,
     what: String,
     since: Option<String>,
@@ -85,6 +86,7 @@ pub(super) struct ProblemView {
 impl From<Problem> for ProblemView {
     fn from(problem: Problem) -> Self {
         Self {
+            id: problem.id(),
             level: problem.level.to_string(),
             what: problem.what,
             since: problem.since.map(|since| since.to_string()),
@@ -112,6 +114,15 @@ pub(crate) struct HealthView {
     healthy: bool,
     sources: Vec<ProtectionView>,
     problems: Vec<ProblemView>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    acknowledged: Vec<AcknowledgedView>,
+}
+
+#[derive(Debug, Serialize)]
+struct AcknowledgedView {
+    #[serde(flatten)]
+    problem: ProblemView,
+    until: String,
 }
 
 impl HealthView {
@@ -120,7 +131,16 @@ impl HealthView {
             healthy: problems.is_empty(),
             sources: ProtectionView::of(sources, now),
             problems: problems.into_iter().map(ProblemView::from).collect(),
+            acknowledged: Vec::new(),
         }
+    }
+
+    pub(crate) fn add_acknowledged(&mut self, all: Vec<(Problem, Timestamp)>) {
+        let view = |(problem, until): (Problem, Timestamp)| AcknowledgedView {
+            problem: problem.into(),
+            until: until.to_string(),
+        };
+        self.acknowledged.extend(all.into_iter().map(view));
     }
 
     /// Builds the view for a cluster that does not respond.
@@ -134,13 +154,30 @@ impl HealthView {
         Self::new(&[], vec![problem], Timestamp::default())
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub(crate) fn text(&self, has_ids: bool) -> String {
         let table = ProtectionView::table(&self.sources);
-        let sources = if table.is_empty() {
+        let mut sources = if table.is_empty() {
             String::new()
         } else {
             format!("{table}\n\n")
         };
+        let acknowledged = self
+            .acknowledged
+            .iter()
+            .map(|it| (&it.problem, format!("acknowledged until {}", it.until)));
+        if has_ids {
+            let mut table = Table::new(&["id", "level", "problem"]);
+            for (problem, level) in self
+                .problems
+                .iter()
+                .map(|it| (it, it.level.clone()))
+                .chain(acknowledged)
+            {
+                table.row([problem.id.clone(), level, problem.what.clone()]);
+            }
+            return table.to_string();
+        }
+        sources.extend(acknowledged.map(|(problem, level)| format!("{level}: {}\n", problem.what)));
         match (self.healthy, self.sources.as_slice()) {
             (true, []) => "no source is registered, and nothing needs attention".to_owned(),
             (true, _) => format!("{sources}all is well"),
@@ -203,7 +240,7 @@ mod tests {
         };
         let ill = HealthView::new(&sources, vec![problem], now());
         assert_eq!(
-            ill.text(),
+            ill.text(false),
             "\
 SOURCE  SCOPE  PROTECTED UNTIL       AGE     COLLECTION
 bank    all    2026-12-23T11:00:00Z  60 min  file:///b
@@ -218,9 +255,13 @@ warning: worker w | 1 is missing, since 2026-12-23T11:30:00Z
             "HOLDFAST WARNING - worker w / 1 is missing, since 2026-12-23T11:30:00Z"
         );
         let well = HealthView::new(&sources, Vec::new(), now());
-        assert!(well.text().ends_with("\n\nall is well"), "{}", well.text());
+        assert!(
+            well.text(false).ends_with("\n\nall is well"),
+            "{}",
+            well.text(false)
+        );
         assert_eq!(well.line(), "HOLDFAST OK - all is well");
-        let empty = HealthView::new(&[], Vec::new(), now()).text();
+        let empty = HealthView::new(&[], Vec::new(), now()).text(false);
         assert!(empty.starts_with("no source is registered"), "{empty}");
     }
 }

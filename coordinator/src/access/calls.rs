@@ -586,6 +586,26 @@ impl ControlApi for Guard {
         self.run(rule, self.inner.remove_worker(worker)).await
     }
 
+    async fn list_trends(
+        &self,
+        it: v1::ListTrendsRequest,
+    ) -> Result<v1::ListTrendsResponse, Fault> {
+        let rule = Rule::read("ListTrends", Source(&[Role::Viewer], it.source.clone()));
+        self.run(rule, self.inner.list_trends(it)).await
+    }
+
+    async fn acknowledge_warning(
+        &self,
+        it: v1::Acknowledgement,
+    ) -> Result<v1::Acknowledgement, Fault> {
+        let rule = Rule::change("AcknowledgeWarning", ClusterAdmin).with("warning", &it.warning);
+        self.run(
+            rule.with("until", &it.until),
+            self.inner.acknowledge_warning(it),
+        )
+        .await
+    }
+
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault> {
         let rule = Rule::change("SetSetting", ClusterAdmin).with("set", format!("{name}:{value}"));
         self.run(rule, self.inner.set_setting(name, value)).await

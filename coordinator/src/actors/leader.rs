@@ -29,7 +29,7 @@ use crate::actors::sweeper::{self, Sweeper};
 use crate::actors::term_loop::TermLoop;
 use crate::actors::{
     compactor, copy_clock, expiry_clock, key_watch, lease_keeper, outage_watch, restore_test_clock,
-    schedule_clock,
+    schedule_clock, trend_clock,
 };
 use crate::api::ensure_identity;
 use crate::core::Core;
@@ -147,6 +147,7 @@ impl LeaderTasks {
                 schedule_clock::start(core, &term),
                 expiry_clock::start(core, &term),
                 copy_clock::start(core, &term),
+                trend_clock::start(core, &term),
                 restore_test_clock::start(core, &term),
                 compactor::start(core, &term),
                 key_watch::start(core, &term),

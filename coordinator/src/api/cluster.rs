@@ -193,6 +193,13 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
         catching_up: raft.is_catching_up,
         starting: founds && ledger.cluster().is_none(),
         notification_channels: ledger.channels().map(channel_state).collect(),
+        acknowledgements: ledger
+            .acknowledgements()
+            .map(|(warning, until)| v1::Acknowledgement {
+                warning: warning.clone(),
+                until: until.to_string(),
+            })
+            .collect(),
         cluster_keys: present.as_ref().and_then(|it| it.term.cluster_keys()),
         foreign_slots: (present.as_ref())
             .map(|present| present.term.hold_statuses.foreign())

@@ -135,6 +135,8 @@ control_service! {
     plan_undo(UndoRequest) -> UndoPlan: Repeatable, long;
     submit_undo(UndoRequest) -> SubmitJobResponse: Mutation, long;
     pin_backup(PinBackupRequest) -> PinBackupResponse: Mutation, long;
+    list_trends(ListTrendsRequest) -> ListTrendsResponse: Repeatable, short;
+    acknowledge_warning(Acknowledgement) -> Acknowledgement: Mutation, short;
     submit_copy(SubmitCopyRequest) -> SubmitJobResponse: Mutation, long;
     open_export(OpenExportRequest) -> OpenExportResponse: Repeatable, long;
     read_export(ReadExportRequest) -> ExportChunk: Repeatable, long;

@@ -152,6 +152,20 @@ impl ControlApi for Coordinator {
         retention::expire(&self.core, request).await
     }
 
+    async fn list_trends(
+        &self,
+        request: v1::ListTrendsRequest,
+    ) -> Result<v1::ListTrendsResponse, Fault> {
+        super::trends::list(&self.core, request).await
+    }
+
+    async fn acknowledge_warning(
+        &self,
+        request: v1::Acknowledgement,
+    ) -> Result<v1::Acknowledgement, Fault> {
+        super::trends::acknowledge(&self.core, request).await
+    }
+
     async fn pin_backup(
         &self,
         request: v1::PinBackupRequest,

@@ -28,7 +28,9 @@ pub(super) fn sources(
 ) -> v1::ListSourcesResponse {
     let mut last_jobs: BTreeMap<&SourceName, BTreeMap<&str, JobId>> = BTreeMap::new();
     let mut newest: BTreeMap<&SourceName, NewestLayers<'_>> = BTreeMap::new();
+    let mut stored: BTreeMap<&SourceName, u64> = BTreeMap::new();
     for layer in ledger.catalogue().iter() {
+        *stored.entry(&layer.source).or_default() += layer.stored.0;
         let of_source = last_jobs.entry(&layer.source).or_default();
         of_source.insert(&layer.collection, layer.job);
         let of_source = newest.entry(&layer.source).or_default();
@@ -61,6 +63,7 @@ pub(super) fn sources(
             collections.map(|(address, job)| collection(ledger, key, &source.name, address, *job));
         v1::Source {
             collections: collections.collect(),
+            stored_bytes: stored.get(&source.name).copied().unwrap_or_default(),
             protection: layers.map(|layer| view(layer)).collect(),
             ..submit::source_view(source)
         }
@@ -125,6 +128,7 @@ fn collection(
         None => (address.to_owned(), Vec::new()),
     };
     v1::SourceCollection {
+        address: address.to_owned(),
         stores: std::iter::once(first).chain(more).collect(),
     }
 }

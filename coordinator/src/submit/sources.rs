@@ -225,6 +225,7 @@ fn secret(
 /// Converts a source to its API form.
 pub(crate) fn source_view(source: &SourceRecord) -> v1::Source {
     v1::Source {
+        stored_bytes: 0,
         name: source.name.to_string(),
         kind: source.kind.to_string(),
         members: source

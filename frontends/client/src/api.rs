@@ -247,6 +247,26 @@ pub trait ControlApi: Debug + Send + Sync {
     async fn remove_worker(&self, worker: &str) -> Result<(), Fault>;
     /// Changes a setting.
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault>;
+    /// Returns the daily figures of a source.
+    async fn list_trends(
+        &self,
+        request: v1::ListTrendsRequest,
+    ) -> Result<v1::ListTrendsResponse, Fault> {
+        let _ = request;
+        Err(Fault::unsupported("this cluster keeps no daily figures"))
+    }
+
+    /// Keeps a warning out of the cluster's health until a time.
+    async fn acknowledge_warning(
+        &self,
+        request: v1::Acknowledgement,
+    ) -> Result<v1::Acknowledgement, Fault> {
+        let _ = request;
+        Err(Fault::unsupported(
+            "this cluster cannot acknowledge warnings",
+        ))
+    }
+
     /// Gives a user a role.
     async fn grant_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault>;
     /// Takes a role from a user.

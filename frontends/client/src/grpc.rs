@@ -390,6 +390,20 @@ impl ControlApi for GrpcClient {
         call!(self, Mutation, short, remove_worker, request).map(|_| ())
     }
 
+    async fn list_trends(
+        &self,
+        request: v1::ListTrendsRequest,
+    ) -> Result<v1::ListTrendsResponse, Fault> {
+        call!(self, Repeatable, short, list_trends, request)
+    }
+
+    async fn acknowledge_warning(
+        &self,
+        request: v1::Acknowledgement,
+    ) -> Result<v1::Acknowledgement, Fault> {
+        call!(self, Repeatable, short, acknowledge_warning, request)
+    }
+
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault> {
         let request = v1::SetSettingRequest {
             name: name.into(),

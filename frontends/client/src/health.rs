@@ -3,6 +3,7 @@
 //! It uses only data that [`ControlApi`] offers to every client, so a custom monitoring program can
 //! use the same figures.
 
+mod acknowledged;
 mod alerts;
 mod copy;
 mod followers;
@@ -131,11 +132,12 @@ impl Health {
         Ok(health)
     }
 
-    /// Returns all problems, the most urgent first. With `max_age`, includes sources whose latest
+    /// Returns all problems but acknowledged warnings, the most urgent first. With `max_age`, includes sources whose latest
     /// restorable time is older than that.
     #[must_use]
     pub fn problems(&self, now: Timestamp, max_age: Option<Millis>) -> Vec<Problem> {
         let mut problems = self.evaluate(now, max_age).all;
+        problems.retain(|problem| self.acknowledged_until(problem, now).is_none());
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
         problems
     }

@@ -20,6 +20,7 @@ mod quoting;
 mod retention;
 mod retry;
 mod schedule_names;
+pub mod setup;
 mod times;
 mod watch;
 mod zone;

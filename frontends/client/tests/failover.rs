@@ -154,6 +154,8 @@ impl Control for Fake {
         plan_undo(UndoRequest) -> UndoPlan,
         submit_undo(UndoRequest) -> SubmitJobResponse,
         pin_backup(PinBackupRequest) -> PinBackupResponse,
+        list_trends(ListTrendsRequest) -> ListTrendsResponse,
+        acknowledge_warning(Acknowledgement) -> Acknowledgement,
         submit_copy(SubmitCopyRequest) -> SubmitJobResponse,
         open_export(OpenExportRequest) -> OpenExportResponse,
         read_export(ReadExportRequest) -> ExportChunk,

@@ -196,14 +196,16 @@
   async function copy(button) {
     const code = button.parentElement.querySelector("code");
     button.toggleAttribute("data-keep", true);
+    button.dataset.label ??= button.textContent;
     try {
       await navigator.clipboard.writeText(code.textContent);
       button.textContent = "Copied";
     } catch {
+      code.hidden = false;
       getSelection().selectAllChildren(code);
       button.textContent = "Selected";
     }
-    setTimeout(() => (button.textContent = "Copy"), 1500);
+    setTimeout(() => (button.textContent = button.dataset.label), 1500);
   }
 
   document.addEventListener("click", ({ target }) => {

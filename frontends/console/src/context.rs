@@ -49,6 +49,8 @@ pub(crate) struct Context {
     pub(crate) zone_name: String,
     /// Whether other machines reach the cluster without credentials.
     pub(crate) is_open: bool,
+    /// Whether the script only asks for the live parts of a page.
+    pub(crate) is_refresh: bool,
     pub(crate) browser: Browser,
 }
 
@@ -143,6 +145,17 @@ impl Context {
     /// Shows how far a time is from now: `3 min ago`, `in 2 h`.
     pub(crate) fn relative(&self, time: impl MaybeTime) -> Markup {
         self.show(time, |time| crate::ui::distance(time, self.now))
+    }
+
+    /// Shows when something is due, which is now if that time has passed.
+    pub(crate) fn due(&self, time: impl MaybeTime) -> Markup {
+        self.show(time, |time| {
+            if time <= self.now {
+                "due now".to_owned()
+            } else {
+                crate::ui::distance(time, self.now)
+            }
+        })
     }
 
     fn show(&self, time: impl MaybeTime, text: impl Fn(Timestamp) -> String) -> Markup {

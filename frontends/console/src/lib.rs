@@ -24,6 +24,7 @@ mod restore;
 mod routes;
 mod server;
 mod session;
+mod setup;
 mod source;
 mod ui;
 

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::layout::Section;
 use crate::pages::jobs;
 use crate::reply::Reply;
-use crate::source::status;
+use crate::source::{acknowledgements, status};
 use crate::ui::{self, Tone};
 
 /// The running jobs that are shown. The list of jobs has the others.
@@ -26,13 +26,16 @@ async fn show(cx: Context) -> Reply {
     let is_complete = health.status.leader != 0 && health.unanswered.is_empty();
     let (rows, pager) = ui::paged(&cx, &found.sources);
     let content = html! {
-        (ui::heading("Overview", summary(&found.sources, is_complete), html! {}))
+        (ui::heading("Overview", summary(&found.sources, is_complete), html! {
+            @if cx.is_admin() && !rows.is_empty() { a.button href="/setup" { "Protect a server" } }
+        }))
         @for problem in &found.cluster { (status::callout(&cx, "", problem)) }
         @if !rows.is_empty() {
             section.card.sources { h2 { "Sources" } (sources(&cx, rows)) (pager) }
         } @else if is_complete {
             (ui::card("Sources", no_sources(&cx)))
         }
+        (acknowledgements::render_list(&cx, &health))
         @if let Some(jobs) = &health.jobs {
             (ui::card("Running now", running(&cx, jobs, &found.sources)))
         }
@@ -67,10 +70,10 @@ fn sources(cx: &Context, sources: &[SourceStatus]) -> Markup {
         "Source",
         "State",
         "Protected until|wide-only",
-        "Would be lost",
+        "Would be lost|wide-only",
         "Restore test|wide-only",
         "Next backup|wide-only",
-        "Actions|unseen wide-only",
+        "Actions|unseen",
     ];
     let rows = html! {
         @for source in sources {
@@ -78,12 +81,12 @@ fn sources(cx: &Context, sources: &[SourceStatus]) -> Markup {
             @let advice = status::advice(cx, source);
             tr.has-advice[advice.is_some()] id={ "source-" (name) } {
                 td.name { (ui::source_link(name)) (status::render_parts(source)) }
-                td.nowrap { (status::state(source)) }
+                td.nowrap { (status::state(source)) small.narrow-only { "would lose " (status::exposure(source)) } }
                 td.nowrap.wide-only { (cx.time(source.protected_until)) }
-                td.nowrap { (status::exposure(source)) }
+                td.nowrap.wide-only { (status::exposure(source)) }
                 td.nowrap.wide-only { (status::restore_test(cx, source)) }
-                td.nowrap.wide-only { (cx.relative(source.next_run)) }
-                td.num.wide-only {
+                td.nowrap.wide-only { (cx.due(source.next_run)) }
+                td.num {
                     @if source.protected_until.is_some() && cx.may(Role::Restorer, name) {
                         a.button.small href={ "/sources/" (ui::segment(name)) }
                             aria-label={ "Restore from " (name) } { "Restore" }
@@ -106,14 +109,11 @@ pub(crate) fn no_sources(cx: &Context) -> Markup {
         return ui::empty("You see no sources", advice);
     }
     let advice = html! {
-        p { "A source is a server, or several that are backed up together. Add your first one:" }
-        (ui::equivalent("", ADD_SOURCE))
+        p { "Holdfast checks your server, and sets up encrypted, tested backups. It takes five minutes." }
+        a.button.primary href="/setup" { "Protect a server" }
     };
-    ui::empty("No sources yet", advice)
+    ui::empty("Nothing is protected yet", advice)
 }
-
-const ADD_SOURCE: &str =
-    "holdfast source add shop --member main=postgres://backup@db1.example/postgres";
 
 fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
     let jobs: Vec<&v1::Job> = all.iter().filter(|job| !job.has_ended()).collect();
@@ -123,7 +123,7 @@ fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
             .filter_map(|source| Some((source.next_run?, &source.name)));
         let advice = html! {
             @if let Some((time, name)) = next.min() {
-                "The next backup, of " (name) ", is due " (cx.relative(time)) ". "
+                "The next backup, of " (name) ": " (cx.due(time)) ". "
             }
             a href="/jobs" { "See earlier jobs" }
         };
@@ -143,15 +143,13 @@ fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
             tr id={ "job-" (job.id) } {
                 td.nowrap {
                     a href={ "/jobs/" (job.id) } title=(job.description) {
-                        @if job.restore_test_of != 0 { "Restore test" }
-                        @else { (ui::sentence(&job.kind.to_lowercase())) }
-                        span.wide-only { " " (job.id) }
+                        (jobs::describe_kind(job))
                     }
                 }
                 td { (ui::source_link(&job.source)) }
                 td.wide-only {
                     (jobs::state(job))
-                    @if let Some(reason) = job.waiting.first() { div.muted { (reason) } }
+                    @if let Some(reason) = jobs::describe_wait(job) { div.muted { (ui::gist(&reason)) } }
                 }
                 td { (jobs::progress(job)) }
                 td.num.wide-only {

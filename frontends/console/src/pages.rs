@@ -1,13 +1,15 @@
 //! The lists of the cluster's objects, with their details and actions.
 
 mod audit;
+mod chain;
 mod collections;
+mod edit_schedule;
 mod job;
 pub(crate) mod jobs;
 pub(crate) mod login;
 mod new_schedule;
 mod notifications;
-mod restore_tests;
+pub(crate) mod restore_tests;
 pub(crate) mod schedules;
 mod storage_estimate;
 mod tokens;
@@ -35,12 +37,19 @@ pub(crate) fn routes() -> Router {
         )
         .route("/schedules/preview", post(new_schedule::show_form))
         .route("/schedules/{id}", get(schedules::show))
+        .route(
+            "/schedules/{id}/edit",
+            get(edit_schedule::show_form).post(edit_schedule::save),
+        )
         .route("/schedules/{id}/set-test", post(restore_tests::change))
         .route("/schedules/{id}/{verb}", post(schedules::control))
         .route("/collections", get(collections::list))
         .route("/collections/chains", get(collections::chains))
-        .route("/collections/layers", get(collections::layers))
-        .route("/collections/verify", post(collections::verify))
+        .route(
+            "/collections/layers",
+            get(chain::layers).post(chain::layers),
+        )
+        .route("/collections/verify", post(chain::verify))
         .route("/workers", get(workers::list))
         .route("/notifications", get(notifications::list))
         .route("/notifications/{verb}", post(notifications::change))

@@ -39,6 +39,12 @@ pub(crate) fn status_of(fault: &Fault) -> StatusCode {
     }
 }
 
+/// Gives a page that shows an error the status of that error.
+pub(crate) fn refused(mut response: Response, fault: &Fault) -> Response {
+    *response.status_mut() = status_of(fault);
+    response
+}
+
 pub(crate) fn html(document: Markup) -> Response {
     let mut response = Response::new(Body::from(show_direction_marks(document.into_string())));
     let kind = HeaderValue::from_static("text/html; charset=utf-8");

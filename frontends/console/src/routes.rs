@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::pages::login;
 use crate::reply::{self, PageError};
 use crate::session::{Browser, Cookie};
-use crate::{assets, changes, guard, layout, overview, pages, restore, source, ui};
+use crate::{assets, changes, guard, layout, overview, pages, restore, setup, source, ui};
 
 /// The time that a page or an action may take.
 pub(crate) const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -43,6 +43,7 @@ impl Console {
     pub(crate) fn new(env: Env, logins: Arc<dyn Logins>) -> Self {
         let pages = Router::new()
             .merge(overview::routes())
+            .merge(setup::routes())
             .merge(source::routes())
             .merge(restore::routes())
             .merge(changes::routes())
@@ -99,10 +100,10 @@ impl Console {
             (false, "/logout") => return login::log_out(logins, browser).await,
             _ => {}
         }
-        let Some(cx) = self.context(browser).await? else {
+        let is_refresh = request.headers.contains_key(REFRESH_HEADER);
+        let Some(cx) = self.context(browser, is_refresh).await? else {
             return Ok(login::redirect(browser));
         };
-        let is_refresh = request.headers.contains_key(REFRESH_HEADER);
         request.extensions.insert(cx.clone());
         let request = Request::from_parts(request, Body::empty());
         let Ok(mut response) = self.pages.clone().oneshot(request).await;
@@ -118,7 +119,7 @@ impl Console {
     }
 
     /// Lets the caller in. Returns `None` if the caller must log in first.
-    async fn context(&self, browser: &Browser) -> Result<Option<Context>, Fault> {
+    async fn context(&self, browser: &Browser, is_refresh: bool) -> Result<Option<Context>, Fault> {
         let proof = browser.proof();
         // A visit before logging in is no refused attempt, so it stays out of the audit log.
         let is_stranger = matches!(
@@ -146,6 +147,7 @@ impl Console {
             zone,
             zone_name: zone_name.to_owned(),
             is_open,
+            is_refresh,
             browser: browser.clone(),
         }))
     }

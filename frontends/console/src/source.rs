@@ -1,10 +1,14 @@
-//! The page of one source: its state, and the form that restores it.
+//! The pages of one source: its state, above the form that restores it, its servers or its trends.
 
+pub(crate) mod acknowledgements;
+pub(crate) mod servers;
 pub(crate) mod status;
+mod trends;
 
 use axum::Router;
 use axum::extract::Path;
-use axum::routing::get;
+use axum::response::Response;
+use axum::routing::{get, post};
 use holdfast_client::{Health, SourceStatus, schedule_to_run, v1};
 use holdfast_types::{Fault, Role, SourceKind};
 use maud::{Markup, html};
@@ -13,10 +17,17 @@ use crate::context::Context;
 use crate::layout::Section;
 use crate::pages::schedules::run_action;
 use crate::reply::Reply;
-use crate::{changes, restore, ui};
+use crate::{changes, restore, setup, ui};
 
 pub(crate) fn routes() -> Router {
-    Router::new().route("/sources/{name}", get(show))
+    Router::new()
+        .route("/sources/{name}", get(show))
+        .route(
+            "/sources/{name}/servers",
+            get(servers::show).post(servers::change),
+        )
+        .route("/sources/{name}/trends", get(trends::show))
+        .route("/acknowledge", post(acknowledgements::change))
 }
 
 /// Finds a source that the caller sees.
@@ -31,34 +42,55 @@ pub(crate) fn find<'a>(sources: &'a [v1::Source], name: &str) -> Result<&'a v1::
 }
 
 async fn show(cx: Context, Path(name): Path<String>) -> Reply {
+    let health = fetch_health(&cx).await?;
+    let source = find(&health.sources, &name)?;
+    let content = html! {
+        @if shows_changes(&cx, source, &health) { (changes::render_activity(&name)) }
+        (restore::render_form(&cx, source, &health.sources))
+    };
+    Ok(render_page(&cx, (&health, source), "Restore", content))
+}
+
+async fn fetch_health(cx: &Context) -> Result<Health, Fault> {
     let mut health = Health::ask(cx.api.as_ref(), v1::ListJobsRequest::default()).await?;
     if health.sources.is_empty() {
         // The list may have failed, and its error is better than "not found".
         health.sources = cx.api.list_sources().await?.sources;
     }
-    let source = find(&health.sources, &name)?;
-    let found = health.by_source(cx.now);
-    let own = found.sources.iter().find(|source| source.name == name);
+    Ok(health)
+}
+
+/// Puts the content of a tab below the source's state.
+fn render_page(
+    cx: &Context,
+    (health, source): (&Health, &v1::Source),
+    tab: &str,
+    content: Markup,
+) -> Response {
+    let (name, found) = (source.name.as_str(), health.by_source(cx.now));
     let top = html! {
-        @if let Some(own) = own {
-            (ui::heading(&name, subtitle(source, own), actions(&cx, &health, &name)))
-            (figures(&cx, source, own))
-            @for problem in own.problems.iter().chain(&found.cluster) {
-                (status::callout(&cx, &name, problem))
-            }
+        @if let Some(own) = found.sources.iter().find(|source| source.name == name) {
+            (ui::heading(name, subtitle(source, own), actions(cx, health, name)))
+            (figures(cx, source, own))
+            @for problem in own.problems.iter().chain(&found.cluster) { (status::callout(cx, name, problem)) }
         }
     };
-    let content = html! {
-        (ui::live("source", top))
-        @if shows_changes(&cx, source, &health) { (changes::render_activity(&name)) }
-        (restore::render_form(&cx, source, &health.sources))
-    };
-    let section = if cx.may_somewhere(Role::Restorer) {
+    let path = |below: &str| format!("/sources/{}{below}", ui::segment(name));
+    let tabs = [
+        ("Restore", path("")),
+        ("Servers", path("/servers")),
+        ("Trends", path("/trends")),
+    ];
+    let section = if tab == "Restore" && cx.may_somewhere(Role::Restorer) {
         Section::Restore
     } else {
         Section::Overview
     };
-    Ok(cx.page(section, &name, content))
+    cx.page(
+        section,
+        name,
+        html! { (ui::live("source", top)) (ui::tabs("Source", tab, &tabs)) (content) },
+    )
 }
 
 /// Whether a source's backups keep transactions that the caller may list.
@@ -77,10 +109,8 @@ fn subtitle(source: &v1::Source, own: &SourceStatus) -> Markup {
     html! {
         (status::state(own))
         span.parts {
-            @match source.members.as_slice() {
-                [only] => { (source.kind) " server " (only.name) }
-                several => { (several.len()) " " (source.kind) " servers" }
-            }
+            @let kind = if source.kind == "postgres" { "PostgreSQL" } else { &source.kind };
+            @match source.members.len() { 1 => { "one " (kind) " server" } count => { (count) " " (kind) " servers" } }
         }
         (status::render_parts(own))
     }
@@ -93,11 +123,14 @@ fn actions(cx: &Context, health: &Health, name: &str) -> Markup {
         .filter(|schedule| schedule.source == name);
     let own: Vec<v1::Schedule> = own.cloned().collect();
     let query = [("source", name)];
+    let is_logged = find(&health.sources, name)
+        .is_ok_and(|it| it.kind.parse().is_ok_and(SourceKind::is_logged));
     html! {
         a.button href=(ui::href("/jobs", &query)) { "Jobs" }
         @if !own.is_empty() {
             a.button href=(ui::href("/schedules", &query)) { "Schedules" }
         } @else if cx.may(Role::Operator, name) {
+            @if cx.is_admin() && is_logged { a.button.primary href=(setup::path(name, "check")) { "Protect it" } }
             a.button href=(ui::href("/schedules/new", &query)) { "New schedule" }
         }
         // With several pairs, the reader must choose one.
@@ -114,7 +147,7 @@ fn figures(cx: &Context, source: &v1::Source, own: &SourceStatus) -> Markup {
         ("Protected until", cx.time(own.protected_until)),
         ("Would be lost now", status::exposure(own)),
         ("Restore test", status::restore_test(cx, own)),
-        ("Next backup", cx.relative(own.next_run)),
+        ("Next backup", cx.due(own.next_run)),
     ]);
     html! { div.card.figures data-newest=(newest.join(" ")) { (facts) } }
 }

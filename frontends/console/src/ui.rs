@@ -4,12 +4,19 @@ mod blocks;
 mod forms;
 mod links;
 mod lists;
+mod messages;
 mod values;
 
-pub(crate) use blocks::{callout, card, empty, facts, fault, heading, list, live, table};
-pub(crate) use forms::{Action, checkbox, command, copyable, equivalent, field, select};
+pub(crate) use blocks::{
+    callout, card, empty, facts, fault, heading, list, live, report, table, tabs,
+};
+pub(crate) use forms::{
+    Action, checkbox, command, copyable, equivalent, field, folded_equivalent, input, secret,
+    select,
+};
 pub(crate) use links::{href, job_link, segment, source_link};
 pub(crate) use lists::{Filter, filters, matches, paged};
+pub(crate) use messages::{collection_name, details, gist, has_id, message};
 pub(crate) use values::{
     Tone, count, distance, duration, meter, nothing, sentence, size, status, text,
 };

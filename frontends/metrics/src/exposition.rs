@@ -206,7 +206,15 @@ impl ScrapeData {
             "Latest time to which a source can be restored, in seconds since 1970; 0 if it has no backup. If parts are backed up separately, the oldest part counts",
             self.health.sources.iter().map(|source| {
                 let labels = vec![("source", source.name.clone())];
-                (labels, seconds(protected_until(source)))
+                (labels, seconds(protected_until(source))) }), );
+        page.figures(
+            "holdfast_source_stored_bytes",
+            "Size of the layers that this cluster has of a source, without collected logs",
+            self.health.sources.iter().map(|source| {
+                (
+                    vec![("source", source.name.clone())],
+                    source.stored_bytes as f64,
+                )
             }),
         );
     }

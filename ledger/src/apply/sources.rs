@@ -70,6 +70,7 @@ impl Apply<'_> {
         }
         self.abandon_holds(name, &BTreeSet::new());
         self.ledger.sources.remove(name);
+        self.ledger.trends.remove(name);
         self.forget_rights_on(name);
         Ok(Outcome::Done)
     }

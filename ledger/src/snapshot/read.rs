@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use holdfast_types::{
     ConnectionRecord, Fault, Findings, JobId, Notification, RequestKey, RoleGrant, SourceRecord,
-    UserName, UserRecord,
+    Timestamp, UserName, UserRecord,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -29,6 +29,7 @@ use crate::restore_test::RestoreTestRecord;
 use crate::schedule::ScheduleRecord;
 use crate::settings::Settings;
 use crate::tasks::{Chunk, Segment};
+use crate::trend::TrendDay;
 use crate::worker::WorkerRecord;
 
 impl Ledger {
@@ -255,6 +256,19 @@ fn take(ledger: &mut Ledger, tag: Tag, payload: &Payload) -> Result<(), Fault> {
             let records: Vec<RestoreTestRecord> = payload.decode()?;
             let records = records.into_iter().map(|record| (record.schedule, record));
             ledger.restore_tests.extend(records);
+        }
+        Tag::Trends => {
+            for day in payload.decode::<Vec<TrendDay>>()? {
+                ledger
+                    .trends
+                    .entry(day.source.clone())
+                    .or_default()
+                    .insert(day.day, day);
+            }
+        }
+        Tag::Acknowledgements => {
+            let records: Vec<(String, Timestamp)> = payload.decode()?;
+            ledger.acknowledgements.extend(records);
         }
         Tag::FormerHolds => {
             let records: Vec<FormerHold> = payload.decode()?;

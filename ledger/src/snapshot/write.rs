@@ -68,6 +68,12 @@ impl Ledger {
         sections.records(Tag::Audit, self.audit.iter())?;
         sections.records(Tag::Channels, self.channels())?;
         sections.records(Tag::Notifications, self.notifications())?;
+        sections.records(
+            Tag::Trends,
+            self.trends.values().flat_map(|days| days.values()),
+        )?;
+        let acknowledgements = Vec::from_iter(self.acknowledgements());
+        sections.records(Tag::Acknowledgements, acknowledgements.iter())?;
         for job in self.jobs.values() {
             sections.job(job)?;
         }

@@ -171,6 +171,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("access", crate::access::commands(), 2),
         ("restore-test", crate::restore_test::commands(), 2),
         ("notify", crate::notify::commands(), 2),
+        ("trend", crate::trend::commands(), 2),
         ("follow", crate::follow::commands(), 2),
         ("shortfalls", shortfall_commands(), 2),
         ("points", crate::follow::point_commands(), 2),
@@ -236,9 +237,11 @@ fn the_fixture_holds_every_action() {
             Action::Access(_) => 38,
             Action::RestoreTest { .. } => 39,
             Action::Notify(_) => 40,
+            Action::RecordTrends { .. } => 41,
+            Action::Acknowledge { .. } => 42,
         }
     }
-    let mut seen = [false; 41];
+    let mut seen = [false; 43];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
@@ -247,6 +250,7 @@ fn the_fixture_holds_every_action() {
         .chain(crate::access::commands())
         .chain(crate::restore_test::commands())
         .chain(crate::notify::commands())
+        .chain(crate::trend::commands())
         .chain(placing_commands());
     for command in all.chain(waiting_commands()) {
         seen[number(&command.action)] = true;
@@ -256,5 +260,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 41]);
+    assert_eq!(seen, [true; 43]);
 }

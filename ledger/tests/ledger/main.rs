@@ -33,6 +33,7 @@ mod snapshots;
 mod specs;
 mod targets;
 mod transitions;
+mod trend;
 mod users;
 mod world;
 mod year;

@@ -5,7 +5,6 @@
 //! one at any time; nothing that matters lives in it, so that a worker may die and another take
 //! over with no more than the member's record.
 
-mod check;
 mod definition;
 mod export;
 mod follow;
@@ -17,12 +16,12 @@ mod row;
 mod source;
 mod steps;
 
-pub use check::{CheckFinding, CheckLevel, DatabaseSize, HoldStatus, MemberCheck};
 pub use definition::{Definitions, ObjectDefinition};
 pub use export::{ExportPiece, Exporter};
 pub use follow::{LogFollower, LogReader, LogRound, LogSink, LoggedFollow};
 pub use history::ChangeHistory;
 pub use holdfast_types::SettledDatabase;
+pub use holdfast_types::check::{CheckFinding, CheckLevel, DatabaseSize, HoldStatus, MemberCheck};
 pub use logged::{
     LayerReader, LayerWriter, LoadProgress, LoggedBackup, LoggedCompaction, LoggedRelation,
     LoggedRestore, LoggedSource, NumberedRows, PLANNED_BYTES, TupleBlock, TupleWriter,

@@ -23,12 +23,12 @@ use std::fmt::{self, Debug};
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::check::{HoldStatus, MemberCheck};
 use crate::definition::ObjectDefinition;
 use crate::follow::{LogFollower, LogReader, LoggedFollow};
 use crate::notes::Notes;
 use crate::row::RowBatch;
 use crate::steps::Steps;
+use holdfast_types::check::{HoldStatus, MemberCheck};
 
 /// A backup of one member.
 #[derive(Debug, Clone)]

@@ -25,6 +25,7 @@ mod follow;
 mod hold_status;
 mod holds;
 mod idle_sessions;
+mod lacks;
 mod late_ddl;
 mod logged_source;
 mod missing_names;

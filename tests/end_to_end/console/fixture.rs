@@ -32,17 +32,22 @@ pub(crate) struct Node {
 impl Node {
     /// Starts a cluster that requires no authentication.
     pub(crate) async fn open() -> Self {
-        let node = Self::start(&[]).await;
+        let node = Self::start(&[], true).await;
         Accounts::create(std::slice::from_ref(&node.member), "bank", 20, 32).await;
         node
     }
 
     /// Starts a cluster that requires authentication. Its source has no database.
     pub(crate) async fn secure() -> Self {
-        Self::start(&["--secure"]).await
+        Self::start(&["--secure"], true).await
     }
 
-    async fn start(options: &[&str]) -> Self {
+    /// Starts a cluster that requires authentication, and has no source.
+    pub(crate) async fn empty() -> Self {
+        Self::start(&["--secure"], false).await
+    }
+
+    async fn start(options: &[&str], has_bank: bool) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let setup = format!(
             "holdfast init --key-file cluster.key && echo {PASSWORD} >password &&
@@ -51,9 +56,14 @@ impl Node {
         assert_eq!(type_line(directory.path(), &setup).code, 0);
         let [listen, console, member] = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
         let root = directory.path().display();
+        let bank = if has_bank {
+            format!("--mvcc bank={root}/bank@{member}")
+        } else {
+            String::new()
+        };
         let arguments = format!(
             "start --single --data-dir {root}/data --key-file {root}/cluster.key --listen {listen} \
-             --http-addr {console} --mvcc bank={root}/bank@{member} --external-io-allow-dir {root}"
+             --http-addr {console} {bank} --external-io-allow-dir {root}"
         );
         let arguments = arguments.split_whitespace().chain(options.iter().copied());
         let process = Process::start(

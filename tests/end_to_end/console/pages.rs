@@ -98,7 +98,7 @@ async fn a_schedule_is_created_run_inspected_and_dropped() {
         .await;
     visitor.act(&test, &[]).await;
     let html = shows(&visitor, &schedule, "Passed").await;
-    assert!(visitor.read("/jobs").await.contains("Restore test of bank"));
+    assert!(visitor.read("/jobs").await.contains("Restore test on bank"));
     node.sql(&statement_of(&html, &test));
     let removal = [("test", "never"), ("scratch", "bank")];
     visitor.act(&format!("{schedule}/set-test"), &removal).await;

@@ -209,6 +209,7 @@ async fn check_reachable(shared: &Core, order: &CheckOrder) -> Result<MemberChec
         server: format!("{} at {}", order.kind, order.member.address),
         mode: "every backup is consistent at one point in time, and history can be kept".to_owned(),
         why_no_log: None,
+        lacks: Vec::new(),
         findings: vec![CheckFinding {
             object: "server".to_owned(),
             level: CheckLevel::Fine,

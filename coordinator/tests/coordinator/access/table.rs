@@ -148,6 +148,8 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         RemoveMember: Admin, api.remove_member(with!(RemoveMemberRequest { node: 9u64 }));
         RemoveWorker: Admin, api.remove_worker("none");
         SetSetting: Admin, api.set_setting("max_jobs", 9);
+        ListTrends: VIEWER, api.list_trends(v1::ListTrendsRequest { source: "bank".to_owned() });
+        AcknowledgeWarning: Admin, api.acknowledge_warning(empty());
     }
 }
 

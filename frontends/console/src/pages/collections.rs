@@ -9,7 +9,7 @@ use super::schedules::describe_target;
 use crate::context::Context;
 use crate::layout::Section;
 use crate::reply::Reply;
-use crate::ui::{self, Action, Filter, Tone};
+use crate::ui::{self, Filter};
 
 /// What uses a collection.
 #[derive(Default)]
@@ -25,10 +25,19 @@ fn may_list(cx: &Context, source: &str) -> bool {
 /// Names a collection, as a link if the caller may look into backups of the source.
 pub(super) fn link(cx: &Context, source: &str, uri: &str) -> Markup {
     html! {
-        @if !uri.is_empty() && may_list(cx, source) {
-            a href=(ui::href("/collections/chains", &[("uri", uri)])) { (uri) }
-        } @else { (uri) }
-    }
+    @if !uri.is_empty() && may_list(cx, source) {
+        a href=(ui::href("/collections/chains", &[("uri", uri)])) { (ui::collection_name(uri)) } } @else { (ui::collection_name(uri)) } }
+}
+
+/// Returns the name that other pages have for the collection at an address, such as that of its connection.
+pub(super) fn name_as_given<'a>(sources: &'a [v1::Source], address: &'a str) -> &'a str {
+    let known = sources
+        .iter()
+        .flat_map(|source| &source.collections)
+        .find(|it| it.address == address);
+    known
+        .and_then(|it| it.stores.first())
+        .map_or(address, String::as_str)
 }
 
 pub(super) async fn list(cx: Context) -> Reply {
@@ -113,7 +122,7 @@ pub(super) async fn chains(cx: Context) -> Reply {
     ];
     let rows = html! { @for chain in chains { (chain_row(&cx, uri, chain)) } };
     let content = html! {
-        (ui::heading("Chains", html! { (uri) }, html! {}))
+        (ui::heading("Chains", html! { (ui::collection_name(uri)) }, html! {}))
         div.card {
             @if all.is_empty() {
                 (ui::empty("No backups", html! { "This collection holds no chain." }))
@@ -144,9 +153,9 @@ fn chain_row(cx: &Context, uri: &str, chain: &v1::Chain) -> Markup {
     html! {
         tr {
             td {
-                // The layers of an encrypted chain cannot be listed without its key.
-                @if chain.encrypted { (chain.subdir) " " span.tag { "encrypted" } }
-                @else { a href=(layers) { (chain.subdir) } }
+                a href=(layers) { (chain.subdir) }
+                @if chain.encrypted { " " span.tag { "encrypted" } }
+                @if !chain.pin.is_empty() { " " span.tag { "pinned" } }
                 @if !chain.source.is_empty() { small { (describe_target(chain.target.as_ref())) } }
             }
             td.wide-only { (ui::source_link(&chain.source)) }
@@ -167,99 +176,4 @@ fn chain_row(cx: &Context, uri: &str, chain: &v1::Chain) -> Markup {
             } }
         }
     }
-}
-
-/// Returns the further stores of a collection, if the cluster knows of any.
-async fn further_stores(cx: &Context, uri: &str) -> Result<Vec<String>, holdfast_types::Fault> {
-    let sources = cx.api.list_sources().await?.sources;
-    let mut collections = sources.iter().flat_map(|source| &source.collections);
-    let further = collections.find_map(|collection| {
-        collection
-            .stores
-            .split_first()
-            .filter(|(first, _)| *first == uri)
-    });
-    Ok(further
-        .map(|(_, further)| further.to_vec())
-        .unwrap_or_default())
-}
-
-pub(super) async fn layers(cx: Context) -> Reply {
-    let (uri, subdir) = (cx.param("uri"), cx.param("subdir"));
-    let further = further_stores(&cx, uri).await?;
-    let stores = further.iter().fold(quote_text(uri), |list, store| {
-        format!("{list}, {}", quote_text(store))
-    });
-    let stores = if further.is_empty() {
-        stores
-    } else {
-        format!("({stores})")
-    };
-    let request = v1::ShowBackupRequest {
-        collection: uri.to_owned(),
-        subdir: subdir.to_owned(),
-        more_collections: further,
-        ..v1::ShowBackupRequest::default()
-    };
-    let chain = cx.api.show_backup(request).await?;
-    let (layers, pager) = ui::paged(&cx, &chain.layers);
-    let columns = [
-        "Layer",
-        "End",
-        "Rows|num wide-only",
-        "Data|num wide-only",
-        "Stored|num",
-    ];
-    let rows = html! {
-        @for layer in layers {
-            tr {
-                td {
-                    (ui::sentence(&layer.backup_type))
-                    @if layer.revision_history { " " span.tag { "history" } }
-                    small.wide-only { (layer.path) }
-                }
-                td { (cx.time(&layer.end)) }
-                td.num.wide-only { (ui::count(layer.rows)) }
-                td.num.wide-only { (ui::size(layer.size_bytes)) }
-                td.num { (ui::size(layer.file_bytes)) }
-            }
-        }
-    };
-    let of_chain = format!("BACKUP FROM {} IN {stores};", quote_text(&chain.subdir));
-    let verify = Action {
-        label: "Verify",
-        title: "Verify the chain",
-        effect: "A job reads every object of the chain, and checks it against its digest.",
-        path: &ui::href(
-            "/collections/verify",
-            &[("uri", uri), ("subdir", &chain.subdir)],
-        ),
-        sql: &format!("VERIFY {of_chain}"),
-        fields: html! { input type="hidden" name="request_key" value=(cx.request_key()); },
-        ..Action::default()
-    };
-    let title = format!("Chain {}", chain.subdir);
-    let back = html! { a href=(ui::href("/collections/chains", &[("uri", uri)])) { (uri) } };
-    let content = html! {
-        (ui::heading(&title, back, verify.render(&cx)))
-        @for problem in &chain.problems {
-            (ui::callout(Tone::Bad, &ui::sentence(problem), html! {}))
-        }
-        div.card { (ui::table("Layers", &columns, rows)) }
-        (pager)
-        (ui::equivalent(&format!("SHOW {of_chain}"), ""))
-    };
-    Ok(cx.page(Section::Collections, &title, content))
-}
-
-pub(super) async fn verify(cx: Context) -> Reply {
-    let request = v1::SubmitVerifyRequest {
-        request_key: cx.param("request_key").to_owned(),
-        from: cx.param("uri").to_owned(),
-        more_from: further_stores(&cx, cx.param("uri")).await?,
-        subdir: cx.param("subdir").to_owned(),
-        ..v1::SubmitVerifyRequest::default()
-    };
-    let job = cx.api.submit_verify(request).await?.job;
-    Ok(cx.redirect(&format!("/jobs/{job}"), ""))
 }

@@ -2,13 +2,14 @@
 
 use axum::extract::Path;
 use holdfast_client::v1;
-use holdfast_types::{AsOf, ControlVerb, EventOutcome, JobEvent, JobState, Millis, Role};
+use holdfast_types::{AsOf, ControlVerb, EventOutcome, JobEvent, JobKind, JobState, Millis, Role};
 use maud::{Markup, Render, html};
 
 use super::{collections, jobs};
 use crate::context::Context;
 use crate::layout::Section;
 use crate::reply::Reply;
+use crate::source::status;
 use crate::ui::{self, Action, Tone};
 
 /// Each verb with its name, and what it does.
@@ -33,7 +34,8 @@ const VERBS: [(ControlVerb, &str, &str); 3] = [
 pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
     let job = cx.api.get_job(super::parse_id("job", &id)?).await?;
     let title = jobs::title(&job);
-    let subtitle = html! { (jobs::state(&job)) " · job " (job.id) };
+    let subtitle = jobs::state(&job);
+    let sources = cx.api.list_sources().await.unwrap_or_default().sources;
     let content = html! {
         (ui::heading(&title, subtitle, actions(&cx, &job)))
         div.stack id="alerts" { (alerts(&cx, &job)) }
@@ -41,8 +43,8 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
         div.stack id="followed" { (followed(&cx, &job)) }
         div.stack id="results" { (results(&job)) }
         div.stack id="members" { (members(&job)) }
-        div id="details" { (ui::card("Details", details(&cx, &job))) }
-        (ui::equivalent(&format!("SHOW JOB {};", job.id), &format!("holdfast job show {}", job.id)))
+        div id="details" { (ui::card("Details", details(&cx, &job, &sources))) }
+        (ui::folded_equivalent(&format!("SHOW JOB {};", job.id), &format!("holdfast job show {}", job.id)))
     };
     let page = html! {
         (ui::live("job", content))
@@ -105,13 +107,7 @@ fn lines(texts: impl IntoIterator<Item = impl Render>, is_cut: bool) -> Markup {
 
 fn alerts(cx: &Context, job: &v1::Job) -> Markup {
     html! {
-        @if let Some(error) = &job.error {
-            (ui::callout(
-                Tone::Bad,
-                &ui::sentence(&error.message),
-                html! { (ui::sentence(&error.hint)) },
-            ))
-        }
+        @if let Some(error) = &job.error { (ui::report(Tone::Bad, &error.message, status::hint(&error.hint))) }
         @if !job.problems.is_empty() {
             (ui::callout(
                 Tone::Warn,
@@ -122,26 +118,31 @@ fn alerts(cx: &Context, job: &v1::Job) -> Markup {
         @if !job.pause_reason.is_empty() {
             (ui::callout(Tone::Warn, "Reason for the pause", html! { (job.pause_reason) }))
         }
-        @if !job.waiting.is_empty() {
-            (ui::callout(Tone::Warn, "The job is waiting", lines(&job.waiting, false)))
+        @for wait in &job.waits {
+            (ui::callout(Tone::Warn, &ui::sentence(&jobs::name_wait(wait)), html! {
+                "Since " (cx.time(&wait.since)) ". "
+                @if !wait.gives_up.is_empty() { "If this lasts, the job fails " (cx.relative(&wait.gives_up)) ". " }
+                (ui::message(&wait.error))
+            }))
         }
-        @if !job.waits.is_empty() {
-            @let columns = ["Waits for", "Error", "Since|num", "Job fails|num"];
-            div.card { (ui::table("Waits", &columns, html! {
-                @for wait in &job.waits {
-                    tr {
-                        td { (ui::text(format!("{} {}", wait.party, wait.name).trim())) }
-                        td.wrap { (wait.error) }
-                        td.num { (cx.relative(&wait.since)) }
-                        td.num { (cx.relative(&wait.gives_up)) }
-                    }
-                }
-            })) }
+        @if job.waits.is_empty() && !job.waiting.is_empty() {
+            (ui::callout(Tone::Warn, "The job is waiting", lines(job.waiting.iter().map(|it| ui::message(it)), false)))
         }
     }
 }
 
 fn figures(cx: &Context, job: &v1::Job) -> Markup {
+    if job.kind() == Some(JobKind::Follow) {
+        return ui::facts([
+            (
+                "Lag",
+                html! { @if !job.has_ended() { (jobs::progress(job)) } },
+            ),
+            ("Log stored", html! { (ui::size(job.bytes_written)) }),
+            ("Databases", html! { (job.followed.len()) }),
+            ("Duration", html! { (jobs::elapsed(job, cx.now)) }),
+        ]);
+    }
     let is_moving = job.is_in(JobState::Running) && job.rate > 0.0;
     let left = Millis((job.eta_seconds * 1000.0) as u64);
     let figures = [
@@ -165,7 +166,8 @@ fn figures(cx: &Context, job: &v1::Job) -> Markup {
     html! {
         (ui::facts(figures))
         @if !job.has_ended() {
-            div.foot { (jobs::progress(job)) span.muted { (ui::sentence(&job.running_status)) } }
+            div.foot { (jobs::progress(job)) " "
+                span.muted { (ui::sentence(&job.running_status)) } }
         }
     }
 }
@@ -176,7 +178,7 @@ fn followed(cx: &Context, job: &v1::Job) -> Markup {
         @for database in &job.followed {
             tr {
                 td.wrap { (database.member) }
-                td.wrap { (database.database) small { (database.error) " " (database.hindrance) } }
+                td.wrap { (database.database) small { (ui::message(&database.error)) " " (ui::message(&database.hindrance)) } }
                 td.num { (cx.time(&database.restorable_until)) }
                 td.num { (ui::duration(Millis((database.lag_seconds * 1000.0) as u64))) }
                 td.num { (ui::count(database.gaps_total)) }
@@ -248,7 +250,7 @@ fn results(job: &v1::Job) -> Markup {
         }
         @if !notes.is_empty() { (ui::card("Notes", lines(notes, job.notes_left_out))) }
         @if !job.execution_errors.is_empty() {
-            (ui::card("Errors that were retried", lines(&job.execution_errors, false)))
+            (ui::card("Errors that were retried", lines(job.execution_errors.iter().map(|it| ui::message(it)), false)))
         }
     }
 }
@@ -299,7 +301,7 @@ fn members(job: &v1::Job) -> Markup {
     let member_columns = ["Member", "Locality|wide-only", "Progress", "Tasks|num"];
     let task_columns = ["Task", "Activity", "Worker", "Last progress|num wide-only"];
     html! {
-        @if !job.members.is_empty() {
+        @if !job.members.is_empty() && job.kind() != Some(JobKind::Follow) {
             div.card { (ui::table("Members", &member_columns, member_rows)) }
         }
         @if !task_rows.0.is_empty() { div.card { (ui::table("Tasks", &task_columns, task_rows)) } }
@@ -313,7 +315,7 @@ fn task_step(step: &v1::TaskStep) -> Markup {
     }
 }
 
-fn details(cx: &Context, job: &v1::Job) -> Markup {
+fn details(cx: &Context, job: &v1::Job, sources: &[v1::Source]) -> Markup {
     let time = |time: &str| html! { @if !time.is_empty() { (cx.time(time)) } };
     let as_of = match job.as_of.parse::<AsOf>() {
         Ok(AsOf::Exact(position)) => cx.time(position.wall),
@@ -334,7 +336,11 @@ fn details(cx: &Context, job: &v1::Job) -> Markup {
         ),
         (
             "Collection",
-            collections::link(cx, &job.source, &job.collection),
+            collections::link(
+                cx,
+                &job.source,
+                collections::name_as_given(sources, &job.collection),
+            ),
         ),
         (
             "Path",
@@ -344,7 +350,7 @@ fn details(cx: &Context, job: &v1::Job) -> Markup {
         (
             "Schedule",
             html! {
-                @if schedule != 0 { a href={ "/schedules/" (schedule) } { (schedule) } }
+                @if schedule != 0 { a href={ "/schedules/" (schedule) } { "see the schedule" } }
             },
         ),
         ("Owner", html! { (job.owner) }),

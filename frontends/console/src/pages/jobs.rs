@@ -1,5 +1,6 @@
 //! The list of jobs, and how every page shows a job.
 
+use holdfast_client::changes::is_undo;
 use holdfast_client::v1;
 use holdfast_types::{JobKind, JobState, Millis, Timestamp};
 use maud::{Markup, html};
@@ -39,7 +40,7 @@ pub(super) async fn list(cx: Context) -> Reply {
         ui::matches(
             &cx,
             &fields,
-            &[&id, &job.state, &job.description, &job.owner, error],
+            &[&id, &job.state, &job.description, &job.owner, &error],
         )
     };
     let jobs: Vec<&v1::Job> = all.iter().filter(is_match).collect();
@@ -83,8 +84,9 @@ pub(super) fn table<'a>(cx: &Context, jobs: impl ExactSizeIterator<Item = &'a v1
             tr id={ "job-" (job.id) } {
                 td.grow {
                     a href={ "/jobs/" (job.id) } { (title(job)) }
-                    @let remark = Some(remark(job)).filter(|remark| !remark.is_empty());
-                    small.clipped { (remark.unwrap_or(&job.description)) }
+                    small.clipped {
+                        @match remark(job).as_str() { "" => (ui::collection_name(&job.collection)), remark => (ui::gist(remark)) }
+                    }
                 }
                 td { (state(job)) @if !job.has_ended() { div { (progress(job)) } } }
                 td.wide-only.nowrap { (ui::text(&job.owner)) }
@@ -97,26 +99,59 @@ pub(super) fn table<'a>(cx: &Context, jobs: impl ExactSizeIterator<Item = &'a v1
     ui::table("Jobs", &columns, rows)
 }
 
-/// Names a job by what it does: `Backup of shop`.
-pub(super) fn title(job: &v1::Job) -> String {
+/// Says what a job does: `Full backup`.
+pub(crate) fn describe_kind(job: &v1::Job) -> String {
     let kind = match job.kind() {
-        _ if job.restore_test_of != 0 => "Restore test".to_owned(),
-        Some(JobKind::Verify) => "Verification".to_owned(),
-        Some(JobKind::Expire) => "Expiry".to_owned(),
-        Some(JobKind::Follow) => "Continuous protection".to_owned(),
-        _ => ui::sentence(&job.kind.to_lowercase()),
+        _ if job.restore_test_of != 0 => "restore test",
+        _ if is_undo(job) => "undo",
+        Some(JobKind::Backup) if job.description.starts_with("COMPACT") => "compaction",
+        Some(JobKind::Backup) if job.path.starts_with("incrementals/") => "incremental backup",
+        Some(JobKind::Backup) => "full backup",
+        Some(JobKind::Verify) => "verification",
+        Some(JobKind::Expire) => "expiry",
+        Some(JobKind::Follow) => "continuous protection",
+        _ => &job.kind,
+    };
+    ui::sentence(&kind.to_lowercase())
+}
+
+/// Names a job: `Full backup of shop`. The source of a restore is its destination.
+pub(super) fn title(job: &v1::Job) -> String {
+    let word = if job.kind() == Some(JobKind::Restore) {
+        "on"
+    } else {
+        "of"
     };
     match job.source.as_str() {
-        "" => kind,
-        source => format!("{kind} of {source}"),
+        "" => describe_kind(job),
+        source => format!("{} {word} {source}", describe_kind(job)),
     }
 }
 
+pub(super) fn name_wait(wait: &v1::JobWait) -> String {
+    match (wait.party.as_str(), wait.name.as_str()) {
+        ("", _) => "waiting".to_owned(),
+        (party, "") => format!("waiting for a {party}"),
+        (party, name) => format!("waiting for {party} {}", ui::collection_name(name)),
+    }
+}
+
+/// Says what a job waits for first.
+pub(crate) fn describe_wait(job: &v1::Job) -> Option<String> {
+    job.waits
+        .first()
+        .map(name_wait)
+        .or(job.waiting.first().cloned())
+}
+
 /// Returns why a job failed, skipped something or stands still, or the empty text.
-fn remark(job: &v1::Job) -> &str {
+fn remark(job: &v1::Job) -> String {
     let error = job.error.as_ref().map(|error| &error.message);
-    let remark = error.or(job.problems.first()).or(job.waiting.first());
-    remark.unwrap_or(&job.pause_reason)
+    let remark = error
+        .or(job.problems.first())
+        .cloned()
+        .or(describe_wait(job));
+    remark.unwrap_or(job.pause_reason.clone())
 }
 
 pub(crate) fn state(job: &v1::Job) -> Markup {
@@ -143,6 +178,7 @@ pub(crate) fn progress(job: &v1::Job) -> Markup {
         .map(|database| database.lag_seconds)
         .reduce(f64::max)
     {
+        None if job.kind() == Some(JobKind::Follow) => html! { "starting" },
         Some(lag) => {
             html! { span.nowrap { (ui::duration(Millis((lag * 1000.0) as u64))) " behind" } }
         }

@@ -54,11 +54,7 @@ pub(super) async fn create(cx: Context) -> Reply {
             });
             Ok(cx.redirect(&path, "The schedule is created."))
         }
-        Err(fault) => {
-            let mut response = render(&cx, Some(&fault)).await?;
-            *response.status_mut() = reply::status_of(&fault);
-            Ok(response)
-        }
+        Err(fault) => Ok(reply::refused(render(&cx, Some(&fault)).await?, &fault)),
     }
 }
 
@@ -209,7 +205,7 @@ async fn render(cx: &Context, error: Option<&Fault>) -> Reply {
             div.card {
                 (ui::empty(
                     "No sources",
-                    html! { "Register one with " code { "holdfast source add" } "." },
+                    html! { a href="/setup" { "Protect a server" } },
                 ))
             }
         },
@@ -267,8 +263,6 @@ fn controls(
                 autocomplete="off" spellcheck="false";
         }
     };
-    let secret =
-        |name: &str| html! { input type="password" name=(name) autocomplete="new-password"; };
     let kinds = [
         ("", "None"),
         ("passphrase", "Passphrase"),
@@ -317,8 +311,8 @@ fn controls(
         }
         (ui::field("Encryption", "", ui::select("encryption", cx.param("encryption"), kinds)))
         div.fields.keys {
-            (ui::field("Passphrase or KMS URI", "Without it, nobody can restore.", secret("key")))
-            (ui::field("The same again", "", secret("key_again")))
+            (ui::field("Passphrase or KMS URI", "Without it, nobody can restore.", ui::secret("key", "")))
+            (ui::field("The same again", "", ui::secret("key_again", "")))
         }
         div {
             (ui::checkbox(

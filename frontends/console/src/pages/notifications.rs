@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use crate::context::Context;
 use crate::layout::Section;
 use crate::reply::Reply;
+use crate::source::status;
 use crate::ui::{self, Action, Tone};
 
 pub(super) async fn list(cx: Context) -> Reply {
@@ -194,7 +195,7 @@ fn notifications(cx: &Context, notifications: &[v1::Notification]) -> Markup {
                 _ => (Tone::Warn, "Warning"),
             };
             tr id={ "notification-" (it.id) } {
-                td.wrap { (ui::sentence(&it.summary)) small { (it.remedy) } }
+                td.wrap { (ui::message(&it.summary)) small { (status::hint(&it.remedy)) } }
                 td { (ui::status(tone, label)) }
                 td.wide-only { (ui::text(&it.pending_channels.join(", "))) }
                 td.num.wide-only { (cx.relative(&it.since)) }

@@ -69,7 +69,7 @@ pub(super) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) ->
     let content = html! {
         @if let Some(test) = &full.restore_test { (facts(cx, test)) }
         @else { p.pad.muted { "None. Only a test shows that these backups can be restored." } }
-        div.actions { (run_action(cx, full)) (change_action(cx, full, sources)) }
+        div.actions { (run_action(cx, full, "")) (change_action(cx, full, sources)) }
     };
     ui::card("Restore test", content)
 }
@@ -88,7 +88,7 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Markup {
             " " (cx.relative(&last.finished))
             @if last.job != 0 { " · " a href={ "/jobs/" (last.job) } { "details" } }
         }
-        @if let Some(error) = error { div.muted { (error.message) } }
+        @if let Some(error) = error { div.muted { (ui::message(&error.message)) } }
     };
     let last_pass = html! {
         @if let Some(pass) = &test.last_pass {
@@ -112,7 +112,8 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Markup {
     ])
 }
 
-fn run_action(cx: &Context, full: &v1::Schedule) -> Markup {
+/// The button that runs the test. It leads to `next`, or else to the schedule.
+pub(crate) fn run_action(cx: &Context, full: &v1::Schedule, next: &str) -> Markup {
     let is_idle = (full.restore_test.as_ref()).is_some_and(|test| test.running == 0);
     if !is_idle || !full.is_active() || !cx.may(Role::Operator, &full.source) {
         return html! {};
@@ -122,7 +123,7 @@ fn run_action(cx: &Context, full: &v1::Schedule) -> Markup {
         label: "Test now",
         title: "Start the test",
         effect: "The newest backup is restored under a scratch name, checked and dropped.",
-        path: &format!("/schedules/{id}/test"),
+        path: &ui::href(&format!("/schedules/{id}/test"), &[("next", next)]),
         sql: &format!("ALTER BACKUP SCHEDULE {id} EXECUTE RESTORE TEST IMMEDIATELY;"),
         ..Action::default()
     };

@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use holdfast_client::{Cron, describe_copy, describe_retention, has_recovery_point, v1};
-use holdfast_types::{Fault, Role, ScheduledLayer};
+use holdfast_types::{Fault, Role, ScheduledLayer, Timestamp};
 use maud::{Markup, html};
 
 use super::{collections, jobs, restore_tests};
@@ -37,7 +37,15 @@ pub(super) async fn list(cx: Context) -> Reply {
             &[&id, &it.label, &it.into, &it.backup_type, &it.state],
         )
     };
-    let schedules: Vec<&v1::Schedule> = all.iter().filter(is_match).collect();
+    // A pair has one row, in the state of its worse half.
+    let fulls = all.iter().filter(|it| it.layer() == ScheduledLayer::Full);
+    let pairs = fulls.map(|full| {
+        Vec::from_iter(
+            all.iter()
+                .filter(|it| it.id == full.id || it.partner == full.id),
+        )
+    });
+    let schedules = Vec::from_iter(pairs.filter(|pair| pair.iter().any(is_match)));
     let (schedules, pager) = ui::paged(&cx, &schedules);
     let columns = [
         "Schedule",
@@ -49,21 +57,7 @@ pub(super) async fn list(cx: Context) -> Reply {
         "Actions|unseen wide-only",
     ];
     let rows = html! {
-        @for schedule in schedules {
-            tr id={ "schedule-" (schedule.id) } {
-                td.wrap {
-                    a href={ "/schedules/" (schedule.id) } { (schedule.label) }
-                    " " span.tag { (schedule.backup_type.to_lowercase()) }
-                    @if !schedule.state.is_empty() { small { (schedule.state) } }
-                }
-                td.wide-only { (ui::source_link(&schedule.source)) }
-                td.wide-only title=(schedule.recurrence) { (in_words(&schedule.recurrence)) }
-                td { (state(schedule)) }
-                td.num.wide-only { (last_run(&cx, schedule)) }
-                td.num { (cx.relative(&schedule.next_run)) }
-                td.wide-only { div.actions { (run_action(&cx, schedule)) } }
-            }
-        }
+        @for pair in schedules { (row(&cx, pair)) }
     };
     let new = html! {
         @if cx.may_somewhere(Role::Operator) {
@@ -88,15 +82,60 @@ pub(super) async fn list(cx: Context) -> Reply {
     Ok(cx.page(Section::Schedules, "Schedules", content))
 }
 
-pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
-    let id = super::parse_id("schedule", &id)?;
+/// The row of one schedule, or of a pair whose incremental schedule comes first.
+fn row(cx: &Context, pair: &[&v1::Schedule]) -> Markup {
+    let severity = |it: &&&v1::Schedule| {
+        ["active", "waiting", "paused", "failing", "overdue"]
+            .iter()
+            .position(|name| *name == condition(it).1)
+    };
+    let (Some(full), Some(worst)) = (pair.last(), pair.iter().max_by_key(severity)) else {
+        return html! {};
+    };
+    let last = pair
+        .iter()
+        .max_by_key(|it| it.last_due.parse::<Timestamp>().ok())
+        .unwrap_or(full);
+    let next = pair
+        .iter()
+        .filter_map(|it| it.next_run.parse::<Timestamp>().ok())
+        .min();
+    let to_run = pair.iter().find(|it| it.is_active()).unwrap_or(full);
+    html! {
+        tr id={ "schedule-" (full.id) } {
+            td.wrap {
+                a href={ "/schedules/" (full.id) } { (full.label) }
+                @if !worst.state.is_empty() { small { (ui::gist(&worst.state)) } }
+            }
+            td.wide-only { (ui::source_link(&full.source)) }
+            td.wide-only {
+                @for it in pair.iter().rev() { div title=(it.recurrence) { (in_words(&it.recurrence)) " " span.tag { (it.backup_type.to_lowercase()) } } }
+            }
+            td { (state(worst)) }
+            td.num.wide-only { (last_run(cx, last)) }
+            td.num { (cx.due(next)) }
+            td.wide-only { div.actions { (run_action(cx, to_run)) } }
+        }
+    }
+}
+
+/// Returns a schedule with its partner. The full schedule, which has their settings, comes last.
+pub(super) async fn fetch_pair(
+    cx: &Context,
+    id: &str,
+) -> Result<(Vec<v1::Schedule>, v1::Schedule), Fault> {
+    let id = super::parse_id("schedule", id)?;
     let mut pair = cx.api.list_schedules().await?.schedules;
     pair.retain(|schedule| schedule.id == id || (schedule.partner == id && id != 0));
-    // The settings of a pair are those of its full schedule, which comes last.
-    let full = pair.last().ok_or_else(|| {
+    let full = pair.last().cloned().ok_or_else(|| {
         Fault::not_found(format!("there is no schedule {id}"))
             .hint("it was dropped, or your roles do not cover its source")
     })?;
+    Ok((pair, full))
+}
+
+pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
+    let (pair, full) = &fetch_pair(&cx, &id).await?;
     let request = v1::ListJobsRequest {
         all: true,
         limit: RECENT_RUNS,
@@ -110,14 +149,16 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
         (ui::source_link(&full.source))
     };
     let content = html! {
-        (ui::heading(&full.label, subtitle, html! {}))
+        (ui::heading(&full.label, subtitle, html! {
+            @if may_change(&cx, full) { a.button href={ "/schedules/" (full.id) "/edit" } { "Edit" } }
+        }))
         div.columns { @for schedule in pair.iter().rev() { (cadence(&cx, schedule)) } }
         div.columns {
             (ui::card("Settings", settings(&cx, full)))
             (restore_tests::card(&cx, full, &sources))
         }
         (ui::card("Recent runs", jobs::table(&cx, runs.iter())))
-        (ui::equivalent(&format!("SHOW CREATE SCHEDULE {id};"), ""))
+        (ui::folded_equivalent(&format!("SHOW CREATE SCHEDULE {};", full.id), &format!("holdfast schedule show {}", full.id)))
     };
     Ok(cx.page(
         Section::Schedules,
@@ -128,7 +169,11 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
 
 pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)>) -> Reply {
     let schedule = super::parse_id("schedule", &id)?;
-    let own = format!("/schedules/{schedule}");
+    let own = if cx.flag("next") {
+        cx.param("next").to_owned()
+    } else {
+        format!("/schedules/{schedule}")
+    };
     let (path, notice) = match verb.as_str() {
         "pause" => (own.as_str(), "The schedule is paused."),
         "resume" => (own.as_str(), "The schedule is resumed."),
@@ -199,7 +244,7 @@ fn cadence(cx: &Context, schedule: &v1::Schedule) -> Markup {
     let facts = ui::facts([
         (
             "State",
-            html! { (state(schedule)) div.muted { (schedule.state) } },
+            html! { (state(schedule)) div.muted { (ui::message(&schedule.state)) } },
         ),
         (
             "Runs",
@@ -211,7 +256,6 @@ fn cadence(cx: &Context, schedule: &v1::Schedule) -> Markup {
             "Overdue since",
             html! { @if !schedule.overdue_since.is_empty() { (cx.time(&schedule.overdue_since)) } },
         ),
-        ("Id", html! { (schedule.id) }),
     ]);
     let content = html! {
         (facts)
@@ -232,8 +276,8 @@ fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
     ));
     let copy = html! {
         @if let Some(copy) = &full.copy {
-            @for store in &copy.stores { div { (store) } }
-            div { (ui::sentence(&describe_copy(copy))) }
+            @for store in &copy.stores { div { (ui::collection_name(store)) } }
+            div { (ui::message(&describe_copy(copy))) }
             div { "Keeps backups: " (describe_retention(&copy.keep, copy.keep_fulls, copy.keep_calendar)) }
         }
     };

@@ -75,8 +75,8 @@ fn when(cx: &Context, source: &v1::Source, stores: &str) -> Markup {
             div.times id="times" {
                 input type="text" id="time" spellcheck="false" placeholder="14:30, or 5 minutes ago"
                     aria-label="Time to restore";
-                button.button type="button" data-at="" { "Newest backup" }
-                @if has_log { button.button type="button" data-at="now" { "Latest" } }
+                button.button type="button" data-at="" { "End of the last backup" }
+                @if has_log { button.button type="button" data-at="now" { "As late as possible" } }
                 @for time in QUICK_TIMES { button.button type="button" data-at=(time) { (time) } }
             }
             div role="status" {

@@ -227,7 +227,7 @@ fn row(
     html! {
         div.track.selected[cursor.is_some()] data-track=(key) {
             div.track-name {
-                strong { (track.label()) } span.mono title=(store) { (store) }
+                strong { (track.label()) } span.mono title=(store) { (ui::collection_name(store)) }
                 @if track.chains.iter().any(|chain| chain.listed.encrypted) { span.tag { "encrypted" } }
             }
             div.slider id={ "track-" (key) } role="slider" tabindex="0"
@@ -317,7 +317,14 @@ pub(super) fn table(cx: &Context, track: &Track, failed: &[v1::Job]) -> Markup {
     let (chains, gaps) = (track.chains.len(), known.count() + partial.len());
     html! {
         details.more id="chains" {
-            summary { (chains) " chain" (plural(chains)) ", " (gaps) " gap" (plural(gaps)) }
+            summary {
+                (chains) " chain" (plural(chains)) ", "
+                @match (gaps, has_unread_log(track)) {
+                    (0, true) => "gaps unknown until its log is read",
+                    (_, true) => { "at least " (gaps) " gap" (plural(gaps)) }
+                    (_, false) => { (gaps) " gap" (plural(gaps)) }
+                }
+            }
             (ui::table("Chains and gaps", &columns, body))
             @if rows.len() > MAX_ROWS { p.pad.muted { "Only the newest " (MAX_ROWS) " are listed." } }
         }
@@ -367,8 +374,8 @@ fn gap_row(cx: &Context, gap: &Gap, failed: &[v1::Job]) -> Markup {
             td.reason {
                 (gap.reason.text())
                 @if let Some(job) = cause {
-                    ". Backup " (ui::job_link(job.id)) " failed"
-                    @if let Some(error) = &job.error { ": " (error.message) }
+                    ". " a href={ "/jobs/" (job.id) } { "A backup failed" }
+                    @if let Some(error) = &job.error { ": " (ui::gist(&error.message)) }
                 }
             }
         }

@@ -4,6 +4,7 @@ use holdfast_client::{Level, Problem, RestoreTestState, SourceState, SourceStatu
 use holdfast_types::{HintAction, HintPart, Role, Timestamp, split_hint};
 use maud::{Markup, html};
 
+use super::acknowledgements;
 use crate::context::Context;
 use crate::ui::{self, Tone};
 
@@ -82,8 +83,7 @@ pub(crate) fn advice(cx: &Context, source: &SourceStatus) -> Option<Markup> {
         });
     };
     Some(html! {
-        p {
-            (ui::sentence(&problem.what))
+        p { (ui::gist(&problem.what))
             @if problem.since.is_some() { span.muted { " · since " (cx.time(problem.since)) } }
             @if !others.is_empty() {
                 span.muted { " · " }
@@ -103,25 +103,37 @@ pub(crate) fn callout(cx: &Context, source: &str, problem: &Problem) -> Markup {
     let detail = html! {
         @if problem.since.is_some() { "Since " (cx.time(problem.since)) ". " }
         (remedy(source, &problem.remedy, |time| cx.time(time)))
+        @if problem.level == Level::Warning && cx.is_admin() { " " (acknowledgements::render_action(cx, problem)) }
     };
-    ui::callout(tone, &ui::sentence(&problem.what), detail)
+    ui::report(tone, &problem.what, detail)
 }
 
-/// Shows a remedy with its commands as code, and links to the page that does the same.
+/// Shows the hint of an error.
+pub(crate) fn hint(text: &str) -> Markup {
+    remedy("", text, |time| html! { (time) })
+}
+
+/// Shows a remedy whose commands can be copied, and links to the page that does the same. That link
+/// stands for a command with a long number.
 fn remedy(source: &str, text: &str, show_time: impl Fn(Timestamp) -> Markup) -> Markup {
     let text = ui::sentence(text);
+    let page = page_for(source, &text);
     html! {
         span.remedy {
             @for part in split_hint(&text) {
                 @if let HintPart::Command(command) = part {
-                    code { (command.written.trim_matches('`')) }
+                    @let is_linked = page.is_some() && ui::has_id(command.written);
+                    span.command {
+                        code hidden[is_linked] { (command.written.trim_matches('`')) }
+                        button.link.needs-script type="button" data-copy { @if is_linked { "Copy the command" } @else { "Copy" } }
+                    }
                 } @else if let Ok(time) = part.written().parse::<Timestamp>() {
                     (show_time(time))
                 } @else {
                     (part.written().trim_matches('`'))
                 }
             }
-            @if let Some((label, path)) = page_for(source, &text) { " " a href=(path) { (label) } }
+            @if let Some((label, path)) = &page { " " a href=(path) { (label) } }
         }
     }
 }

@@ -3,7 +3,7 @@
 use holdfast_types::Fault;
 use maud::{Markup, html};
 
-use super::{Tone, sentence};
+use super::{Tone, details, gist};
 
 /// The top of a page: its title, a line below it, and its buttons.
 pub(crate) fn heading(title: &str, subtitle: Markup, actions: Markup) -> Markup {
@@ -73,10 +73,24 @@ pub(crate) fn callout(tone: Tone, title: &str, detail: Markup) -> Markup {
     html! { div class={ "callout " (tone.class()) } { strong { (title) } div { (detail) } } }
 }
 
+/// A message of the cluster that stands out: one sentence, advice, and folded details.
+pub(crate) fn report(tone: Tone, message: &str, advice: Markup) -> Markup {
+    html! { div class={ "callout " (tone.class()) } { strong { (gist(message)) } div { (advice) } (details(message)) } }
+}
+
 /// An error with its hint.
 pub(crate) fn fault(fault: &Fault) -> Markup {
-    let hint = sentence(fault.hint.as_deref().unwrap_or_default());
-    html! { div role="alert" { (callout(Tone::Bad, &sentence(&fault.message), html! { (hint) })) } }
+    let hint = crate::source::status::hint(fault.hint.as_deref().unwrap_or_default());
+    html! { div role="alert" { (report(Tone::Bad, &fault.message, hint)) } }
+}
+
+/// Links to the pages of one subject, as labels and paths.
+pub(crate) fn tabs(label: &str, current: &str, pages: &[(&str, String)]) -> Markup {
+    html! {
+        nav.tabs aria-label=(label) {
+            @for (title, path) in pages { a href=(path) aria-current=[(*title == current).then_some("page")] { (title) } }
+        }
+    }
 }
 
 /// A region that the script keeps current. `id` is unique on its page.

@@ -16,6 +16,15 @@ pub(crate) fn field(label: &str, help: &str, control: Markup) -> Markup {
     }
 }
 
+pub(crate) fn input(name: &str, value: &str, placeholder: &str) -> Markup {
+    html! { input name=(name) value=(value) placeholder=(placeholder) autocomplete="off" spellcheck="false"; }
+}
+
+/// A field for a secret. No page ever gives it a value.
+pub(crate) fn secret(name: &str, placeholder: &str) -> Markup {
+    html! { input type="password" name=(name) placeholder=(placeholder) autocomplete="new-password"; }
+}
+
 /// A menu of `(value, label)` options.
 pub(crate) fn select<'a>(
     name: &str,
@@ -47,6 +56,11 @@ pub(crate) fn command<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
 /// empty.
 pub(crate) fn equivalent(sql: &str, command: &str) -> Markup {
     copyable(&[("SQL", sql), ("Shell", command)])
+}
+
+/// Like [`equivalent`], for those who ask for it.
+pub(crate) fn folded_equivalent(sql: &str, command: &str) -> Markup {
+    html! { details.fold { summary { "Its number, in SQL and on the command line" } (equivalent(sql, command)) } }
 }
 
 /// Shows labelled texts, each with a copy button. Empty ones are left out.

@@ -28,7 +28,7 @@ pub(crate) fn source_link(name: &str) -> Markup {
 /// Links to a job. 0 stands for none.
 pub(crate) fn job_link(job: u64) -> Markup {
     html! {
-        @if job == 0 { (super::nothing()) } @else { a href={ "/jobs/" (job) } { "job " (job) } }
+        @if job == 0 { (super::nothing()) } @else { a href={ "/jobs/" (job) } { "see the job" } }
     }
 }
 

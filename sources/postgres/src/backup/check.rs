@@ -3,9 +3,10 @@
 use holdfast_source::{CheckFinding, CheckLevel, DatabaseSize, MemberCheck};
 use holdfast_types::Fault;
 
-use super::{PostgresMember, hold_status};
+use super::{PostgresMember, hold_status, lacks};
 use crate::backup::preflight;
 use crate::backup::preflight::{Mode, Report, Request, Severity};
+use crate::restore::may_create_databases;
 use crate::server::layout::{Handling, WholeReason};
 use crate::server::session::{Purpose, Session};
 use crate::server::throttle;
@@ -24,7 +25,8 @@ pub(crate) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault>
     let report = preflight::check(&member.env, &member.dsn, None, &request).await?;
     let (major, minor) = (report.version / 10_000, report.version % 10_000);
     let (word, mode) = mode(&report);
-    let mut findings = vec![tool(member, major).await?];
+    let tool = tool(member, major).await?;
+    let mut findings = vec![tool.clone()];
     findings.extend(report.findings.iter().map(finding));
     for database in &report.databases {
         findings.extend(of_database(database));
@@ -40,6 +42,7 @@ pub(crate) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault>
         why_no_log: (report.mode == Mode::Snapshot).then(|| report.reasons.join("; ")),
         findings,
         holds: hold_status::all(member, &session).await?,
+        lacks: lacks::list(&report, tool, may_create_databases(&session).await?),
         sizes: report.databases.iter().map(size).collect(),
     })
 }

@@ -14,6 +14,7 @@ mod server;
 
 pub use plugin::PublicationReason;
 pub(crate) use plugin::find_refusal;
+pub(crate) use relation::FOR_ALL_TABLES;
 pub use report::{DatabaseReport, Finding, Mode, RelationReport, Report, Severity};
 
 use futures::{StreamExt, TryStreamExt, stream, try_join};

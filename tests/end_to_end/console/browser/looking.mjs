@@ -6,12 +6,16 @@ const PHONE = { width: 360, height: 740 };
 const MAX_FIRST_PAGE_BYTES = 100_000;
 
 // Checks the page as it is now with axe, and for sideways scrolling on a phone. In the dark it
-// repeats the rules that depend on colours.
+// repeats the rules that depend on colours. With HOLDFAST_SCREENSHOTS, it saves all three there.
 export async function checkLooks(page, axeSource) {
   const desk = page.viewportSize();
+  const directory = process.env.HOLDFAST_SCREENSHOTS;
+  const name = new URL(page.url()).pathname.replace(/\d{15,}/, "ID").replaceAll("/", "-");
+  const save = (look) => directory && page.screenshot({ path: `${directory}/${look}${name}.png`, fullPage: true });
   await page.evaluate(axeSource);
   async function check(colorScheme, options) {
     await page.emulateMedia({ colorScheme });
+    await save(colorScheme);
     const { violations } = await page.evaluate((it) => axe.run({ resultTypes: ["violations"], ...it }), options);
     const serious = violations.filter(({ impact }) => ["serious", "critical"].includes(impact));
     const found = serious.flatMap(({ id, nodes }) => nodes.map((it) => `${id}: ${it.html} ${it.failureSummary}`));
@@ -20,6 +24,7 @@ export async function checkLooks(page, axeSource) {
   await check("light", {});
   await check("dark", { runOnly: ["color-contrast", "link-in-text-block"] });
   await page.setViewportSize(PHONE);
+  await save("narrow");
   const width = await page.evaluate(() => document.documentElement.scrollWidth);
   await page.setViewportSize(desk);
   assert(width <= PHONE.width, `${page.url()} is ${width} pixels wide on a phone`);

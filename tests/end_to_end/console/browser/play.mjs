@@ -13,6 +13,7 @@ import { delimiter, join } from "node:path";
 import * as dialogs from "./dialogs.mjs";
 import * as looking from "./looking.mjs";
 import * as restoring from "./restoring.mjs";
+import * as setup from "./setup.mjs";
 
 const FLAGS = [
   "--disable-background-networking",
@@ -50,7 +51,7 @@ context.on("request", (request) => {
 
 try {
   const checkLooks = () => looking.checkLooks(page, require("axe-core").source);
-  const result = await { ...dialogs, ...looking, ...restoring }[scene]({ page, checkLooks }, JSON.parse(given));
+  const result = await { ...dialogs, ...looking, ...restoring, ...setup }[scene]({ page, checkLooks }, JSON.parse(given));
   assert.deepEqual(violations, []);
   console.log(JSON.stringify(result ?? null));
 } catch (error) {

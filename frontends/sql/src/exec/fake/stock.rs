@@ -6,6 +6,7 @@ use holdfast_types::Fault;
 /// A source with one member.
 pub(crate) fn source(name: &str, kind: &str) -> v1::Source {
     v1::Source {
+        stored_bytes: 0,
         name: name.to_owned(),
         kind: kind.to_owned(),
         members: vec![v1::Member {

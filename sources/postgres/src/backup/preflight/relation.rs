@@ -7,6 +7,9 @@ use crate::server::layout::{DefinitionReason, Handling, WholeReason};
 use crate::server::plugin::Plugin;
 use crate::server::session::Session;
 
+/// In a remedy, this precedes the statement that mends all tables at once.
+pub(crate) const FOR_ALL_TABLES: &str = "-- or, for all tables: ";
+
 /// The size in bytes from which a full copy causes a warning. Copying holds the final snapshot for
 /// about a minute per few GiB.
 const LARGE_BYTES: u64 = 1 << 30;
@@ -94,7 +97,7 @@ pub(crate) fn missing(
 ) -> Vec<Finding> {
     let about = format!("{schema}.{name}");
     let grantee = quote(role);
-    let all = format!("-- or, for all tables: GRANT pg_read_all_data TO {grantee};");
+    let all = format!("{FOR_ALL_TABLES}GRANT pg_read_all_data TO {grantee};");
     let mut findings = Vec::new();
     if !may_use {
         let schema = quote(schema);

@@ -20,6 +20,36 @@ pub struct MemberCheck {
     /// The amount of data to back up. Empty if it is unknown until it is read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sizes: Vec<DatabaseSize>,
+    /// What keeps the member from being protected as well as it could be, the most serious first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lacks: Vec<Lack>,
+}
+
+/// What something that a member lacks is needed for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Need {
+    /// A complete backup.
+    Backup,
+    /// Incrementals and continuous protection.
+    Log,
+    /// Restore tests on the member itself.
+    RestoreTest,
+    /// Following a table in the log, instead of scanning it.
+    FollowedTable,
+}
+
+/// A right, a setting or a key that is missing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lack {
+    /// What it is needed for.
+    pub need: Need,
+    /// The only database that it concerns, if it does not concern all.
+    pub database: Option<String>,
+    /// The first object that shows it, and how.
+    pub what: String,
+    /// The statement or step that supplies it.
+    pub remedy: Option<String>,
 }
 
 /// The size of a whole database's backup.

@@ -1,0 +1,74 @@
+//! Follows the first backup of a new schedule, and has it tested.
+
+use holdfast_client::{ControlApi, find_schedules, v1};
+use holdfast_proto::wire_to_fault;
+use holdfast_types::Fault;
+use std::time::Duration;
+
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::follow::{self, WaitCondition, detached, exit_of, report};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Does what is left of the two for the schedule with a label.
+pub(super) async fn follow(
+    context: &Context,
+    api: &dyn ControlApi,
+    label: &str,
+) -> Result<Exit, Fault> {
+    let mut interrupted = std::pin::pin!(crate::roles::interrupted());
+    let (mut followed, mut is_test_requested) = (0, false);
+    let mut old_result = None;
+    loop {
+        // The full schedule comes last.
+        let full = find_schedules(api.list_schedules().await?.schedules, label)?
+            .pop()
+            .unwrap_or_default();
+        let test = full.restore_test.clone().unwrap_or_default();
+        let job = if full.newest_backup.is_empty() {
+            if full.last_job == 0 && full.state_kind == "failed" || full.is_paused() {
+                return Err(Fault::precondition(format!(
+                    "the first backup has not started: {}",
+                    full.state
+                ))
+                .hint(format!("see `holdfast schedule show {label}`")));
+            }
+            full.last_job
+        } else if full.restore_test.is_none() || test.last_pass.is_some() {
+            return Ok(Exit::Ok);
+        } else if !std::mem::replace(&mut is_test_requested, true) {
+            old_result = test.last;
+            if test.running == 0 {
+                api.control_schedule(v1::ControlScheduleRequest {
+                    schedule: full.id,
+                    verb: "test".to_owned(),
+                })
+                .await?;
+            }
+            0
+        } else if let Some(fault) = test
+            .last
+            .filter(|it| Some(it) != old_result.as_ref())
+            .and_then(|it| it.error)
+        {
+            return Err(wire_to_fault(fault).context("the restore test failed"));
+        } else {
+            test.running
+        };
+        if job != 0 && std::mem::replace(&mut followed, job) != job {
+            match follow::follow(context, api, job, WaitCondition::Paused).await? {
+                None => return Ok(detached(context, job)),
+                Some(job) if exit_of(&job) != Exit::Ok || !job.has_ended() => {
+                    return Ok(report(context, job));
+                }
+                Some(_) => {}
+            }
+        }
+        tokio::select! {
+            biased;
+            () = &mut interrupted => return Ok(Exit::Interrupted),
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+        }
+    }
+}

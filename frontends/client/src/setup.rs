@@ -1,0 +1,291 @@
+//! Protecting a new source as a careful administrator would. The command line and the console share it.
+
+use holdfast_proto::{v1, wire_to_fault};
+use holdfast_types::check::{Lack, MemberCheck, Need};
+use holdfast_types::{ByteCount, DEFAULT_POINT_BUDGET, ErrorCode, Fault};
+
+use crate::api::ControlApi;
+use crate::cron::Cron;
+use crate::retention::describe_retention;
+
+/// The default recovery point.
+pub const RECOVERY_POINT: &str = "10s";
+/// The default age up to which everything stays restorable.
+pub const KEEP: &str = "14d";
+/// The default cadence of restore tests.
+pub const RESTORE_TEST: &str = "@weekly";
+/// Beyond that age, a full of each of this many months stays.
+const KEEP_MONTHLY: u32 = 6;
+/// The bytes with which a store is tested.
+const PROBE_BYTES: u64 = 1 << 20;
+
+/// How a source is to be protected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Protection {
+    /// The source, which is also the label of its schedule.
+    pub source: String,
+    /// Empty: all.
+    pub databases: Vec<String>,
+    /// `None`: only daily full backups.
+    pub recovery_point: Option<String>,
+    /// The age up to which everything stays restorable.
+    pub keep: String,
+    /// The cadence of restore tests.
+    pub restore_test: Option<String>,
+    /// Their scratch source, if that is not the source itself.
+    pub restore_test_into: Option<String>,
+}
+
+/// What a protection means for a source's servers.
+#[derive(Debug, Clone, Default)]
+pub struct Review {
+    /// Each server in one line.
+    pub servers: Vec<String>,
+    /// What must be supplied first.
+    pub missing: Vec<Lack>,
+    /// The tables that the log cannot follow, the largest first.
+    pub weak_tables: Vec<Lack>,
+    /// What it will cost the servers, in sentences.
+    pub costs: Vec<String>,
+}
+
+impl Protection {
+    /// Returns the default for a source.
+    #[must_use]
+    pub fn of(source: &str) -> Self {
+        Self {
+            source: source.to_owned(),
+            databases: Vec::new(),
+            recovery_point: Some(RECOVERY_POINT.to_owned()),
+            keep: KEEP.to_owned(),
+            restore_test: Some(RESTORE_TEST.to_owned()),
+            restore_test_into: None,
+        }
+    }
+
+    /// Returns the request for its schedule, without keys. Repeating it creates nothing.
+    #[must_use]
+    pub fn request(&self, into: &str) -> v1::CreateScheduleRequest {
+        let option = |value: &String| v1::JobOption {
+            name: "recovery_point".to_owned(),
+            values: vec![value.clone()],
+        };
+        let (recurring, full) = if self.recovery_point.is_some() {
+            ("@hourly", "@daily")
+        } else {
+            ("@daily", "ALWAYS")
+        };
+        v1::CreateScheduleRequest {
+            label: self.source.clone(),
+            if_not_exists: true,
+            source: self.source.clone(),
+            target: Some(v1::Target {
+                databases: self.databases.clone(),
+                tables: Vec::new(),
+            }),
+            into: into.to_owned(),
+            recurring: recurring.to_owned(),
+            full_backup: full.to_owned(),
+            first_run: "now".to_owned(),
+            keep: self.keep.clone(),
+            keep_calendar: Some(v1::Calendar {
+                monthly: Some(KEEP_MONTHLY),
+                shed: Some(true),
+                ..v1::Calendar::default()
+            }),
+            restore_test: self.restore_test.clone().unwrap_or_default(),
+            restore_test_into: self.restore_test_into.clone().unwrap_or_default(),
+            options: self.recovery_point.as_ref().map(|it| v1::JobOptions {
+                given: vec![option(it)],
+            }),
+            ..v1::CreateScheduleRequest::default()
+        }
+    }
+
+    /// Describes it, as headings and their texts.
+    #[must_use]
+    pub fn describe(&self) -> [(&'static str, String); 4] {
+        let (backups, at_risk) = match &self.recovery_point {
+            Some(time) => (
+                "a full every day, and an incremental every hour",
+                format!("the last {time}"),
+            ),
+            None => ("a full every day", "up to a day".to_owned()),
+        };
+        let test = self
+            .restore_test
+            .as_ref()
+            .map_or("none".to_owned(), |cadence| {
+                let words = Cron::read(cadence).map_or(cadence.clone(), |it| it.in_words());
+                format!(
+                    "{words}, on {}",
+                    self.restore_test_into
+                        .as_deref()
+                        .unwrap_or("the server itself")
+                )
+            });
+        [
+            ("backups", backups.to_owned()),
+            ("at risk", at_risk),
+            (
+                "retention",
+                describe_retention(&self.keep, 0, self.request("").keep_calendar),
+            ),
+            ("restore test", test),
+        ]
+    }
+
+    /// Checks the servers of the source, which must be registered.
+    ///
+    /// # Errors
+    /// A server cannot be checked.
+    pub async fn review(&self, api: &dyn ControlApi) -> Result<Review, Fault> {
+        let request = v1::CheckSourceRequest {
+            name: self.source.clone(),
+            ..v1::CheckSourceRequest::default()
+        };
+        let (mut review, mut sizes) = (Review::default(), Vec::new());
+        for member in api.check_source(request).await?.members {
+            let check = read_check(&member)?;
+            review.servers.push(check.server);
+            sizes.extend(
+                check
+                    .sizes
+                    .into_iter()
+                    .filter(|it| self.covers(&it.database)),
+            );
+            for lack in check
+                .lacks
+                .into_iter()
+                .filter(|it| it.database.as_ref().is_none_or(|name| self.covers(name)))
+            {
+                let is_known = lack.remedy.is_some()
+                    && review.missing.iter().any(|it| it.remedy == lack.remedy);
+                match lack.need {
+                    Need::FollowedTable => review.weak_tables.push(lack),
+                    Need::Log if self.recovery_point.is_none() => {}
+                    Need::RestoreTest if !self.tests_itself() => {}
+                    _ if is_known => {}
+                    _ => review.missing.push(lack),
+                }
+            }
+        }
+        let (tables, size) = (
+            sizes.iter().map(|it| it.tables).sum::<u64>(),
+            ByteCount(sizes.iter().map(|it| it.bytes).sum()),
+        );
+        review.costs.push(format!(
+            "each full reads {size} in {tables} table(s), with a few connections"
+        ));
+        if self.recovery_point.is_some() {
+            review.costs.push(format!("{} replication slot(s) retain the WAL of up to an hour, and are dropped before they exceed their budget", sizes.len()));
+            review.costs.push(format!("the log is decoded all the time, and complete points take up to {DEFAULT_POINT_BUDGET}% of a core"));
+        }
+        if self.tests_itself() {
+            review.costs.push(format!("a restore test needs about {size} of its disk while it runs, and as much for WAL and indexes"));
+        }
+        Ok(review)
+    }
+
+    fn covers(&self, database: &str) -> bool {
+        self.databases.is_empty() || self.databases.iter().any(|it| it == database)
+    }
+
+    fn tests_itself(&self) -> bool {
+        self.restore_test.is_some() && self.restore_test_into.is_none()
+    }
+}
+
+/// Reads the report of a member's check.
+///
+/// # Errors
+/// The member could not be checked.
+pub fn read_check(member: &v1::CheckedMember) -> Result<MemberCheck, Fault> {
+    if let Some(fault) = &member.fault {
+        return Err(wire_to_fault(fault.clone()));
+    }
+    serde_json::from_str(&member.report)
+        .map_err(|error| Fault::internal(format!("a worker's report cannot be read: {error}")))
+}
+
+/// Has every worker write and read a store. Returns its address.
+///
+/// # Errors
+/// A worker cannot use it, or sees another one than the others.
+pub async fn test_store(api: &dyn ControlApi, uri: &str) -> Result<String, Fault> {
+    let request = v1::CheckConnectionRequest {
+        uri: uri.to_owned(),
+        transfer: PROBE_BYTES,
+    };
+    let checked = api.check_connection(request).await?;
+    for store in checked.workers {
+        if let Some(fault) = store.fault {
+            return Err(wire_to_fault(fault));
+        }
+        if let Some(other) = store.unseen.first() {
+            let message = format!(
+                "workers {} and {other} do not see the same files in {}",
+                store.worker, checked.place
+            );
+            return Err(Fault::precondition(message)
+                .hint("use a bucket, or a directory that all workers share"));
+        }
+    }
+    Ok(checked.place)
+}
+
+/// Lets the source's operators and restorers use a store. One with parameters, which may be secret,
+/// becomes a connection of the source's name. Returns the URI to use from now on.
+///
+/// # Errors
+/// The cluster refuses, or a connection of that name leads elsewhere.
+pub async fn keep_store(api: &dyn ControlApi, source: &str, uri: &str) -> Result<String, Fault> {
+    let mut kept = uri.to_owned();
+    if let Some((place, _)) = uri.split_once('?') {
+        let known = match api.list_connections(source).await {
+            Err(fault) if fault.code == ErrorCode::NotFound => None,
+            other => other?.connections.pop(),
+        };
+        if known.as_ref().is_some_and(|it| {
+            it.uri.split('?').next().map(|it| it.trim_end_matches('/'))
+                != Some(place.trim_end_matches('/'))
+        }) {
+            let message = format!("connection {source} already leads to another store");
+            return Err(Fault::precondition(message).hint(format!(
+                "use external://{source}, or drop it with `holdfast connection drop {source}`"
+            )));
+        }
+        api.put_connection(v1::PutConnectionRequest {
+            name: source.to_owned(),
+            uri: kept,
+            alter: known.is_some(),
+        })
+        .await?;
+        kept = format!("external://{source}");
+    }
+    api.allow_store(v1::AllowedStore {
+        prefix: kept.clone(),
+        source: source.to_owned(),
+    })
+    .await?;
+    Ok(kept)
+}
+
+/// Makes a passphrase of 125 bits that is easy to copy by hand.
+#[must_use]
+pub fn make_passphrase(entropy: &dyn holdfast_env::Entropy) -> String {
+    const LETTERS: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
+    let mut random = [0; 25];
+    entropy.fill(&mut random);
+    let letter = |byte: &u8| {
+        LETTERS
+            .get(usize::from(byte % 32))
+            .map(|it| char::from(*it))
+    };
+    Vec::from_iter(
+        random
+            .chunks(5)
+            .map(|group| String::from_iter(group.iter().filter_map(letter))),
+    )
+    .join("-")
+}

@@ -1,0 +1,224 @@
+//! The form that changes a schedule. It sends the fields that the reader has changed, in one request,
+//! so that all of them apply or none.
+
+use axum::extract::Path;
+use holdfast_client::v1;
+use holdfast_types::{ErrorCode, Fault};
+use maud::{Markup, html};
+use std::collections::BTreeMap;
+
+use super::schedules::{fetch_pair, may_change};
+use crate::context::Context;
+use crate::layout::Section;
+use crate::reply::{self, Reply};
+use crate::ui;
+
+const RECOVERY_POINT: &str = "recovery_point";
+
+/// The value of each field.
+type Values = BTreeMap<&'static str, String>;
+
+fn read_values(pair: &[v1::Schedule], full: &v1::Schedule) -> Values {
+    let calendar = full.keep_calendar.unwrap_or_default();
+    let count = |count: Option<u32>| {
+        count
+            .filter(|it| *it > 0)
+            .map(|it| it.to_string())
+            .unwrap_or_default()
+    };
+    let flag = |is_set: bool| if is_set { "1" } else { "" }.to_owned();
+    let options = full
+        .options
+        .iter()
+        .flat_map(|it| &it.given)
+        .filter(|it| it.name == RECOVERY_POINT);
+    Values::from([
+        ("label", full.label.clone()),
+        ("recurring", pair.first().unwrap_or(full).recurrence.clone()),
+        (
+            "full",
+            if full.partner == 0 {
+                String::new()
+            } else {
+                full.recurrence.clone()
+            },
+        ),
+        ("zone", full.time_zone.clone()),
+        (
+            RECOVERY_POINT,
+            options.map(|it| it.values.concat()).collect(),
+        ),
+        ("history", flag(full.revision_history)),
+        ("on_failure", full.on_execution_failure.clone()),
+        ("keep", full.keep.clone()),
+        ("fulls", count(Some(full.keep_fulls))),
+        ("daily", count(calendar.daily)),
+        ("weekly", count(calendar.weekly)),
+        ("monthly", count(calendar.monthly)),
+        ("yearly", count(calendar.yearly)),
+        ("shed", flag(calendar.shed == Some(true))),
+    ])
+}
+
+pub(super) async fn show_form(cx: Context, Path(id): Path<String>) -> Reply {
+    render(&cx, &id, None).await
+}
+
+pub(super) async fn save(cx: Context, Path(id): Path<String>) -> Reply {
+    let schedule = super::parse_id("schedule", &id)?;
+    match async { cx.api.alter_schedule(read_request(&cx, schedule)?).await }.await {
+        Ok(changed) => {
+            let full = changed.schedules.last().map_or(schedule, |it| it.id);
+            Ok(cx.redirect(&format!("/schedules/{full}"), "The schedule is changed."))
+        }
+        Err(fault) => Ok(reply::refused(
+            render(&cx, &id, Some(&fault)).await?,
+            &fault,
+        )),
+    }
+}
+
+fn read_request(cx: &Context, schedule: u64) -> Result<v1::AlterScheduleRequest, Fault> {
+    let changed = |name: &str| {
+        (cx.param(name) != cx.param(&format!("was_{name}"))).then(|| cx.param(name).to_owned())
+    };
+    let count = |name: &str| {
+        let number = changed(name).map(|it| if it.is_empty() { Ok(0) } else { it.parse() });
+        number
+            .transpose()
+            .map_err(|_| Fault::invalid(format!("\"{}\" is not a whole number", cx.param(name))))
+    };
+    let flag = |name: &str| changed(name).map(|it| !it.is_empty());
+    let calendar = v1::Calendar {
+        daily: count("daily")?,
+        weekly: count("weekly")?,
+        monthly: count("monthly")?,
+        yearly: count("yearly")?,
+        shed: flag("shed"),
+    };
+    let option = |value| v1::JobOption {
+        name: RECOVERY_POINT.to_owned(),
+        values: vec![value],
+    };
+    let copy_to = if cx.flag("stop_copy") {
+        Some(String::new())
+    } else {
+        changed("copy_to")
+    };
+    Ok(v1::AlterScheduleRequest {
+        schedule,
+        label: changed("label"),
+        recurring: changed("recurring"),
+        full_backup: changed("full").map(|it| {
+            if it.is_empty() {
+                "ALWAYS".to_owned()
+            } else {
+                it
+            }
+        }),
+        time_zone: changed("zone"),
+        into: changed("into"),
+        revision_history: flag("history"),
+        on_execution_failure: changed("on_failure"),
+        options: changed(RECOVERY_POINT).map(|it| v1::JobOptions {
+            given: vec![option(it)],
+        }),
+        keep: changed("keep"),
+        keep_fulls: count("fulls")?,
+        keep_calendar: calendar.given(),
+        copy: copy_to.map(|to| v1::CopyOptions {
+            to: Some(to),
+            ..v1::CopyOptions::default()
+        }),
+        ..v1::AlterScheduleRequest::default()
+    })
+}
+
+async fn render(cx: &Context, id: &str, error: Option<&Fault>) -> Reply {
+    let (pair, full) = fetch_pair(cx, id).await?;
+    if !may_change(cx, &full) {
+        let fault = Fault::new(
+            ErrorCode::PermissionDenied,
+            "only its owner or an admin can change a schedule",
+        );
+        return Err(fault.into());
+    }
+    let (mut was, mut typed) = (read_values(&pair, &full), Values::new());
+    for (name, value) in &mut was {
+        typed.insert(
+            name,
+            if error.is_some() {
+                cx.param(name).to_owned()
+            } else {
+                value.clone()
+            },
+        );
+        if error.is_some() {
+            cx.param(&format!("was_{name}")).clone_into(value);
+        }
+    }
+    let title = format!("Edit {}", full.label);
+    let content = html! {
+        (ui::heading(&title, html! { "All changes apply together, or none does." }, html! {}))
+        @if let Some(error) = error { (ui::fault(error)) }
+        form.stack.form method="post" action={ "/schedules/" (full.id) "/edit" } {
+            (cx.csrf())
+            @for (name, value) in &was { input type="hidden" name={ "was_" (name) } value=(value); }
+            (controls(&typed, &full))
+            div.actions {
+                button.button.primary { "Save" }
+                a.button href={ "/schedules/" (full.id) } { "Cancel" }
+            }
+        }
+    };
+    Ok(cx.page(Section::Schedules, &title, content))
+}
+
+fn controls(values: &Values, full: &v1::Schedule) -> Markup {
+    let value = |name: &str| values.get(name).map_or("", String::as_str);
+    let field = |label: &str, help: &str, name: &str, placeholder: &str| {
+        ui::field(label, help, ui::input(name, value(name), placeholder))
+    };
+    let failures = [
+        ("reschedule", "Wait for the next run"),
+        ("retry", "Retry soon"),
+        ("pause", "Pause"),
+    ];
+    let copy = full.copy.as_ref().and_then(|it| it.stores.first());
+    html! {
+        (ui::card("Runs", html! {
+            div.pad.stack {
+                div.fields { (field("Label", "", "label", "")) (field("Time zone", "", "zone", "UTC")) }
+                div.fields {
+                    (field("Back up", "Cron, or @daily.", "recurring", ""))
+                    (field("Take a full", "The other runs are incremental.", "full", "Every time"))
+                }
+                div.fields {
+                    (field("Recovery point", "A time such as 10s.", RECOVERY_POINT, "None: backups only"))
+                    (ui::field("After a failure", "", ui::select("on_failure", value("on_failure"), failures)))
+                }
+                (ui::checkbox("history", "Keep revision history", !value("history").is_empty()))
+            }
+        }))
+        (ui::card("Retention", html! {
+            div.pad.stack {
+                div.fields {
+                    (field("Keep everything for", "An age such as 30d.", "keep", "No rule"))
+                    (field("Keep the last fulls", "Without any rule, everything stays.", "fulls", "No rule"))
+                }
+                div.fields.short {
+                    (field("Daily", "", "daily", "0")) (field("Weekly", "", "weekly", "0"))
+                    (field("Monthly", "", "monthly", "0")) (field("Yearly", "", "yearly", "0"))
+                }
+                (ui::checkbox("shed", "Of a chain that only these four keep, keep only the full", !value("shed").is_empty()))
+            }
+        }))
+        (ui::card("Stores", html! {
+            div.pad.stack {
+                (field("Move to another collection", "Empty keeps the present one. Its backups stay where they are.", "into", &ui::collection_name(&full.into)))
+                (field("Keep a second copy in", "", "copy_to", &copy.map_or("None".to_owned(), |it| ui::collection_name(it))))
+                @if copy.is_some() { (ui::checkbox("stop_copy", "Stop copying", false)) }
+            }
+        }))
+    }
+}

@@ -1,0 +1,143 @@
+//! The first two steps: a server's address, and its check.
+
+use axum::extract::Path;
+use holdfast_client::setup::Protection;
+use holdfast_client::v1;
+use holdfast_types::Fault;
+use holdfast_types::check::Need;
+use maud::html;
+
+use super::{path, render_step};
+use crate::context::Context;
+use crate::reply::{self, Reply};
+use crate::source::servers::{render_missing, render_weak_tables};
+use crate::ui::{self, Tone};
+
+const TLS_MODES: [(&str, &str); 3] = [
+    ("prefer", "If the server offers it"),
+    ("require", "Required"),
+    ("verify-full", "Required, with a trusted certificate"),
+];
+
+pub(super) async fn show_form(cx: Context) -> Reply {
+    render(&cx, None)
+}
+
+fn render(cx: &Context, error: Option<&Fault>) -> Reply {
+    let field = |label, help, name, placeholder| {
+        ui::field(label, help, ui::input(name, cx.param(name), placeholder))
+    };
+    let content = html! {
+        form.card.pad.stack method="post" action="/setup" {
+            (cx.csrf())
+            (field("Name", "Lists and commands show it.", "name", "shop"))
+            div.fields { (field("Host", "As the workers reach it.", "host", "db1.example")) (field("Port", "", "port", "5432")) }
+            div.fields {
+                (field("Role", "The next step says which rights it lacks.", "role", "postgres"))
+                (ui::field("Password", "It is stored encrypted, and never shown again.", ui::secret("password", "")))
+            }
+            (ui::field("TLS", "", ui::select("tls", cx.param("tls"), TLS_MODES)))
+            div.actions { button.button.primary { "Check the server" } }
+        }
+    };
+    render_step(cx, "Server", error, content)
+}
+
+fn read_member(cx: &Context) -> Result<v1::Member, Fault> {
+    let or = |name, default| {
+        Some(cx.param(name))
+            .filter(|it| !it.is_empty())
+            .unwrap_or(default)
+    };
+    let host = cx.param("host");
+    if host.is_empty()
+        || !host
+            .chars()
+            .all(|it| it.is_alphanumeric() || ".-_:".contains(it))
+    {
+        return Err(Fault::invalid("the host is not a name or an IP address")
+            .hint("write only the host, such as db1.example"));
+    }
+    let port: u16 = or("port", "5432")
+        .parse()
+        .map_err(|_| Fault::invalid("the port is not a number up to 65535"))?;
+    let host = if host.contains(':') {
+        format!("[{host}]")
+    } else {
+        host.to_owned()
+    };
+    let tls = match or("tls", "prefer") {
+        "verify-full" => "verify-full&sslrootcert=system".to_owned(),
+        mode => ui::segment(mode),
+    };
+    Ok(v1::Member {
+        name: "main".to_owned(),
+        address: format!(
+            "postgres://{}@{host}:{port}/postgres?sslmode={tls}",
+            ui::segment(or("role", "postgres"))
+        ),
+        password: cx.raw_param("password").to_owned(),
+        ..v1::Member::default()
+    })
+}
+
+/// Registers the server. One that cannot be reached is dropped again, so that the form can be corrected.
+pub(super) async fn add(cx: Context) -> Reply {
+    let name = cx.param("name");
+    let adding = async {
+        let members = vec![read_member(&cx)?];
+        if cx
+            .api
+            .list_sources()
+            .await?
+            .sources
+            .iter()
+            .any(|it| it.name == name)
+        {
+            return Err(
+                Fault::precondition(format!("there already is a source {name}"))
+                    .hint("choose another name"),
+            );
+        }
+        cx.api
+            .register_source(v1::RegisterSourceRequest {
+                name: name.to_owned(),
+                kind: "postgres".to_owned(),
+                members,
+            })
+            .await?;
+        let reviewed = Protection::of(name).review(cx.api.as_ref()).await;
+        if reviewed.is_err() {
+            cx.api.drop_source(name).await?;
+        }
+        reviewed
+    };
+    match adding.await {
+        Ok(_) => Ok(reply::see_other(&path(name, "check"))),
+        Err(fault) => render(&cx, Some(&fault)),
+    }
+}
+
+pub(super) async fn check(cx: Context, Path(name): Path<String>) -> Reply {
+    let review = Protection::of(&name).review(cx.api.as_ref()).await?;
+    let lacks = |need| review.missing.iter().any(|it| it.need == need);
+    let content = html! {
+        div.card.pad.stack {
+            p {
+                @if review.missing.is_empty() { (ui::status(Tone::Ok, "Nothing is missing")) " · " }
+                span.muted { (review.servers.join("; ")) }
+            }
+            (render_missing(&review.missing))
+            (render_weak_tables(&review.weak_tables))
+            div.actions {
+                @if review.missing.is_empty() {
+                    a.button.primary href=(path(&name, "store")) { "Choose a store" }
+                } @else {
+                    a.button.primary href=(path(&name, "check")) { "Check again" }
+                    @if !lacks(Need::Backup) { a.button href=(path(&name, "store")) { "Go on without these" } }
+                }
+            }
+        }
+    };
+    render_step(&cx, "Check", None, content)
+}

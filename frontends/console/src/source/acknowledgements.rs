@@ -1,0 +1,71 @@
+//! Acknowledging a warning until a date.
+
+use holdfast_client::{Health, Problem, v1};
+use holdfast_types::{Fault, Millis};
+use maud::{Markup, html};
+
+use crate::context::Context;
+use crate::reply::Reply;
+use crate::ui::{self, Action};
+
+/// The time that the form proposes.
+const WEEK: Millis = Millis(7 * 24 * 3600 * 1000);
+
+fn hidden_fields(cx: &Context) -> Markup {
+    html! { input type="hidden" name="next" value=(cx.browser.return_path()); }
+}
+
+pub(super) fn render_action(cx: &Context, problem: &Problem) -> Markup {
+    let date = html! { input type="date" name="until" value=(cx.zone.format(cx.now.plus(WEEK), "%Y-%m-%d")) required; };
+    let action = Action {
+        label: "Acknowledge",
+        title: "Acknowledge the warning",
+        effect: "Until then it counts neither here nor in the health check. If it becomes critical, it counts at once.",
+        path: &ui::href("/acknowledge", &[("warning", &problem.id())]),
+        fields: html! { (hidden_fields(cx)) (ui::field("Until", "", date)) },
+        ..Action::default()
+    };
+    action.render(cx)
+}
+
+/// Lists the warnings that are acknowledged.
+pub(crate) fn render_list(cx: &Context, health: &Health) -> Markup {
+    let rows = html! {
+        @for (problem, until) in health.acknowledged(cx.now) {
+            tr {
+                td.wrap { (ui::message(&problem.what)) }
+                td.num { (cx.time(until)) }
+                td.num {
+                    @if cx.is_admin() {
+                        form method="post" action=(ui::href("/acknowledge", &[("warning", &problem.id())])) {
+                            (cx.csrf()) (hidden_fields(cx))
+                            button.button.small { "Withdraw" }
+                        }
+                    }
+                }
+            }
+        }
+    };
+    let columns = ["Warning", "Until|num", "Actions|unseen"];
+    html! { @if !rows.0.is_empty() { (ui::card("Acknowledged", ui::table("Acknowledged warnings", &columns, rows))) } }
+}
+
+pub(super) async fn change(cx: Context) -> Reply {
+    let (until, notice) = match cx.param("until") {
+        "" => (String::new(), "The warning counts again."),
+        date => (
+            cx.zone
+                .read(date, cx.now)?
+                .ok_or_else(|| Fault::invalid("this is not a date"))?
+                .to_string(),
+            "The warning is acknowledged.",
+        ),
+    };
+    cx.api
+        .acknowledge_warning(v1::Acknowledgement {
+            warning: cx.param("warning").to_owned(),
+            until,
+        })
+        .await?;
+    Ok(cx.redirect(cx.param("next"), notice))
+}

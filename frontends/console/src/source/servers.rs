@@ -1,0 +1,249 @@
+//! A source's servers: their settings, their slots, and what their check finds.
+
+use axum::extract::Path;
+use holdfast_client::setup::read_check;
+use holdfast_client::v1;
+use holdfast_types::check::{CheckLevel, Lack, MemberCheck, Need};
+use holdfast_types::{Fault, Role, SourceKind};
+use maud::{Markup, html};
+use std::time::Duration;
+
+use super::{fetch_health, find, render_page};
+use crate::context::Context;
+use crate::reply::Reply;
+use crate::ui::{self, Action, Tone};
+
+/// The time that the servers have for their check. The rest of the page does not need it.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+/// The findings that are listed for a server.
+const MAX_REMARKS: usize = 100;
+
+pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
+    let health = fetch_health(&cx).await?;
+    let source = find(&health.sources, &name)?;
+    let may_check =
+        !cx.is_refresh && (cx.may(Role::Operator, &name) || cx.may(Role::Restorer, &name));
+    let checks = if may_check {
+        render_checks(&cx, &name).await
+    } else {
+        html! {}
+    };
+    let content = html! {
+        (ui::card("Servers", render_members(&cx, source)))
+        (ui::live("slots", render_slots(&health.status.holds, &name)))
+        div.stack id="checks" data-keep { (checks) }
+    };
+    Ok(render_page(&cx, (&health, source), "Servers", content))
+}
+
+fn render_members(cx: &Context, source: &v1::Source) -> Markup {
+    let rows = html! {
+        @for member in &source.members {
+            tr {
+                td.wrap { strong { (member.name) } small.mono { (member.address) } }
+                td.wide-only { (ui::text(&member.locality)) }
+                td.wide-only { @if member.has_password { "Stored" } @else { "None" } }
+                td { div.actions { @if cx.is_admin() { (change_action(cx, source, member)) } } }
+            }
+        }
+    };
+    ui::table(
+        "Servers",
+        &[
+            "Server",
+            "Locality|wide-only",
+            "Password|wide-only",
+            "Actions|unseen",
+        ],
+        rows,
+    )
+}
+
+fn change_action(cx: &Context, source: &v1::Source, member: &v1::Member) -> Markup {
+    let number = |name, value: Option<u64>, placeholder| {
+        ui::input(
+            name,
+            &value.map(|it| it.to_string()).unwrap_or_default(),
+            placeholder,
+        )
+    };
+    let action = Action {
+        label: "Change",
+        title: "Change the server",
+        effect: "If the address leads to another server, the next backup must be a full one.",
+        path: &ui::href(
+            &format!("/sources/{}/servers", ui::segment(&source.name)),
+            &[("member", &member.name)],
+        ),
+        fields: html! {
+            (ui::field("Address", "", ui::input("address", &member.address, "")))
+            div.fields {
+                (ui::field("Password", "Empty keeps it, for the same server and role.", ui::secret("password", "")))
+                (ui::field("Locality", "", ui::input("locality", &member.locality, "region=eu")))
+            }
+            @if source.kind.parse().is_ok_and(SourceKind::is_logged) {
+                div.fields.short {
+                    (ui::field("Streams", "", number("streams", member.streams.map(u64::from), "Default")))
+                    (ui::field("MiB a second", "", number("rate", member.bytes_per_second.map(|it| it >> 20), "No limit")))
+                    (ui::field("WAL budget in GiB", "", number("budget", member.wal_budget.map(|it| it >> 30), "Default")))
+                }
+            }
+        },
+        ..Action::default()
+    };
+    action.render(cx)
+}
+
+pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
+    let mut source = find(&cx.api.list_sources().await?.sources, &name)?.clone();
+    let member = source
+        .members
+        .iter_mut()
+        .find(|it| it.name == cx.param("member"));
+    let member = member.ok_or_else(|| Fault::not_found("the source no longer has this server"))?;
+    let number = |name: &str| match cx.param(name) {
+        "" => Ok(0),
+        text => text
+            .parse::<u32>()
+            .map_err(|_| Fault::invalid(format!("\"{text}\" is not a whole number"))),
+    };
+    // The form shows a limit rounded, so one that looks the same stays as it is.
+    let limit = |name, shift: u32, was: Option<u64>| {
+        number(name).map(|it| {
+            Some(u64::from(it) << shift).filter(|new| *new >> shift != was.unwrap_or(0) >> shift)
+        })
+    };
+    *member = v1::Member {
+        name: member.name.clone(),
+        address: cx.param("address").to_owned(),
+        password: cx.raw_param("password").to_owned(),
+        locality: cx.param("locality").to_owned(),
+        streams: Some(number("streams")?).filter(|it| *it != member.streams.unwrap_or(0)),
+        bytes_per_second: limit("rate", 20, member.bytes_per_second)?,
+        wal_budget: limit("budget", 30, member.wal_budget)?,
+        ..v1::Member::default()
+    };
+    let request = v1::RegisterSourceRequest {
+        name: source.name,
+        kind: source.kind,
+        members: source.members,
+    };
+    let notes = cx.api.update_source(request).await?.notes;
+    let notice = format!("The server is changed. {}", ui::sentence(&notes.join("; ")));
+    Ok(cx.redirect(
+        &format!("/sources/{}/servers", ui::segment(&name)),
+        notice.trim(),
+    ))
+}
+
+fn render_slots(holds: &[v1::Hold], source: &str) -> Markup {
+    let rows = html! {
+        @for slot in holds.iter().filter(|it| it.source == source).flat_map(|it| &it.standings) {
+            tr {
+                td.wrap title=(slot.name) { (slot.database) small { "on " (slot.member) } }
+                td.wide-only { (ui::sentence(&slot.wal_status)) @if slot.active { ", being read" } }
+                td.num { (ui::size(slot.wal_retained_bytes)) " of " (ui::size(slot.wal_budget_bytes)) }
+                td.wide-only { (ui::meter(slot.wal_retained_bytes as f64 / slot.wal_budget_bytes.max(1) as f64, "Share of the budget")) }
+            }
+        }
+    };
+    let columns = [
+        "Database",
+        "State|wide-only",
+        "Retained WAL|num",
+        "Share of the budget|wide-only",
+    ];
+    html! { @if !rows.0.is_empty() { (ui::card("Replication slots", ui::table("Replication slots", &columns, rows))) } }
+}
+
+async fn render_checks(cx: &Context, source: &str) -> Markup {
+    let request = v1::CheckSourceRequest {
+        name: source.to_owned(),
+        ..v1::CheckSourceRequest::default()
+    };
+    let late = || {
+        Fault::unavailable("the servers have not answered their check yet")
+            .hint(format!("wait for it with `holdfast source check {source}`"))
+    };
+    match tokio::time::timeout(CHECK_TIMEOUT, cx.api.check_source(request))
+        .await
+        .unwrap_or_else(|_| Err(late()))
+    {
+        Err(fault) => ui::fault(&fault),
+        Ok(checked) => html! {
+            @for member in &checked.members {
+                (ui::card(&format!("Check of {}", member.name), match read_check(member) {
+                    Ok(check) => render_check(&check),
+                    Err(fault) => html! { div.pad { (ui::fault(&fault)) } },
+                }))
+            }
+        },
+    }
+}
+
+fn render_check(check: &MemberCheck) -> Markup {
+    let (weak, missing): (Vec<Lack>, Vec<Lack>) = check
+        .lacks
+        .iter()
+        .cloned()
+        .partition(|it| it.need == Need::FollowedTable);
+    let remarks = Vec::from_iter(
+        check
+            .findings
+            .iter()
+            .filter(|it| it.level != CheckLevel::Fine)
+            .take(MAX_REMARKS),
+    );
+    html! {
+        div.pad.stack {
+            p { @if missing.is_empty() { (ui::status(Tone::Ok, "Nothing is missing")) " · " } span.muted { (check.server) } }
+            (render_missing(&missing))
+            (render_weak_tables(&weak))
+        }
+        @if !remarks.is_empty() {
+            details.more {
+                summary { "All findings" }
+                ul.lines.pad { @for it in remarks { li { strong { (it.object) } ": " (it.what) } } }
+            }
+        }
+    }
+}
+
+fn render_remedy(lack: &Lack) -> Markup {
+    html! { @if let Some(remedy) = &lack.remedy { (ui::copyable(&[("Fix", remedy)])) } }
+}
+
+fn describe(lack: &Lack) -> String {
+    lack.database
+        .as_ref()
+        .map_or(lack.what.clone(), |database| {
+            format!("in database {database}, {}", lack.what)
+        })
+}
+
+/// Shows each missing right or setting, with the statement that supplies it.
+pub(crate) fn render_missing(missing: &[Lack]) -> Markup {
+    html! {
+        @for lack in missing {
+            @let (tone, title) = match lack.need {
+                Need::Backup => (Tone::Bad, "A backup would be incomplete"),
+                Need::Log | Need::FollowedTable => (Tone::Warn, "Changes cannot be followed"),
+                Need::RestoreTest => (Tone::Warn, "Restores cannot be tested here"),
+            };
+            (ui::callout(tone, title, html! { p { (describe(lack)) } (render_remedy(lack)) }))
+        }
+    }
+}
+
+/// Shows the tables that weaken a server's protection.
+pub(crate) fn render_weak_tables(tables: &[Lack]) -> Markup {
+    html! {
+        @if !tables.is_empty() {
+            div {
+                h3 { "Tables that weaken the protection" }
+                p.muted { "The log cannot follow them, so they are scanned. Large ones put more than seconds at risk." }
+            }
+            @for table in tables { div { p.wrap { (describe(table)) } (render_remedy(table)) } }
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! From an empty cluster to a protected server, and the forms that change it afterwards.
+
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_store_testing::Seaweed;
+use serde_json::json;
+
+use crate::console::browser::play;
+use crate::console::fixture::{Node, PASSWORD, between};
+use crate::console::pages::shows;
+
+async fn empty_cluster() -> (Node, Server) {
+    let (node, server) = (Node::empty().await, Server::start(Options::default()));
+    node.add_user("ann", "admin");
+    server.psql("postgres", "CREATE DATABASE shop");
+    server.psql(
+        "shop",
+        "CREATE TABLE orders AS SELECT generate_series(1, 500) AS id; CREATE ROLE backup LOGIN",
+    );
+    (node, server)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn the_mouse_leads_from_an_empty_cluster_to_a_passed_restore_test() {
+    let ((node, server), weed) = (empty_cluster().await, Seaweed::shared());
+    let arguments = json!({ "password": PASSWORD, "port": server.port().to_string(), "store": weed.uri(&weed.bucket(), "") });
+    let passphrase = play(&node, "fromNothing", &arguments);
+    // The passphrase that the page has shown opens the backup.
+    let passphrase = passphrase.as_str().expect("a passphrase");
+    node.holdfast(&format!(
+        "verify external://shop --passphrase-of-environment {passphrase}"
+    ));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
+    let (node, server) = empty_cluster().await;
+    let (mut ann, port) = (node.log_in("ann").await, server.port().to_string());
+    let fields = |role| {
+        [
+            ("name", "shop"),
+            ("host", "127.0.0.1"),
+            ("port", port.as_str()),
+            ("role", role),
+            ("password", PASSWORD),
+        ]
+    };
+    let refused = ann.post("/setup", &fields("nobody")).await;
+    assert!(
+        refused.status >= 400
+            && refused.html.contains("nobody")
+            && !refused.html.contains(PASSWORD),
+        "{refused:?}"
+    );
+    let check = ann.act("/setup", &fields("backup")).await;
+    let missing = ann.read(&check).await;
+    for text in ["pg_read_all_data", "REPLICATION;", "CREATEDB;"] {
+        assert!(missing.contains(text), "{text}: {missing}");
+    }
+    ann.act(
+        "/sources/shop/servers",
+        &[
+            ("member", "main"),
+            ("address", &server.dsn("postgres")),
+            ("budget", "3"),
+        ],
+    )
+    .await;
+    let servers = ann.read("/sources/shop/servers").await;
+    assert!(
+        servers.contains("Nothing is missing") && servers.contains("public.orders"),
+        "{servers}"
+    );
+
+    let elsewhere = tempfile::tempdir().expect("a directory");
+    let outside = ann
+        .post(
+            "/setup/shop/store",
+            &[
+                ("store", "directory"),
+                ("directory", &elsewhere.path().to_string_lossy()),
+            ],
+        )
+        .await;
+    assert!(
+        outside.status >= 400 && outside.html.contains("external-io-allow-dir"),
+        "{outside:?}"
+    );
+    let into = node.collection("shop");
+    let schedule = ann
+        .act("/setup/shop/store", &[("store", "uri"), ("uri", &into)])
+        .await;
+    let passphrase = between(
+        &ann.read(&schedule).await,
+        "name=\"passphrase\" value=\"",
+        "\"",
+    );
+    let first = ann
+        .act(
+            &schedule,
+            &[
+                ("passphrase", &passphrase),
+                ("saved", "1"),
+                ("keep", "7d"),
+                ("recovery_point", "10s"),
+            ],
+        )
+        .await;
+    shows(&ann, &first, "shop is protected").await;
+    assert!(
+        ann.read("/sources/shop/trends")
+            .await
+            .contains("Tallest bar")
+    );
+    assert!(!ann.read(&schedule).await.contains(&passphrase));
+
+    // An admin opens the chain with the schedule's keys, and a restorer with the passphrase.
+    let chains = ann.read(&format!("/collections/chains?uri={into}")).await;
+    let layers = format!(
+        "/collections/layers{}",
+        between(&chains, "href=\"/collections/layers", "\"")
+    );
+    let verification = ann.act(&layers.replace("layers", "verify"), &[]).await;
+    shows(&ann, &verification, "Succeeded").await;
+    node.add_user("bob", "restorer");
+    let mut bob = node.log_in("bob").await;
+    assert!(bob.read(&layers).await.contains("Open the chain"));
+    assert!(bob.post(&layers, &[("passphrase", "wrong")]).await.status >= 400);
+    let opened = bob.post(&layers, &[("passphrase", &passphrase)]).await.html;
+    assert!(
+        opened.contains("Verify the chain") && !opened.contains(&passphrase),
+        "{opened}"
+    );
+    assert_eq!(bob.get("/setup").await.status, 403);
+
+    let edit = format!(
+        "/schedules/{}/edit",
+        between(&ann.read("/schedules").await, "id=\"schedule-", "\"")
+    );
+    assert_eq!(
+        ann.post(&edit, &[("label", "other"), ("keep", "soon")])
+            .await
+            .status,
+        400
+    );
+    ann.act(&edit, &[("yearly", "7"), ("zone", "Europe/Berlin")])
+        .await;
+    let shown = node.holdfast("schedule show shop");
+    assert!(
+        shown.contains("7d, 6 monthly and 7 yearly") && shown.contains("Europe/Berlin"),
+        "{shown}"
+    );
+}
+
+#[tokio::test]
+async fn a_warning_is_acknowledged_until_a_date() {
+    let node = Node::open().await;
+    let mut visitor = node.visitor("http");
+    let page = visitor.read("/sources/bank").await;
+    let path = format!(
+        "/acknowledge{}",
+        between(&page, "action=\"/acknowledge", "\"")
+    );
+    assert_eq!(
+        visitor.post(&path, &[("until", "2001-01-01")]).await.status,
+        400
+    );
+    visitor
+        .act(
+            &path,
+            &[("until", &between(&page, "name=\"until\" value=\"", "\""))],
+        )
+        .await;
+    assert!(visitor.read("/").await.contains("Withdraw"));
+    assert!(node.holdfast("health").contains("acknowledged until"));
+    let id = path.rsplit('=').next().expect("an id");
+    node.holdfast(&format!("health --acknowledge {id} --until now"));
+    assert!(!visitor.read("/").await.contains("Withdraw"));
+}
