@@ -14,6 +14,7 @@ pub(crate) mod login;
 pub(crate) mod manage;
 mod prefix;
 mod refused_paths;
+mod request_rules;
 mod rights;
 mod rule;
 mod shares;

@@ -21,6 +21,7 @@ mod job_waits;
 mod jobs;
 mod keys;
 mod log_windows;
+mod members;
 mod misspelt;
 mod peers;
 mod points;

@@ -22,16 +22,16 @@ use crate::read_keys::ReadKeys;
 
 /// How far the layers or the logs of a copy have got.
 #[derive(Debug, Clone, Default)]
-struct Standing {
+struct CopyStatus {
     /// When the first collection got something that the second lacks. `None` if it lacks nothing.
     behind_since: Option<Timestamp>,
     error: Option<String>,
     job: Option<JobId>,
 }
 
-/// The standings of each schedule's layers and logs, once they are known.
+/// The statuses of each schedule's layers and logs, once they are known.
 #[derive(Debug, Default)]
-pub(crate) struct CopyStandings(Mutex<BTreeMap<ScheduleId, [Option<Standing>; 2]>>);
+pub(crate) struct CopyStatuses(Mutex<BTreeMap<ScheduleId, [Option<CopyStatus>; 2]>>);
 
 /// A full schedule and its copy.
 #[derive(Debug, Clone)]
@@ -57,7 +57,7 @@ impl CopiedSchedule {
     pub(crate) async fn keep_current(&self, core: &Core, term: &LeaderTerm) {
         let id = self.record.id;
         let report = |part: usize| {
-            move |standing| term.copies.0.lock().entry(id).or_default()[part] = Some(standing)
+            move |status| term.copies.0.lock().entry(id).or_default()[part] = Some(status)
         };
         let is_unchanged = || {
             core.replica.read(|ledger| {
@@ -150,11 +150,11 @@ impl CopiedSchedule {
             tested: *is_tested,
             ..v1::ScheduleCopy::default()
         };
-        let standings = core
+        let statuses = core
             .current_term
             .handle()
             .and_then(|it| it.term.copies.0.lock().get(&self.record.id).cloned());
-        let Some([Some(layers), Some(logs)]) = standings else {
+        let Some([Some(layers), Some(logs)]) = statuses else {
             return view;
         };
         let current = [layers.behind_since, logs.behind_since]

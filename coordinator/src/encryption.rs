@@ -22,7 +22,7 @@ const KEY_REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 pub(crate) fn read_ring(given: Option<v1::EncryptionKeys>) -> Result<KeyRing, Fault> {
     let given = given.unwrap_or_default();
     if given.schedule != 0 {
-        let message = "a schedule's keys can only restore or show a backup";
+        let message = "a schedule's keys can only restore, verify or show a backup";
         return Err(Fault::invalid(message).hint("give a passphrase or a KMS key"));
     }
     let kms: Vec<Secret> = given.kms.into_iter().map(Secret::new).collect();

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::actors::committer::Committer;
-use crate::copies::CopyStandings;
+use crate::copies::CopyStatuses;
 use crate::exports::Exports;
 use crate::hold_statuses::HoldStatuses;
 use crate::notes::Notes;
@@ -61,7 +61,7 @@ pub(crate) struct LeaderTerm {
     /// The status of holds.
     pub(crate) hold_statuses: HoldStatuses,
     /// How current the schedules' second collections are.
-    pub(crate) copies: CopyStandings,
+    pub(crate) copies: CopyStatuses,
     pub(crate) exports: Exports,
     /// The workers in backoff, whose tasks should go to others.
     pub(crate) worker_backoffs: WorkerBackoffs,
@@ -82,7 +82,7 @@ impl LeaderTerm {
             checks: Questions::default(),
             store_checks: Questions::default(),
             hold_statuses: HoldStatuses::default(),
-            copies: CopyStandings::default(),
+            copies: CopyStatuses::default(),
             exports: Exports::default(),
             worker_backoffs: WorkerBackoffs::default(),
             cluster_keys: Mutex::default(),

@@ -172,7 +172,9 @@ impl Job {
             (JobState::Running, Phase::Finishing) if self.tasks.is_dropping() => {
                 LeasableTasks::Reverts
             }
-            (JobState::Running, Phase::Finishing) if self.kind() == JobKind::Restore => {
+            (JobState::Running, Phase::Finishing)
+                if matches!(self.kind(), JobKind::Restore | JobKind::Copy) =>
+            {
                 LeasableTasks::Finishes
             }
             _ => LeasableTasks::Idle,

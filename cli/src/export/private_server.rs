@@ -63,7 +63,7 @@ pub(crate) struct PrivateServer {
 }
 
 /// The directory and the account of a server.
-struct Home {
+struct ServerDirectory {
     path: PathBuf,
     /// The user and group, if they are not those of this process. PostgreSQL refuses to run as root.
     account: Option<(u32, u32)>,
@@ -91,7 +91,7 @@ impl PrivateServer {
         }
         let starting = async {
             let initdb = fs::canonicalize(initdb)?;
-            let home = Home::create(directory.path()).await?;
+            let home = ServerDirectory::create(directory.path()).await?;
             home.initialise(&initdb, &password).await?;
             home.serve(&initdb.with_file_name("postgres"), &settings)
                 .await
@@ -117,7 +117,7 @@ impl PrivateServer {
     }
 }
 
-impl Home {
+impl ServerDirectory {
     async fn create(parent: &Path) -> io::Result<Self> {
         let path = parent.join("server");
         fs::create_dir(&path)?;

@@ -9,10 +9,14 @@ use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
 use holdfast_types::{ErrorCode, Fault, Role};
 
+use super::request_rules::{
+    of_new_schedule, of_role, of_schedule_change, of_source, of_store, restoring, showing,
+    unless_dry,
+};
 use super::rights::Subject;
 use super::rule::Need::{
-    self, AnyRole, ChangeSchedule, ClusterAdmin, ControlJob, DropHold, Nothing, OwnPassword,
-    OwnToken, RunSchedule, SeeJob, Source, Stores,
+    AnyRole, ChangeSchedule, ClusterAdmin, ControlJob, DropHold, Nothing, OwnPassword, OwnToken,
+    RunSchedule, SeeJob, Source, Stores,
 };
 use super::rule::Rule;
 use super::{Guard, lock, prefix};
@@ -330,21 +334,7 @@ impl ControlApi for Guard {
         &self,
         it: v1::CreateScheduleRequest,
     ) -> Result<v1::CreateScheduleResponse, Fault> {
-        let rule = unless_dry(
-            it.dry_run,
-            "CreateSchedule",
-            Source(OPERATOR, it.source.clone()),
-        )
-        .stores(&it.into, &it.more_into)
-        .keys(&it.encryption)
-        .removing_backups(!it.keep.is_empty() || it.keep_fulls > 0)
-        .calendar(it.keep_calendar)
-        .copy(it.copy.as_ref())
-        .with("label", &it.label)
-        .with("keep", &it.keep)
-        .with("keep_fulls", it.keep_fulls)
-        .target(&it.target)
-        .restore_test(Some(&it.restore_test), Some(&it.restore_test_into));
+        let rule = of_new_schedule(&it);
         let label = it.label.clone();
         let (answer, rights) = self.run_for(rule, self.inner.create_schedule(it)).await?;
         // Otherwise the caller would believe in backups that nobody takes.
@@ -365,18 +355,7 @@ impl ControlApi for Guard {
         &self,
         it: v1::AlterScheduleRequest,
     ) -> Result<v1::ListSchedulesResponse, Fault> {
-        let rule = Rule::change("AlterSchedule", ChangeSchedule(it.schedule))
-            .stores(&it.into, &it.more_into)
-            .keys(&it.encryption)
-            .removing_backups(it.keep.is_some() || it.keep_fulls.is_some())
-            .calendar(it.keep_calendar)
-            .copy(it.copy.as_ref())
-            .with("schedule", it.schedule)
-            .with("keys", it.encryption.is_some())
-            .with("recurring", it.recurring.as_deref().unwrap_or_default())
-            .with("keep", it.keep.as_deref().unwrap_or_default())
-            .with("keep_fulls", it.keep_fulls.unwrap_or_default())
-            .restore_test(it.restore_test.as_ref(), it.restore_test_into.as_ref());
+        let rule = of_schedule_change(&it);
         self.run(rule, self.inner.alter_schedule(it)).await
     }
 
@@ -610,45 +589,4 @@ impl ControlApi for Guard {
         let rule = Rule::change("SetSetting", ClusterAdmin).with("set", format!("{name}:{value}"));
         self.run(rule, self.inner.set_setting(name, value)).await
     }
-}
-
-fn unless_dry(is_dry_run: bool, action: &'static str, need: Need) -> Rule {
-    if is_dry_run {
-        Rule::read(action, need)
-    } else {
-        Rule::change(action, need)
-    }
-}
-
-/// Without `into_source`, `call::check_restore_into` checks the source that the backup names.
-fn restoring(rule: Rule, it: &v1::SubmitRestoreRequest) -> Rule {
-    rule.stores(&it.from, &it.more_from)
-        .keys(&it.encryption)
-        .restoring_into(&it.into_source)
-        .with("chain", &it.subdir)
-        .with("as_of", &it.as_of)
-        .with("into_db", &it.into_db)
-        .with("new_db_name", &it.new_db_name)
-        .target(&it.target)
-}
-
-fn showing(rule: Rule, it: &v1::ShowBackupRequest) -> Rule {
-    (rule.stores(&it.collection, &it.more_collections)).keys(&it.encryption)
-}
-
-/// Addresses stay out of the audit log: one may hold a password by mistake.
-fn of_source(action: &'static str, it: &v1::RegisterSourceRequest) -> Rule {
-    let members = Vec::from_iter(it.members.iter().map(|member| member.name.as_str()));
-    let rule = Rule::change(action, ClusterAdmin).about(&it.name);
-    rule.with("members", members.join(","))
-}
-
-fn of_role(action: &'static str, it: &v1::RoleRequest) -> Rule {
-    let rule = Rule::change(action, ClusterAdmin).about(&it.source);
-    rule.with("user", &it.user).with("role", &it.role)
-}
-
-fn of_store(action: &'static str, it: &v1::AllowedStore) -> Rule {
-    let rule = Rule::change(action, ClusterAdmin).about(&it.source);
-    rule.with("prefix", prefix::normalize(&it.prefix).unwrap_or_default())
 }

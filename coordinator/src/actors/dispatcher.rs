@@ -127,11 +127,11 @@ impl DispatcherActor {
         backoffs.forget_over(now);
         self.core.replica.read(|ledger| {
             let mut assignments = Vec::new();
-            for lane in [Lane::Followers, Lane::Slots, Lane::Copies] {
+            for class in [TaskClass::Followers, TaskClass::Slots, TaskClass::Copies] {
                 let workers: Vec<WorkerView> = ledger
                     .workers()
                     .filter(|worker| connected.get(&worker.id) == Some(&worker.incarnation))
-                    .map(|worker| view_of(ledger, worker, lane))
+                    .map(|worker| view_of(ledger, worker, class))
                     .collect();
                 let free: u32 = workers
                     .iter()
@@ -139,7 +139,7 @@ impl DispatcherActor {
                     .sum();
                 if free > 0 {
                     let free = free as usize;
-                    let jobs = demands(ledger, free, lane, backoffs, worker_backoffs, now);
+                    let jobs = demands(ledger, free, class, backoffs, worker_backoffs, now);
                     let limit = MAX_GRANTS - assignments.len();
                     assignments.extend(assign(&jobs, &workers, limit));
                 }
@@ -151,13 +151,13 @@ impl DispatcherActor {
 
 /// The kinds of tasks that each have their own limit on a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lane {
+enum TaskClass {
     Followers,
     Copies,
     Slots,
 }
 
-impl Lane {
+impl TaskClass {
     fn of(kind: JobKind) -> Self {
         match kind {
             JobKind::Follow => Self::Followers,
@@ -170,11 +170,11 @@ impl Lane {
 /// The number of tasks of copies that one worker runs at once.
 const MAX_COPY_TASKS: u32 = 2;
 
-/// Returns a worker's capacity in a lane.
-fn view_of(ledger: &Ledger, worker: &WorkerRecord, lane: Lane) -> WorkerView {
-    let (slots, free) = match lane {
-        Lane::Followers => (MAX_FOLLOWED_MEMBERS, worker.free_slotless()),
-        Lane::Copies => {
+/// Returns a worker's capacity in a class.
+fn view_of(ledger: &Ledger, worker: &WorkerRecord, class: TaskClass) -> WorkerView {
+    let (slots, free) = match class {
+        TaskClass::Followers => (MAX_FOLLOWED_MEMBERS, worker.free_slotless()),
+        TaskClass::Copies => {
             let copies = worker.leases().filter(|task| {
                 ledger
                     .job(task.job)
@@ -188,7 +188,7 @@ fn view_of(ledger: &Ledger, worker: &WorkerRecord, lane: Lane) -> WorkerView {
                     .min(worker.free_slotless()),
             )
         }
-        Lane::Slots => (worker.slots, worker.free_slots()),
+        TaskClass::Slots => (worker.slots, worker.free_slots()),
     };
     WorkerView {
         id: worker.id.clone(),
@@ -204,7 +204,7 @@ fn view_of(ledger: &Ledger, worker: &WorkerRecord, lane: Lane) -> WorkerView {
 fn demands(
     ledger: &Ledger,
     free: usize,
-    lane: Lane,
+    class: TaskClass,
     backoffs: &mut TaskBackoffs,
     worker_backoffs: &WorkerBackoffs,
     now: Now,
@@ -216,7 +216,7 @@ fn demands(
     }
     ledger
         .open_jobs()
-        .filter(|job| job.state().may_dispatch() && Lane::of(job.kind()) == lane)
+        .filter(|job| job.state().may_dispatch() && TaskClass::of(job.kind()) == class)
         .map(|job| {
             let members = job.spec().members();
             let member_queues: Vec<Option<u32>> = if members.is_empty() {

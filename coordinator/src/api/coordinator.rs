@@ -5,7 +5,7 @@ use holdfast_client::{ControlApi, JobStream};
 use holdfast_ledger::{AccessChange, Action, Setting};
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
-use holdfast_types::{ErrorCode, Fault, HoldId, JobId, NodeId, SourceName};
+use holdfast_types::{ErrorCode, Fault, HoldId, JobId, SourceName};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use std::time::Duration;
 use super::forwarding::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::job_filter::JobFilter;
 use super::{
-    check, cluster, collections, connections, holds, keys, points, protection, residency, users,
-    watch,
+    check, cluster, collections, connections, holds, keys, members, points, protection, residency,
+    users, watch,
 };
 use crate::access::{audit, manage, status, switch};
 use crate::core::Core;
@@ -488,36 +488,14 @@ impl ControlApi for Coordinator {
         &self,
         request: v1::InitClusterRequest,
     ) -> Result<v1::InitClusterResponse, Fault> {
-        let members: Vec<(NodeId, String)> = request
-            .members
-            .into_iter()
-            .map(|member| (NodeId(member.node), member.address))
-            .collect();
-        let cluster = cluster::init_cluster(&self.core, &members).await?;
-        if request.secure {
-            let context = "the cluster is initialised, but does not require authentication yet";
-            (switch::set(&self.core, 1).await).map_err(|fault| fault.context(context))?;
-        }
-        Ok(v1::InitClusterResponse {
-            cluster_id: cluster.to_string(),
-        })
+        members::init(&self.core, request).await
     }
 
     async fn add_member(
         &self,
         request: v1::AddMemberRequest,
     ) -> Result<v1::MembersResponse, Fault> {
-        let node = self.core.replica.node();
-        let new = NodeId(request.node);
-        match request.replace {
-            0 => node.add_node(new, &request.address).await?,
-            old => {
-                node.replace_node(NodeId(old), new, &request.address)
-                    .await?;
-                tracing::info!("coordinator {old} removed");
-            }
-        }
-        tracing::info!(address = request.address, "coordinator {new} added");
+        members::add(&self.core, request).await?;
         Ok(self.members().await)
     }
 
@@ -525,13 +503,7 @@ impl ControlApi for Coordinator {
         &self,
         request: v1::RemoveMemberRequest,
     ) -> Result<v1::MembersResponse, Fault> {
-        let (node, gone) = (self.core.replica.node(), NodeId(request.node));
-        if request.force {
-            node.force_remove_node(gone).await?
-        } else {
-            node.remove_node(gone).await?
-        }
-        tracing::info!("coordinator {gone} removed");
+        members::remove(&self.core, request).await?;
         Ok(self.members().await)
     }
 

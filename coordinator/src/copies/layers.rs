@@ -6,7 +6,7 @@ use holdfast_types::{CopySpec, Fault, JobId, JobSpec, JobState, LayerPath, Times
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{CopiedSchedule, Standing};
+use super::{CopiedSchedule, CopyStatus};
 use crate::core::Core;
 use crate::retention::{expire_copy, lineage_of_schedule};
 use crate::submit::{catch_up, propose};
@@ -34,7 +34,7 @@ struct LayerCopies<'a> {
 pub(super) async fn keep_current(
     core: &Core,
     schedule: &CopiedSchedule,
-    report: impl Fn(Standing),
+    report: impl Fn(CopyStatus),
 ) {
     let mut copies = LayerCopies {
         core,
@@ -48,7 +48,7 @@ pub(super) async fn keep_current(
         let error = Box::pin(copies.advance()).await.err();
         report(
             core.replica
-                .read(|ledger| copies.standing(ledger, error.as_ref())),
+                .read(|ledger| copies.status(ledger, error.as_ref())),
         );
         tokio::time::sleep(if error.is_some() {
             STORE_BACKOFF
@@ -79,13 +79,13 @@ impl LayerCopies<'_> {
             .collect()
     }
 
-    fn standing(&self, ledger: &Ledger, error: Option<&Fault>) -> Standing {
+    fn status(&self, ledger: &Ledger, error: Option<&Fault>) -> CopyStatus {
         let outage = self
             .job
             .and_then(|job| ledger.job(job)?.outages().first())
             .map(|it| &it.fault);
         let failure = self.failed.values().next().map(|(why, _)| why.clone());
-        Standing {
+        CopyStatus {
             behind_since: self
                 .unsettled(ledger)
                 .into_iter()

@@ -8,7 +8,7 @@ use holdfast_types::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{CopiedSchedule, Standing};
+use super::{CopiedSchedule, CopyStatus};
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::location::for_worker;
@@ -31,7 +31,7 @@ pub(super) async fn keep_current(
     core: &Core,
     term: &LeaderTerm,
     schedule: &CopiedSchedule,
-    report: impl Fn(Standing),
+    report: impl Fn(CopyStatus),
 ) {
     let mut copies = LogCopies {
         core,
@@ -53,9 +53,9 @@ pub(super) async fn keep_current(
         let open = core.replica.read(|ledger| copies.unsettled(ledger));
         if open.is_empty() {
             (current, error) = (began, None);
-            report(Standing::default());
+            report(CopyStatus::default());
         } else {
-            report(Standing {
+            report(CopyStatus {
                 behind_since: Some(current),
                 error: error.clone(),
                 job: None,
@@ -65,7 +65,7 @@ pub(super) async fn keep_current(
                 .err()
                 .map(|it| it.message);
             current = if error.is_none() { began } else { current };
-            report(Standing {
+            report(CopyStatus {
                 behind_since: Some(current),
                 error: error.clone(),
                 job: None,

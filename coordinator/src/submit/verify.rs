@@ -6,8 +6,8 @@ use holdfast_types::{AsOf, Fault, JobSpec, VerifySpec};
 
 use super::{catch_up, earlier_job, execution_locality, own_key, propose};
 use crate::core::Core;
-use crate::encryption::{open_chain, read_ring};
 use crate::location::Collection;
+use crate::read_keys::ReadKeys;
 
 /// Validates and submits a verification.
 pub(crate) async fn submit_verify(
@@ -16,7 +16,7 @@ pub(crate) async fn submit_verify(
 ) -> Result<v1::SubmitJobResponse, Fault> {
     let key = own_key(&request.request_key)?;
     let execution_locality = execution_locality(&request.execution_locality)?;
-    let given = read_ring(request.encryption)?;
+    let keys = ReadKeys::parse(request.encryption)?;
     let layer_end: Option<AsOf> = match request.layer_end.as_str() {
         "" => None,
         text => Some(text.parse()?),
@@ -35,7 +35,7 @@ pub(crate) async fn submit_verify(
     let what = format!("reading the chain in {from}");
     let is_newest = subdir.eq_ignore_ascii_case("LATEST");
     let subdir = core.bounded(&what, store.resolve_subdir(subdir)).await?;
-    let open = open_chain(core, &store, &subdir, &given).await?;
+    let open = keys.open(core, &from, &store, &subdir).await?;
     let chain = core.bounded(&what, open.store.load_chain(&subdir)).await?;
     let layers = match layer_end {
         None => {

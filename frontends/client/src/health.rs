@@ -132,8 +132,8 @@ impl Health {
         Ok(health)
     }
 
-    /// Returns all problems but acknowledged warnings, the most urgent first. With `max_age`, includes sources whose latest
-    /// restorable time is older than that.
+    /// Returns all problems but acknowledged warnings, the most urgent first. With `max_age`,
+    /// includes sources whose latest restorable time is older than that.
     #[must_use]
     pub fn problems(&self, now: Timestamp, max_age: Option<Millis>) -> Vec<Problem> {
         let mut problems = self.evaluate(now, max_age).all;

@@ -24,6 +24,7 @@ mod load;
 mod plan;
 mod reporter;
 pub(crate) mod select;
+mod test_owners;
 
 use holdfast_env::Env;
 use holdfast_source::{LayerReader, LoggedRestore};

@@ -69,7 +69,7 @@ async fn a_followed_source_is_green_only_while_its_log_restores_everything() {
 
     let job = jobs(&node, "FOLLOW").await[0].id;
     node.holdfast(&format!("job pause {job}"));
-    let overview = shows(&visitor, "/", "(FOLLOW) is paused").await;
+    let overview = shows(&visitor, "/", "follow job is paused").await;
     assert!(!between(&overview, "id=\"source-shop\"", "</tr>").contains("status ok"));
     node.holdfast(&format!("job resume {job}"));
 

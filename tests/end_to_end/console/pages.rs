@@ -152,9 +152,9 @@ async fn the_form_and_its_statement_create_the_same_schedule() {
             between(&html, "<dt>Options</dt>", "</dd>"),
         ];
         let full = between(
-            &between(&html, "<h2>Full backups", "</dl>"),
-            "<dt>Id</dt><dd>",
-            "<",
+            &between(&html, "<h2>Full backups", "All runs"),
+            "action=\"/schedules/",
+            "/",
         );
         visitor.act(&format!("/schedules/{full}/drop"), &[]).await;
         settings

@@ -34,6 +34,11 @@ fn every_option_is_set_stored_and_reset_by_itself() {
             JobOptions::from(Vec::<StoredOption>::from(options.clone())),
             options
         );
+        if option.name == "where" {
+            // An unset variable of the shell must not select every row.
+            assert!(options.set(option.name, &[reset.to_owned()]).is_err());
+            continue;
+        }
         options
             .set(option.name, &[reset.to_owned()])
             .expect("legal");

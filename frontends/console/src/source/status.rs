@@ -202,7 +202,7 @@ mod tests {
     fn commands_in_a_remedy_are_code_and_its_times_are_the_readers() {
         let text = "ask <again> at 2026-12-27T00:00:00Z, or see `holdfast hold list`; wait";
         let shown = remedy("a", text, |_| html! { "noon" }).into_string();
-        let expected = "Ask &lt;again&gt; at noon, or see <code>holdfast hold list</code>; wait";
+        let expected = "Ask &lt;again&gt; at noon, or see <span class=\"command\"><code>holdfast hold list</code>";
         assert!(shown.contains(expected), "{shown}");
     }
 }

@@ -55,6 +55,7 @@ impl Restorer {
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<LoggedRelation>, Fault> {
         let selection = self.selection(restore, layer_reader).await?;
+        let restore = &*self.fit_to_role(restore, &selection, layer_reader).await?;
         let maintenance = self.target.maintenance().await?;
         let plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
         plan.refuse()?;

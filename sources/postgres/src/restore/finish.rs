@@ -55,6 +55,7 @@ impl Restorer {
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
         let selection = self.selection(restore, layer_reader).await?;
+        let restore = &*self.fit_to_role(restore, &selection, layer_reader).await?;
         let maintenance = self.target.maintenance().await?;
         let target = TargetFacts::read(&maintenance).await?;
         // Only the first database uses this session, so that it is not left idle for long.

@@ -348,7 +348,7 @@ fn subscriptions(definitions: &DatabaseSchema) -> Vec<Finding> {
 }
 
 /// Returns the roles that own a restored database, or an object in one.
-async fn owners(
+pub(super) async fn owners(
     selection: &Selection,
     layer_reader: &dyn LayerReader,
 ) -> Result<BTreeSet<String>, Fault> {

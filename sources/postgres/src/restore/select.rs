@@ -238,6 +238,8 @@ impl SelectedDatabase {
 #[derive(Debug)]
 pub(crate) struct Selection {
     pub(crate) databases: Vec<SelectedDatabase>,
+    /// Whether the role of a restore test may become every owner.
+    pub(super) may_assign_owners: OnceCell<bool>,
 }
 
 impl Selection {
@@ -321,7 +323,10 @@ impl Selection {
         databases
             .iter_mut()
             .try_for_each(SelectedDatabase::resolve)?;
-        Ok(Self { databases })
+        Ok(Self {
+            databases,
+            may_assign_owners: OnceCell::new(),
+        })
     }
 }
 

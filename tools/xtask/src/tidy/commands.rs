@@ -177,13 +177,14 @@ fn read_help(path: &Path, command: &[String]) -> Option<String> {
 /// Returns the names under `Commands:` in a clap help text, and those in its shared lines.
 fn subcommands(help: &str) -> Vec<String> {
     let shared = help.lines().filter_map(|line| {
-        line.strip_prefix("Access: ")
-            .or(line.strip_prefix("Shell: "))
+        ["Processes: ", "Access: ", "Other: "]
+            .iter()
+            .find_map(|heading| line.strip_prefix(heading))
     });
     help.lines()
         .skip_while(|line| line.trim() != "Commands:")
         .skip(1)
-        .take_while(|line| !line.trim().is_empty())
+        .take_while(|line| !line.trim().is_empty() && *line != "Options:")
         .filter(|line| line.starts_with("  ") && !line.starts_with("   "))
         .filter_map(|line| line.split_whitespace().next())
         .chain(shared.flat_map(|names| names.split(", ")))
