@@ -14,6 +14,7 @@ use holdfast_types::{
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
@@ -71,11 +72,13 @@ impl CopiedSchedule {
                 tokio::time::sleep(layers::POLL_INTERVAL).await;
             }
         };
+        // A store that comes back may have lost what it had.
+        let is_in_doubt = AtomicBool::new(false);
         tokio::select! {
             biased;
             () = changed => {}
-            () = layers::keep_current(core, self, report(0)) => {}
-            () = logs::keep_current(core, term, self, report(1)) => {}
+            () = layers::keep_current(core, self, &is_in_doubt, report(0)) => {}
+            () = logs::keep_current(core, term, self, &is_in_doubt, report(1)) => {}
         }
         term.copies.0.lock().remove(&id);
     }

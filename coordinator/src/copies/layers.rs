@@ -4,6 +4,7 @@ use holdfast_collection::ChainCopier;
 use holdfast_ledger::{Job, Ledger};
 use holdfast_types::{CopySpec, Fault, JobId, JobSpec, JobState, LayerPath, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::{CopiedSchedule, CopyStatus};
@@ -13,6 +14,8 @@ use crate::submit::{catch_up, propose};
 
 /// The interval between looks at the ledger.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often all chains are compared, in case the copy has lost some.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The backoff after a store has failed.
 const STORE_BACKOFF: Duration = Duration::from_secs(10);
 /// The backoff for a chain whose job has failed, was cancelled, or had problems.
@@ -34,6 +37,7 @@ struct LayerCopies<'a> {
 pub(super) async fn keep_current(
     core: &Core,
     schedule: &CopiedSchedule,
+    is_in_doubt: &AtomicBool,
     report: impl Fn(CopyStatus),
 ) {
     let mut copies = LayerCopies {
@@ -44,7 +48,14 @@ pub(super) async fn keep_current(
         job: None,
         has_new_layers: false,
     };
+    let mut compared = core.env.clock.monotonic();
     loop {
+        let now = core.env.clock.monotonic();
+        if is_in_doubt.swap(false, Ordering::Relaxed) || now >= compared + COMPARE_INTERVAL {
+            copies.settled.clear();
+            copies.failed.clear();
+            compared = now;
+        }
         let error = Box::pin(copies.advance()).await.err();
         report(
             core.replica

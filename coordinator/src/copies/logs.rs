@@ -6,6 +6,7 @@ use holdfast_types::{
     CopySpec, Digest, Fault, JobKind, JobSpec, MemberLimits, MemberRecord, SourceKind,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::{CopiedSchedule, CopyStatus};
@@ -31,6 +32,7 @@ pub(super) async fn keep_current(
     core: &Core,
     term: &LeaderTerm,
     schedule: &CopiedSchedule,
+    is_in_doubt: &AtomicBool,
     report: impl Fn(CopyStatus),
 ) {
     let mut copies = LogCopies {
@@ -60,10 +62,15 @@ pub(super) async fn keep_current(
                 error: error.clone(),
                 job: None,
             });
+            let earlier = error.take();
             error = Box::pin(copies.copy_all(open))
                 .await
                 .err()
                 .map(|it| it.message);
+            if earlier.is_some() && error.is_none() {
+                is_in_doubt.store(true, Ordering::Relaxed);
+                copies.settled.clear();
+            }
             current = if error.is_none() { began } else { current };
             report(CopyStatus {
                 behind_since: Some(current),

@@ -219,7 +219,7 @@ pub(super) async fn load(
         return read_copies(layer_reader, copies).await;
     }
     let Parts { changed, bases } = read_table(client, chain, layout, layer_reader).await?;
-    let mut touched = changed.touched()?;
+    let touched = changed.touched()?;
     let heirs = heirs(client, &changed)?;
     let mut rows = BTreeMap::new();
     for (layer, name) in bases {

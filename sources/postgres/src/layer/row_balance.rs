@@ -6,18 +6,17 @@
 //! changes have a *surplus*, and all of those must add up to zero.
 
 use holdfast_types::Fault;
-use parking_lot::Mutex;
+
 use std::collections::BTreeMap;
 
 use super::lineage::{Base, LayerCatalog};
-use crate::log::fold::{ChangedKeys, NetChanges};
-use crate::log::key::Key;
+use crate::log::fold::{ChangedKeys, KeyCursor, NetChanges};
 use crate::server::layout::{Layout, Oid};
 
 /// The keys and the number of rows in some changes, which may be of several tables.
 #[derive(Debug)]
 pub(crate) struct CountedChanges {
-    keys: Mutex<ChangedKeys>,
+    keys: ChangedKeys,
     rows: BTreeMap<Oid, i64>,
 }
 
@@ -25,7 +24,7 @@ impl CountedChanges {
     /// Reads the changes twice. Blocking.
     pub(crate) fn of(changes: &NetChanges) -> Result<Self, Fault> {
         Ok(Self {
-            keys: Mutex::new(changes.touched()?),
+            keys: changes.touched()?,
             rows: changes.count_live_rows()?,
         })
     }
@@ -41,17 +40,32 @@ pub(crate) struct RowBalance {
 }
 
 impl RowBalance {
-    /// Returns the surplus of a base row that the changes replace. Others have none. Blocking.
-    pub(crate) fn weigh_base_row(&self, table: Oid, key: &Key) -> Result<i64, Fault> {
-        let has =
-            |changes: &CountedChanges| changes.keys.lock().contains(table, key).map(i64::from);
-        Ok(self.first.as_ref().map_or(Ok(0), has)? - has(&self.all)?)
+    /// Begins to weigh a block of base rows.
+    pub(crate) fn scale(&self) -> BaseRowScale<'_> {
+        BaseRowScale {
+            first: self.first.as_ref().map(|it| it.keys.cursor()),
+            all: self.all.keys.cursor(),
+        }
     }
 
     /// Returns the surplus of the changes, which should add `net_rows`.
     pub(crate) fn weigh_changes(&self, table: Oid, net_rows: i64) -> i64 {
         let rows = |changes: &CountedChanges| changes.rows.get(&table).copied().unwrap_or_default();
         rows(&self.all) - self.first.as_ref().map_or(0, rows) - net_rows
+    }
+}
+
+/// Weighs base rows, fastest in the order of their keys.
+pub(crate) struct BaseRowScale<'a> {
+    first: Option<KeyCursor<'a>>,
+    all: KeyCursor<'a>,
+}
+
+impl BaseRowScale<'_> {
+    /// Returns the surplus of a base row that the changes replace. Others have none. Blocking.
+    pub(crate) fn weigh(&mut self, table: Oid, key: &[u8]) -> Result<i64, Fault> {
+        let has = |keys: &mut KeyCursor<'_>| keys.contains(table, key).map(i64::from);
+        Ok(self.first.as_mut().map_or(Ok(0), has)? - has(&mut self.all)?)
     }
 }
 

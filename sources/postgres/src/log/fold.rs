@@ -18,6 +18,7 @@ mod sorter;
 mod truncations;
 
 pub use as_of::{History, StateAtCommit};
+pub(crate) use changed_keys::KeyCursor;
 pub use changed_keys::{ChangedKeys, TOUCHED_FILTER_MEMORY, TOUCHED_INDEX_MEMORY};
 pub use net_changes::{FoldedRows, NetChanges, RelationRange};
 pub use record::{Entry, Op, Version};
@@ -170,10 +171,14 @@ impl Fold {
             return Err(wrong_kind());
         }
         let last = self.truncations.last();
-        let run = self.sorter.finish(|entry| {
-            let truncated = last.get(&entry.version.relation);
-            Ok(truncated.is_none_or(|it| entry.version.position > it.position))
-        })?;
+        let run = if last.is_empty() {
+            self.sorter.finish()?
+        } else {
+            self.sorter.finish_filtered(|entry| {
+                let truncated = last.get(&entry.version.relation);
+                Ok(truncated.is_none_or(|it| entry.version.position > it.position))
+            })?
+        };
         Ok(NetChanges::new(run, last, self.reshaped))
     }
 
@@ -186,7 +191,7 @@ impl Fold {
         if self.keep != KeepVersions::All {
             return Err(wrong_kind());
         }
-        let run = self.sorter.finish(|_| Ok(true))?;
+        let run = self.sorter.finish()?;
         Ok(History::new(run, self.truncations, self.reshaped))
     }
 

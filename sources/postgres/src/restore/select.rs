@@ -1,6 +1,7 @@
 //! The data that a restore selects from a backup. It has the databases as of the restore point and,
 //! for each relation, its base objects and the layers whose changes apply.
 
+mod block_remainder;
 mod choice;
 mod earlier_state;
 mod end_times;

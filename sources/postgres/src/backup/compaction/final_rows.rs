@@ -34,15 +34,19 @@ impl BaseFilter {
         layout: &Layout,
     ) -> Result<Bytes, Fault> {
         let mut kept = BytesMut::with_capacity(block.bytes.len());
+        let (mut touched, mut scale) = (
+            self.touched.cursor(),
+            self.balance.as_ref().map(RowBalance::scale),
+        );
         for range in &block.rows {
             let row = block.bytes.get(range.clone());
             let row = row.ok_or_else(|| broken("a row lies outside its block"))?;
             let tuple = Tuple::parse(block.bytes.slice_ref(row), layout.columns.len())?;
             let key = Key::of_base_row(&tuple, layout)?;
-            if !self.touched.contains(layout.oid, &key)? {
+            if !touched.contains(layout.oid, key.bytes())? {
                 kept.extend_from_slice(row);
-            } else if let Some(balance) = &self.balance {
-                self.surplus += balance.weigh_base_row(layout.oid, &key)?;
+            } else if let Some(scale) = &mut scale {
+                self.surplus += scale.weigh(layout.oid, key.bytes())?;
             }
         }
         Ok(kept.freeze())

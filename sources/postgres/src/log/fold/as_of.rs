@@ -104,10 +104,10 @@ impl History {
         while out.asked > 0 {
             let asked = std::mem::replace(&mut out.questions, sorter(KeepVersions::All));
             out.asked = 0;
-            let questions = asked.finish(|_| Ok(true))?;
+            let questions = asked.finish()?;
             self.answer(questions, &mut out)?;
         }
-        let run = out.rows.finish(|_| Ok(true))?;
+        let run = out.rows.finish()?;
         let truncated = self.truncations.relations().filter_map(|relation| {
             let position = self.truncations.last_before(relation, end)?;
             // A past state does not need the transaction id.

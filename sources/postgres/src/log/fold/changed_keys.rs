@@ -1,9 +1,10 @@
 //! Tests whether a key changed, in bounded memory.
 
+use bytes::Bytes;
 use holdfast_types::Fault;
-use std::collections::{BTreeSet, VecDeque};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use twox_hash::XxHash3_64;
 
 use super::record::Op;
 use super::run::{RunReader, SortedRun};
@@ -14,21 +15,22 @@ use crate::server::layout::Oid;
 /// coarser.
 pub const TOUCHED_INDEX_MEMORY: usize = 8 << 20;
 
-/// The maximum size of the Bloom filter, which answers most lookups without reading the file. At
-/// ten bits per key, it covers 13 million keys.
+/// The maximum size of the Bloom filter, which answers most lookups without reading the file. It
+/// covers 8 million keys, and beyond them more lookups read the file.
 pub const TOUCHED_FILTER_MEMORY: u64 = 16 << 20;
 
-/// The minimum distance between two index entries, in bytes of the file.
-const STRIDE: u64 = 64 << 10;
+/// The minimum distance between two index entries, in bytes of the file. A lookup reads about that
+/// much, from the page cache, so keys may come in any order.
+const STRIDE: u64 = 2 << 10;
 
-/// The number of blocks whose keys are cached.
-const CACHED_BLOCKS: usize = 16;
+/// The bytes that a lookup reads at once.
+const READ_AHEAD: usize = 4 << 10;
 
 /// Filter bits per key.
-const BITS_PER_KEY: u64 = 10;
+const BITS_PER_KEY: u64 = 16;
 
-/// The number of filter bits that each key sets.
-const PROBES: u64 = 6;
+/// The number of filter bits that each key sets. They share one word, and so one cache miss.
+const PROBES: u32 = 5;
 
 /// The set of changed keys: an in-memory Bloom filter in front of the fold's indexed file.
 #[derive(Debug)]
@@ -38,8 +40,16 @@ pub struct ChangedKeys {
     filter: Vec<u64>,
     /// The first key and the offset of each block.
     index: Vec<(Oid, Key, u64)>,
-    /// The keys of cached blocks, by block number, least recently read first.
-    cache: VecDeque<(usize, Vec<(Oid, Key)>)>,
+}
+
+/// A series of lookups. One whose key follows the previous one continues where that has stopped.
+#[derive(Debug)]
+pub(crate) struct KeyCursor<'a> {
+    keys: &'a ChangedKeys,
+    reader: RunReader,
+    /// The block and the key of the last lookup. The reader is at the first entry that is not less.
+    block: Option<usize>,
+    last: (Oid, Vec<u8>),
 }
 
 impl ChangedKeys {
@@ -49,24 +59,22 @@ impl ChangedKeys {
             truncated,
             filter: vec![0; usize::try_from(words).unwrap_or(usize::MAX)],
             index: Vec::new(),
-            cache: VecDeque::new(),
             run: Arc::clone(&run),
         };
         let mut reader = RunReader::new(run, 0);
         let (mut stride, mut next_block, mut index_bytes) = (STRIDE, 0, 0);
         loop {
             let offset = reader.position();
-            let Some(entry) = reader.next()? else {
+            let Some((relation, key)) = reader.peek_key()? else {
                 return Ok(touched);
             };
-            let (relation, key) = (entry.version.relation, entry.version.key);
-            for place in touched.places(relation, &key) {
-                if let Some(word) = touched.filter.get_mut(place.0) {
-                    *word |= place.1;
-                }
+            let (place, bits) = touched.place_of(relation, key);
+            if let Some(word) = touched.filter.get_mut(place) {
+                *word |= bits;
             }
             if offset >= next_block {
-                index_bytes += key.bytes().len() + size_of::<(Oid, Key, u64)>();
+                index_bytes += key.len() + size_of::<(Oid, Key, u64)>();
+                let key = Key::from_own(Bytes::copy_from_slice(key));
                 touched.index.push((relation, key, offset));
                 if index_bytes > TOUCHED_INDEX_MEMORY {
                     index_bytes = touched.thin_out();
@@ -74,6 +82,7 @@ impl ChangedKeys {
                 }
                 next_block = offset + stride;
             }
+            reader.skip()?;
         }
     }
 
@@ -88,28 +97,8 @@ impl ChangedKeys {
     ///
     /// # Errors
     /// The disk fails.
-    pub fn contains(&mut self, relation: Oid, key: &Key) -> Result<bool, Fault> {
-        if self.truncated.contains(&relation) {
-            return Ok(true);
-        }
-        let Some(block) = self.block_of(relation, key) else {
-            return Ok(false);
-        };
-        let target = (relation, key);
-        let find = |keys: &[(Oid, Key)]| {
-            keys.binary_search_by(|(relation, key)| (*relation, key).cmp(&target))
-                .is_ok()
-        };
-        if let Some((_, keys)) = self.cache.iter().find(|(number, _)| *number == block) {
-            return Ok(find(keys));
-        }
-        let keys = self.read_block(block)?;
-        let is_in = find(&keys);
-        if self.cache.len() >= CACHED_BLOCKS {
-            self.cache.pop_front();
-        }
-        self.cache.push_back((block, keys));
-        Ok(is_in)
+    pub fn contains(&self, relation: Oid, key: &Key) -> Result<bool, Fault> {
+        self.cursor().contains(relation, key.bytes())
     }
 
     /// Returns the last change to a key, or `None` if it did not change. Blocking.
@@ -117,55 +106,20 @@ impl ChangedKeys {
     /// # Errors
     /// The disk fails.
     pub fn find(&self, relation: Oid, key: &Key) -> Result<Option<Op>, Fault> {
-        let Some(block) = self.block_of(relation, key) else {
+        let mut cursor = self.cursor();
+        if !cursor.seek(relation, key.bytes())? {
             return Ok(None);
-        };
-        let (mut reader, end) = self.block(block);
-        while reader.position() < end {
-            let Some(entry) = reader.next()? else {
-                break;
-            };
-            if entry.version.relation == relation && entry.version.key == *key {
-                return Ok(Some(entry.op));
-            }
         }
-        Ok(None)
+        Ok(cursor.reader.next()?.map(|entry| entry.op))
     }
 
-    /// Returns the only block that may contain the key.
-    fn block_of(&self, relation: Oid, key: &Key) -> Option<usize> {
-        let is_marked =
-            |(place, bit): (usize, u64)| self.filter.get(place).is_some_and(|word| word & bit != 0);
-        if !self.places(relation, key).into_iter().all(is_marked) {
-            return None;
+    pub(crate) fn cursor(&self) -> KeyCursor<'_> {
+        KeyCursor {
+            keys: self,
+            reader: RunReader::new(Arc::clone(&self.run), 0).with_read_ahead(READ_AHEAD),
+            block: None,
+            last: (Oid(0), Vec::new()),
         }
-        let target = (relation, key);
-        let after = self
-            .index
-            .partition_point(|(relation, key, _)| (*relation, key) <= target);
-        after.checked_sub(1)
-    }
-
-    /// Returns a reader at the start of a block, and the block's end offset.
-    fn block(&self, block: usize) -> (RunReader, u64) {
-        let start = self.index.get(block).map_or(0, |(.., offset)| *offset);
-        let end = self
-            .index
-            .get(block + 1)
-            .map_or(self.run.length(), |(.., offset)| *offset);
-        (RunReader::new(Arc::clone(&self.run), start), end)
-    }
-
-    fn read_block(&self, block: usize) -> Result<Vec<(Oid, Key)>, Fault> {
-        let (mut reader, end) = self.block(block);
-        let mut keys = Vec::new();
-        while reader.position() < end {
-            let Some(entry) = reader.next()? else {
-                break;
-            };
-            keys.push((entry.version.relation, entry.version.key));
-        }
-        Ok(keys)
     }
 
     /// Drops every second index entry. Returns the size of the remaining ones in bytes.
@@ -182,21 +136,56 @@ impl ChangedKeys {
             .sum()
     }
 
-    /// Returns the filter words and bit masks for a key.
-    fn places(&self, relation: Oid, key: &Key) -> Vec<(usize, u64)> {
-        let mut hasher = DefaultHasher::new();
-        (relation, key).hash(&mut hasher);
-        let hash = hasher.finish();
-        let step = hash.rotate_left(32) | 1;
-        let bits = self.filter.len() as u64 * 64;
-        (0..PROBES)
-            .map(|probe| hash.wrapping_add(step.wrapping_mul(probe)) % bits)
-            .map(|bit| {
-                (
-                    usize::try_from(bit / 64).unwrap_or_default(),
-                    1 << (bit % 64),
-                )
-            })
-            .collect()
+    /// Returns the filter word of a key, and its bits there.
+    fn place_of(&self, relation: Oid, key: &[u8]) -> (usize, u64) {
+        let hash = XxHash3_64::oneshot_with_seed(u64::from(relation.0), key);
+        let word = ((hash >> 32) * self.filter.len() as u64) >> 32;
+        let bits = (0..PROBES).fold(0, |bits, probe| bits | 1 << (hash >> (6 * probe) & 63));
+        (usize::try_from(word).unwrap_or_default(), bits)
+    }
+}
+
+impl KeyCursor<'_> {
+    /// See [`ChangedKeys::contains`].
+    pub(crate) fn contains(&mut self, relation: Oid, key: &[u8]) -> Result<bool, Fault> {
+        Ok(self.keys.truncated.contains(&relation) || self.seek(relation, key)?)
+    }
+
+    /// Returns whether a key has an entry. If so, the reader is at it.
+    fn seek(&mut self, relation: Oid, key: &[u8]) -> Result<bool, Fault> {
+        let (place, bits) = self.keys.place_of(relation, key);
+        if self
+            .keys
+            .filter
+            .get(place)
+            .is_none_or(|word| word & bits != bits)
+        {
+            return Ok(false);
+        }
+        let (index, target) = (&self.keys.index, (relation, key));
+        let is_reached =
+            |(relation, key, _): &(Oid, Key, u64)| (*relation, &key.bytes()[..]) <= target;
+        let is_near = |block: usize| index.get(block + 2).is_none_or(|it| !is_reached(it));
+        match &mut self.block {
+            Some(block) if (self.last.0, self.last.1.as_slice()) <= target && is_near(*block) => {
+                *block += usize::from(index.get(*block + 1).is_some_and(is_reached));
+            }
+            block => {
+                *block = index.partition_point(is_reached).checked_sub(1);
+                let Some((.., offset)) = block.and_then(|it| index.get(it)) else {
+                    return Ok(false);
+                };
+                self.reader.move_to(*offset);
+            }
+        }
+        self.last.0 = relation;
+        key.clone_into(&mut self.last.1);
+        while let Some(found) = self.reader.peek_key()? {
+            if found >= target {
+                return Ok(found == target);
+            }
+            self.reader.skip()?;
+        }
+        Ok(false)
     }
 }

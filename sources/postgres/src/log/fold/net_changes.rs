@@ -34,6 +34,11 @@ impl NetChanges {
         }
     }
 
+    /// Whether a row takes its missing values from another key, or from the base.
+    pub(crate) fn has_origins(&self) -> bool {
+        self.run.has_origins()
+    }
+
     pub(super) fn into_parts(
         self,
     ) -> (
@@ -139,7 +144,7 @@ impl NetChanges {
     /// The disk is full or fails. [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if a row is still incomplete.
     pub fn overlay(self, mut fixes: Sorter, replaced: &BTreeSet<Oid>) -> Result<Self, Fault> {
         fixes.adopt(self.run)?;
-        let run = fixes.finish(|entry| {
+        let run = fixes.finish_filtered(|entry| {
             if replaced.contains(&entry.version.relation) {
                 return Ok(false);
             }

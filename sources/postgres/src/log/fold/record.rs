@@ -103,6 +103,16 @@ pub(super) fn encode<'a>(version: &Version, op: &'a Op, out: &mut Vec<u8>) -> &'
     row
 }
 
+/// The size of all that precedes an entry's key, in bytes.
+pub(super) const HEAD: usize = LENGTH + 4 + 16 + 1 + 8;
+
+/// Returns the relation and the length of the key in the first [`HEAD`] bytes of an entry.
+pub(super) fn decode_head(head: &[u8]) -> Option<(Oid, usize)> {
+    let relation = u32::from_be_bytes(*head.get(LENGTH..)?.first_chunk()?);
+    let length = u64::from_be_bytes(*head.last_chunk()?);
+    Some((Oid(relation), usize::try_from(length).ok()?))
+}
+
 /// Decodes an entry, without its length prefix.
 pub(super) fn decode(bytes: &[u8]) -> Result<Entry, Fault> {
     decode_parts(bytes)

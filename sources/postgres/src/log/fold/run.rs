@@ -5,7 +5,8 @@ use holdfast_types::{ErrorCode, Fault, Party};
 use std::io;
 use std::sync::Arc;
 
-use super::record::{Entry, LENGTH, Op, Version, decode, encode};
+use super::record::{Entry, HEAD, LENGTH, Op, Version, decode, decode_head, encode};
+use crate::server::layout::Oid;
 
 /// The size of the write buffer, in bytes.
 const WRITE_BUFFER: usize = 1 << 20;
@@ -21,6 +22,8 @@ pub(crate) struct SortedRun {
     file: Arc<dyn BlockFile>,
     length: u64,
     entries: u64,
+    /// Whether an entry has an origin.
+    has_origins: bool,
 }
 
 impl Drop for SortedRun {
@@ -37,6 +40,10 @@ impl SortedRun {
 
     pub(super) fn entries(&self) -> u64 {
         self.entries
+    }
+
+    pub(super) fn has_origins(&self) -> bool {
+        self.has_origins
     }
 
     pub(super) fn disk(&self) -> Arc<dyn Disk> {
@@ -67,6 +74,7 @@ impl RunWriter {
                 file,
                 length: 0,
                 entries: 0,
+                has_origins: false,
             },
             buffer: Vec::new(),
         })
@@ -76,6 +84,13 @@ impl RunWriter {
     pub(super) fn push(&mut self, version: &Version, op: &Op) -> Result<(), Fault> {
         let row = encode(version, op, &mut self.buffer);
         self.run.entries += 1;
+        self.run.has_origins |= matches!(
+            op,
+            Op::Put {
+                origin: Some(_),
+                ..
+            }
+        );
         if row.len() < WRITE_BUFFER {
             self.buffer.extend_from_slice(row);
             if self.buffer.len() < WRITE_BUFFER {
@@ -120,6 +135,7 @@ pub(super) struct RunReader {
     buffer: Vec<u8>,
     /// The number of buffered bytes already consumed.
     used: usize,
+    read_ahead: usize,
 }
 
 impl RunReader {
@@ -130,6 +146,25 @@ impl RunReader {
             offset,
             buffer: Vec::new(),
             used: 0,
+            read_ahead: READ_BUFFER,
+        }
+    }
+
+    pub(super) fn with_read_ahead(self, read_ahead: usize) -> Self {
+        Self { read_ahead, ..self }
+    }
+
+    /// Continues at `offset`, which must be the start of an entry.
+    pub(super) fn move_to(&mut self, offset: u64) {
+        let ahead = self
+            .offset
+            .checked_sub(offset)
+            .and_then(|it| usize::try_from(it).ok());
+        if let Some(used) = ahead.and_then(|it| self.buffer.len().checked_sub(it)) {
+            self.used = used;
+        } else {
+            self.buffer.clear();
+            (self.offset, self.used) = (offset, 0);
         }
     }
 
@@ -143,15 +178,38 @@ impl RunReader {
         if self.position() >= self.run.length {
             return Ok(None);
         }
+        let total = self.peek_length()?;
+        let entry = decode(self.peek(total)?.get(LENGTH..).unwrap_or_default())?;
+        self.used += total;
+        Ok(Some(entry))
+    }
+
+    /// Returns the relation and the key of the next entry, and stays before it.
+    pub(super) fn peek_key(&mut self) -> Result<Option<(Oid, &[u8])>, Fault> {
+        if self.position() >= self.run.length {
+            return Ok(None);
+        }
+        let head = decode_head(self.peek(HEAD)?);
+        let (relation, length) = head.ok_or_else(|| changed(&self.run.path))?;
+        let bytes = self.peek(HEAD.saturating_add(length))?;
+        Ok(Some((relation, bytes.get(HEAD..).unwrap_or_default())))
+    }
+
+    /// Passes over the next entry without reading its row.
+    pub(super) fn skip(&mut self) -> Result<(), Fault> {
+        let length = self.peek_length()? as u64;
+        self.move_to(self.position().saturating_add(length));
+        Ok(())
+    }
+
+    /// Returns the size of the next entry, in bytes.
+    fn peek_length(&mut self) -> Result<usize, Fault> {
         let length = self.peek(LENGTH)?.first_chunk::<LENGTH>().copied();
         let length = length
             .map(u64::from_be_bytes)
             .and_then(|it| usize::try_from(it).ok());
         let total = length.and_then(|length| length.checked_add(LENGTH));
-        let total = total.ok_or_else(|| changed(&self.run.path))?;
-        let entry = decode(self.peek(total)?.get(LENGTH..).unwrap_or_default())?;
-        self.used += total;
-        Ok(Some(entry))
+        total.ok_or_else(|| changed(&self.run.path))
     }
 
     /// Returns the next `length` bytes without consuming them.
@@ -160,9 +218,9 @@ impl RunReader {
             let left = self.run.length - self.offset;
             self.buffer.drain(..self.used);
             self.used = 0;
-            self.buffer.shrink_to(READ_BUFFER);
+            self.buffer.shrink_to(self.read_ahead);
             let start = self.buffer.len();
-            let read_length = (length - start).max(READ_BUFFER.saturating_sub(start));
+            let read_length = (length - start).max(self.read_ahead.saturating_sub(start));
             let read_length = usize::try_from(left).unwrap_or(usize::MAX).min(read_length);
             if start + read_length < length {
                 return Err(changed(&self.run.path));

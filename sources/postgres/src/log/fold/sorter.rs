@@ -22,7 +22,8 @@ pub const DEFAULT_MEMORY: usize = 64 << 20;
 const FAN_IN: usize = 16;
 
 /// An external sorter for row versions. It spills a sorted in-memory table to runs on disk, and
-/// merges them in levels.
+/// merges them in levels. Input that is already sorted goes straight into one run.
+
 #[derive(Debug)]
 pub struct Sorter {
     keep: KeepVersions,
@@ -33,6 +34,9 @@ pub struct Sorter {
     /// have the same position, so that one search finds a row.
     pending: BTreeMap<Version, (ChangePosition, Op)>,
     pending_bytes: usize,
+    /// The last spilled run and its last version, until a version is out of order.
+    open: Option<(RunWriter, Version)>,
+
     /// Runs by level, oldest first.
     levels: Vec<Vec<Arc<SortedRun>>>,
     next_run: u64,
@@ -49,6 +53,7 @@ impl Sorter {
             limit: memory,
             pending: BTreeMap::new(),
             pending_bytes: 0,
+            open: None,
             levels: Vec::new(),
             next_run: 0,
         }
@@ -59,6 +64,15 @@ impl Sorter {
     /// # Errors
     /// The disk is full or fails.
     pub fn push(&mut self, mut version: Version, op: Op) -> Result<(), Fault> {
+        if let Some((writer, last)) = &mut self.open
+            && version > *last
+            && (self.keep == KeepVersions::All || !version.is_same_row(last))
+        {
+            writer.push(&version, &op)?;
+            *last = version;
+            return Ok(());
+        }
+        self.close()?;
         let (position, bytes) = (version.position, memory(&version, &op));
         if self.keep == KeepVersions::Last {
             version.position = ChangePosition::start_of(WalPosition::ZERO);
@@ -109,15 +123,29 @@ impl Sorter {
 
     /// Adds an existing sorted run.
     pub(super) fn adopt(&mut self, run: Arc<SortedRun>) -> Result<(), Fault> {
+        self.close()?;
+        if run.entries() == 0 {
+            return Ok(());
+        }
         self.add(0, run)
     }
 
+    /// Merges everything into one run. Blocking.
+    pub(super) fn finish(mut self) -> Result<Arc<SortedRun>, Fault> {
+        self.spill()?;
+        match self.open.take_if(|_| self.levels.is_empty()) {
+            Some((writer, _)) => writer.finish().map(Arc::new),
+            None => self.finish_filtered(|_| Ok(true)),
+        }
+    }
+
     /// Merges everything into one run, keeping the versions that pass the filter. Blocking.
-    pub(super) fn finish(
+    pub(super) fn finish_filtered(
         mut self,
         is_wanted: impl FnMut(&Entry) -> Result<bool, Fault>,
     ) -> Result<Arc<SortedRun>, Fault> {
         self.spill()?;
+        self.close()?;
         let runs: Vec<_> = self.levels.iter().rev().flatten().map(Arc::clone).collect();
         self.levels.clear();
         self.merge(&runs, is_wanted)
@@ -143,18 +171,27 @@ impl Sorter {
             return Ok(());
         }
         let mut writer = self.writer()?;
+        let mut last = None;
         for (version, (position, op)) in std::mem::take(&mut self.pending) {
             writer.push(
-                &Version {
+                last.insert(Version {
                     position,
                     ..version
-                },
+                }),
                 &op,
             )?;
         }
         self.pending_bytes = 0;
-        let run = writer.finish()?;
-        self.add(0, Arc::new(run))
+        self.open = last.map(|last| (writer, last));
+        Ok(())
+    }
+
+    /// Ends the open run.
+    fn close(&mut self) -> Result<(), Fault> {
+        match self.open.take() {
+            Some((writer, _)) => self.add(0, Arc::new(writer.finish()?)),
+            None => Ok(()),
+        }
     }
 
     /// Adds a run to a level, and merges full levels.

@@ -172,7 +172,7 @@ fn fold(keep: KeepVersions, disk: &Arc<dyn Disk>, events: &[Event], memory: usiz
 
 /// Applies a fold to older rows, taking unchanged values from their recorded origin.
 fn over(older: &Rows, folded: &NetChanges) -> Rows {
-    let mut touched = folded.touched().expect("readable");
+    let touched = folded.touched().expect("readable");
     let mut rows: Rows = BTreeMap::new();
     for (place, row) in older {
         if !touched.contains(place.0, &place.1).expect("readable") {
@@ -290,12 +290,20 @@ proptest! {
         }
         let folded = fold.finish().expect("room");
         prop_assert_eq!(folded.entries(), keys.len() as u64);
-        let mut touched = folded.touched().expect("readable");
+        let touched = folded.touched().expect("readable");
         for number in (0..u16::MAX).step_by(997).chain(keys.iter().copied()) {
             let is_in = touched.contains(Oid(9), &wide(number)).expect("readable");
             prop_assert_eq!(is_in, keys.contains(&number));
-            prop_assert!(!touched.contains(Oid(8), &wide(number)).expect("readable"));
+                        prop_assert!(!touched.contains(Oid(8), &wide(number)).expect("readable"));
         }
+        // One cursor goes forwards, repeats keys, jumps and goes back.
+        let mut cursor = touched.cursor();
+        let near = keys.iter().flat_map(|it| [*it, *it, it.wrapping_add(1)]);
+        for number in near.clone().chain(near.clone().step_by(41)).chain(near.rev()) {
+            let is_in = cursor.contains(Oid(9), wide(number).bytes()).expect("readable");
+            prop_assert_eq!(is_in, keys.contains(&number));
+        }
+
     }
 }
 
@@ -379,7 +387,7 @@ fn a_transaction_of_any_size_is_held_in_bounded_memory() {
         disk.list(DIRECTORY).expect("there").len() < 64,
         "runs are merged"
     );
-    let run = sorter.finish(|_| Ok(true)).expect("room");
+    let run = sorter.finish().expect("room");
     assert_eq!(run.entries(), 20_000);
 }
 
@@ -443,7 +451,7 @@ fn rows_longer_than_every_buffer_are_kept() {
         };
         sorter.push(version, op).expect("room");
     }
-    let run = sorter.finish(|_| Ok(true)).expect("room");
+    let run = sorter.finish().expect("room");
     let mut read = FoldedRows::new(run);
     for row in rows {
         let entry = read.next_entry().expect("readable").expect("an entry");

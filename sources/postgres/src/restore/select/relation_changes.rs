@@ -12,11 +12,12 @@ use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_env::Env;
 use holdfast_source::{LayerReader, Row};
 use holdfast_types::{Fault, RowSum};
-use parking_lot::Mutex;
+
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::block_remainder::BlockRemainder;
 use super::point::RowOrder;
 use super::{Base, SelectedDatabase, SelectedRelation};
 use crate::layer::fingerprint::RowForms;
@@ -27,7 +28,7 @@ use crate::log::changes::{Event, Truncation};
 use crate::log::fold::{
     ChangedKeys, Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op, Version,
 };
-use crate::log::key::Key;
+use crate::log::key::{Key, key_into};
 use crate::log::scratch_dirs::ScratchDir;
 use crate::restore::RowBlock;
 use crate::server::layout::{Layout, Oid, WalPosition};
@@ -73,7 +74,7 @@ pub(crate) struct RelationChanges {
     layout: Layout,
     rows: NetChanges,
     /// The keys of the obsolete base rows.
-    touched: Mutex<ChangedKeys>,
+    touched: ChangedKeys,
     /// The incomplete rows, keyed by the base row that has their missing values.
     origins: Option<ChangedKeys>,
     balance: Option<RowBalance>,
@@ -209,7 +210,7 @@ impl RelationChanges {
             Ok(Self {
                 balance,
                 surplus: surplus.unwrap_or_default(),
-                touched: Mutex::new(rows.touched()?),
+                touched: rows.touched()?,
                 origins: origins(&scratch, &rows)?,
                 rows,
                 layout,
@@ -237,7 +238,7 @@ impl RelationChanges {
         let merged = multiset::merge(&self.scratch, &self.layout, changes, base.boxed()).await?;
         Ok(Self {
             rows: merged.rows,
-            touched: Mutex::new(merged.replaced),
+            touched: merged.replaced,
             surplus: merged.surplus,
             ..self
         })
@@ -255,26 +256,38 @@ impl RelationChanges {
         forms: &RowForms,
         PartSum { rows: sum, surplus }: &mut PartSum,
     ) -> Result<RowBlock, Fault> {
-        if self.touched.lock().is_empty() {
+        if self.touched.is_empty() {
             return unchanged(bytes, rows, self.layout.columns.len(), forms, sum);
         }
         let columns = self.layout.columns.len();
         let (mut kept, mut key_bytes) = (BlockRemainder::of(bytes), Vec::new());
-        let mut touched = self.touched.lock();
+        let (mut touched, mut key) = (self.touched.cursor(), Vec::new());
+        let mut scale = self.balance.as_ref().map(RowBalance::scale);
         for range in rows {
-            let row = parse(bytes, range, columns)?;
-            let key = Key::of_base_row(&row, &self.layout)?;
+            let row = whole_row(bytes, range, columns)?;
+            if self.layout.is_multiset() {
+                key = multiset::content_key(&parse(bytes, range, columns)?)?
+                    .bytes()
+                    .to_vec();
+            } else {
+                key_into(row, &self.layout.key, &mut key)?;
+            }
             if !touched.contains(self.layout.oid, &key)? {
-                forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
+                forms.add_checked(sum, row, &mut key_bytes)?;
                 kept.keep(range.clone());
                 continue;
             }
-            if let Some(balance) = &self.balance {
-                *surplus += balance.weigh_base_row(self.layout.oid, &key)?;
+            if let Some(scale) = &mut scale {
+                *surplus += scale.weigh(self.layout.oid, &key)?;
             }
-            if let Some(row) = self.complete_from(&key, &row)? {
-                forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
-                kept.put(row.bytes());
+            if self.origins.is_some() {
+                let row = parse(bytes, range, columns)?;
+                if let Some(row) =
+                    self.complete_from(&Key::of_base_row(&row, &self.layout)?, &row)?
+                {
+                    forms.add_checked(sum, row.bytes(), &mut key_bytes)?;
+                    kept.put(row.bytes());
+                }
             }
         }
         Ok(kept.into_block())
@@ -296,7 +309,7 @@ impl RelationChanges {
     /// Like [`Self::filter`], for one base row.
     pub(crate) fn filter_row(&self, row: Tuple) -> Result<Option<Tuple>, Fault> {
         let key = Key::of_base_row(&row, &self.layout)?;
-        if self.touched.lock().contains(self.layout.oid, &key)? {
+        if self.touched.contains(self.layout.oid, &key)? {
             self.complete_from(&key, &row)
         } else {
             Ok(Some(row))
@@ -332,72 +345,20 @@ pub(crate) fn unchanged(
 ) -> Result<RowBlock, Fault> {
     let (mut kept, mut key) = (BlockRemainder::of(bytes), Vec::new());
     for range in rows {
-        let row = bytes.get(range.clone()).ok_or_else(outside)?;
-        if !tuple::check(row, columns)? {
-            return Err(contradiction("a row of the base copy is missing values"));
-        }
+        let row = whole_row(bytes, range, columns)?;
         forms.add_checked(sum, row, &mut key)?;
         kept.keep(range.clone());
     }
     Ok(kept.into_block())
 }
 
-/// The rows that remain of a block. They stay a slice of it, and are only copied if a row in the
-/// middle is removed or another row is added.
-struct BlockRemainder<'a> {
-    block: &'a Bytes,
-    run: Range<usize>,
-    copied: Option<BytesMut>,
-    rows: u64,
-}
-
-impl<'a> BlockRemainder<'a> {
-    fn of(block: &'a Bytes) -> Self {
-        Self {
-            block,
-            run: 0..0,
-            copied: None,
-            rows: 0,
-        }
+/// Returns one row of a block, which must have all its values.
+fn whole_row<'a>(bytes: &'a [u8], range: &Range<usize>, columns: usize) -> Result<&'a [u8], Fault> {
+    let row = bytes.get(range.clone()).ok_or_else(outside)?;
+    if !tuple::check(row, columns)? {
+        return Err(contradiction("a row of the base copy is missing values"));
     }
-
-    /// Keeps a row of the block.
-    fn keep(&mut self, row: Range<usize>) {
-        if self.copied.is_none() && (self.rows == 0 || self.run.end == row.start) {
-            let start = if self.rows == 0 {
-                row.start
-            } else {
-                self.run.start
-            };
-            self.run = start..row.end;
-            self.rows += 1;
-        } else {
-            let block = self.block;
-            self.put(block.get(row).unwrap_or_default());
-        }
-    }
-
-    /// Adds a row from outside the block.
-    fn put(&mut self, row: &[u8]) {
-        let (block, run) = (self.block, self.run.clone());
-        let copied = self.copied.get_or_insert_with(|| {
-            let mut copied = BytesMut::with_capacity(block.len());
-            copied.extend_from_slice(block.get(run).unwrap_or_default());
-            copied
-        });
-        copied.extend_from_slice(row);
-        self.rows += 1;
-    }
-
-    fn into_block(self) -> RowBlock {
-        RowBlock {
-            bytes: match self.copied {
-                Some(copied) => copied.freeze(),
-                None => self.block.slice(self.run),
-            },
-            rows: self.rows,
-        }
-    }
+    Ok(row)
 }
 
 fn outside() -> Fault {
@@ -506,8 +467,10 @@ fn complete(
 
 /// Indexes the incomplete rows by the key of the base row that has their missing values. Blocking.
 fn origins(scratch: &ScratchDir, rows: &NetChanges) -> Result<Option<ChangedKeys>, Fault> {
+    if !rows.has_origins() {
+        return Ok(None);
+    }
     let mut fold = new_fold(scratch, KeepVersions::Last, "origins")?;
-    let mut any = false;
     let mut reader = rows.rows();
     while let Some(entry) = reader.next_entry()? {
         let Entry {
@@ -520,18 +483,13 @@ fn origins(scratch: &ScratchDir, rows: &NetChanges) -> Result<Option<ChangedKeys
         else {
             continue;
         };
-        any = true;
         let version = Version { key, ..version };
         fold.put(Entry {
             version,
             op: Op::Put { row, origin: None },
         })?;
     }
-    Ok(if any {
-        Some(fold.finish()?.touched()?)
-    } else {
-        None
-    })
+    fold.finish()?.touched().map(Some)
 }
 
 /// The final rows, split into parts. The split is deterministic.

@@ -229,7 +229,7 @@ impl Chain {
 /// Combines a base and a layer, as a restore does.
 pub(crate) fn restore(base: &Base, layer: &Layer) -> State {
     let mut state = State::new();
-    let mut touched = layer.folded.touched().expect("an index");
+    let touched = layer.folded.touched().expect("an index");
     for (oid, key, row) in &base.rows {
         if layer.whole.contains_key(oid) || touched.contains(*oid, key).expect("the disk works") {
             continue;
