@@ -125,7 +125,7 @@ async fn measure(
     note("reading: COPY, holdfast backup and pg_dump, in turn");
     let exports = export::run(bench, &ways).await?;
     note("restoring: holdfast restore and pg_restore, in turn");
-    let imports = import::whole(bench).await?;
+    let imports = import::whole(bench, peer.as_ref().ok()).await?;
     note("incrementals, at two sizes");
     let chains = incremental::run(bench, size).await?;
     note("restoring only rows: holdfast restore and COPY, in turn");

@@ -5,6 +5,7 @@ use holdfast_types::Fault;
 use super::data::STREAMS;
 use super::export::{backup, file_name};
 use super::figures::{Sample, Series, interleave};
+use super::pgbackrest::PgBackRest;
 use super::program::Program;
 use super::{Bench, removed};
 use holdfast_cli::args::DEFAULT_STREAMS;
@@ -12,15 +13,22 @@ use holdfast_cli::args::DEFAULT_STREAMS;
 /// The database that is restored into.
 const TARGET: &str = "target";
 
-/// Measures complete restores: Holdfast with the last backup, and `pg_restore` with the last dump
-/// of level 1.
-pub(super) async fn whole(bench: &Bench<'_>) -> Result<Vec<Series>, Fault> {
-    let names = vec![
+/// Measures complete restores: Holdfast with the last backup, `pg_restore` with the last dump of
+/// level 1, and pgBackRest if it is there.
+pub(super) async fn whole(
+    bench: &Bench<'_>,
+    peer: Option<&PgBackRest>,
+) -> Result<Vec<Series>, Fault> {
+    let mut names = vec![
         format!("holdfast restore ({DEFAULT_STREAMS} streams)"),
         format!("pg_restore -j{STREAMS} (of -Z1)"),
     ];
-    interleave(bench.rounds, names, async |index| match index {
-        0 => ours(bench, &bench.main, "backup").await,
+    names.extend(
+        peer.map(|_| format!("pgbackrest restore, {STREAMS} processes (the server's files)")),
+    );
+    interleave(bench.rounds, names, async |index| match (index, peer) {
+        (0, _) => ours(bench, &bench.main, "backup").await,
+        (2, Some(peer)) => peer.restore(bench).await,
         _ => theirs(bench, 1).await,
     })
     .await

@@ -77,15 +77,13 @@ impl PgBackRest {
         }))
     }
 
-    fn program(&self, command: &str, more: &[&str]) -> Program {
+    /// Builds a command that concerns the data directory `data`.
+    fn program(&self, command: &str, data: &str, more: &[&str]) -> Program {
         let path = |name: &str| self.directory.path().join(name).display().to_string();
         let program = Program::new("pgbackrest").args([
             "--no-config".to_owned(),
             "--stanza=holdfast-bench".to_owned(),
-            format!("--pg1-path={}", self.data),
-            format!("--pg1-port={}", self.port),
-            format!("--pg1-socket-path={}", self.socket),
-            format!("--pg1-user={}", self.role),
+            format!("--pg1-path={data}"),
             format!("--repo1-path={}", path("repository")),
             format!("--lock-path={}", path("lock")),
             format!("--log-path={}", path("log")),
@@ -100,15 +98,34 @@ impl PgBackRest {
         }
     }
 
+    /// Builds a command that connects to the measured server.
+    fn on_server(&self, command: &str, more: &[&str]) -> Program {
+        self.program(command, &self.data, more).args([
+            format!("--pg1-port={}", self.port),
+            format!("--pg1-socket-path={}", self.socket),
+            format!("--pg1-user={}", self.role),
+        ])
+    }
+
+    /// Writes the files of the last backup into a new directory. No server starts on them.
+    pub(super) async fn restore(&self, bench: &Bench<'_>) -> Result<Sample, Fault> {
+        let data = self.directory.path().join("restored");
+        let options = ["--type=none", &format!("--process-max={STREAMS}")];
+        let restore = self.program("restore", &data.display().to_string(), &options);
+        let sample = bench.meter.measure(vec![restore]).await;
+        removed(&data)?;
+        sample
+    }
+
     /// Takes a full backup into a new repository.
     pub(super) async fn full(&self, bench: &Bench<'_>) -> Result<Sample, Fault> {
         let repository = self.directory.path().join("repository");
         removed(&repository)?;
         let named = |fault: Fault| Fault::internal(fault.message);
-        let create = self.program("stanza-create", &[]);
+        let create = self.on_server("stanza-create", &[]);
         bench.server.sealed(create).run().await.map_err(named)?;
         let processes = format!("--process-max={STREAMS}");
-        let backup = self.program(
+        let backup = self.on_server(
             "backup",
             &[
                 "--type=full",

@@ -146,7 +146,7 @@ fn of_exports(exports: &[Series]) -> Vec<Ratio> {
 
 fn of_imports(whole: &[Series], rows: &[Series]) -> Vec<Ratio> {
     let mut ratios = Vec::new();
-    if let [ours, theirs] = whole {
+    if let [ours, theirs, ..] = whole {
         ratios.push(ratio(
             "restore against pg_restore, wall",
             Some(0.7),
@@ -156,6 +156,13 @@ fn of_imports(whole: &[Series], rows: &[Series]) -> Vec<Ratio> {
             "restore against pg_restore, server CPU",
             None,
             ours.against(theirs, Sample::server),
+        ));
+    }
+    if let [ours, _, peer] = whole {
+        ratios.push(ratio(
+            "restore against pgBackRest, wall",
+            None,
+            ours.against(peer, Sample::wall),
         ));
     }
     if let [ours, raw] = rows {

@@ -345,7 +345,7 @@ fn replaced_relations_leave_the_fold_and_the_rest_must_be_whole() {
 fn a_full_disk_is_said_and_leaves_nothing() {
     let disk = disk(MemoryDisk::with_capacity(64 << 10));
     let mut fold = Fold::new(KeepVersions::Last, Arc::clone(&disk), DIRECTORY, 8 << 10);
-    let error = (0..10_000u64)
+    let error = (0..100_000u64)
         .find_map(|number| {
             fold.push(Event::Row(RowChange {
                 relation: Oid(1),

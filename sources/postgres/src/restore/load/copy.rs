@@ -1,11 +1,13 @@
 //! Loads rows with `COPY … (FORMAT binary)`, each part exactly once.
 
 use super::rejected_rows::copy_leniently;
+use crate::restore::destination::fallbacks::try_in_savepoint;
 use crate::restore::destination::marks::{Marks, leave_transaction};
 use crate::restore::destination::search_paths::set_path;
 use crate::restore::plan::condition::enclose;
 use crate::schema::globals::DatabaseFacts;
 use crate::server::copy::CopyWriter;
+use crate::server::event_triggers;
 use crate::server::identifier::{Spelling, literal, qualified, quote};
 use crate::server::layout::{Column, Layout};
 use crate::server::session::{Session, fault as session_fault, sql_state};
@@ -209,10 +211,25 @@ pub(crate) async fn copy(
         let count = moving
             .await
             .map_err(|fault| without_values(fault.context(context)))?;
-        run(session, context, &format!("DROP TABLE {halfway}")).await?;
+        drop_quietly(session, &halfway, context).await?;
         return Ok(count);
     }
     copy_into(session, &table, target, rows, context).await
+}
+
+/// Drops a table without firing event triggers, if the role may prevent that. An extension's trigger
+/// may object to a database whose checks are still missing.
+async fn drop_quietly(session: &Session, table: &str, context: &str) -> Result<(), Fault> {
+    let drop = format!("DROP TABLE {table}");
+    let quiet = format!(
+        "SET LOCAL session_replication_role = replica; {drop}; SET LOCAL session_replication_role = DEFAULT"
+    );
+    if event_triggers::exist(session).await?
+        && try_in_savepoint(session, context, &quiet).await?.is_none()
+    {
+        return Ok(());
+    }
+    run(session, context, &drop).await
 }
 
 async fn copy_into(
