@@ -32,7 +32,7 @@ use crate::mutant::{LyingDisk, Mutant};
 use crate::oracle::Oracle;
 use crate::outcome::Failure;
 use crate::places::{
-    LOG_SOURCE, LOG_SPARE, SOURCE, SPARE, USER, coordinator, member, member_address,
+    COPIES, LOG_SOURCE, LOG_SPARE, SOURCE, SPARE, USER, coordinator, member, member_address,
     server_address, teller, worker,
 };
 use crate::script::Script;
@@ -403,7 +403,11 @@ impl World<'_> {
 
     /// Describes a layer that is in a collection but not in the catalogue, or the reverse.
     fn catalogue_gap(&self) -> Option<String> {
-        let manifests = self.sim_store.manifests();
+        let mut manifests = self.sim_store.manifests();
+        // The catalogue does not list copies.
+        let copies = COPIES.map(|(_, copy)| copy.trim_start_matches("memory://"));
+        manifests.retain(|key| !copies.iter().any(|copy| key.starts_with(copy)));
+
         let newest = newest_first(&self.coordinators).into_iter().next()?;
         let layers: BTreeSet<String> = newest.read(|ledger| {
             let catalogue = ledger.catalogue().iter();

@@ -364,7 +364,7 @@ impl SettleContext<'_> {
                 .map(|(oid, _)| *oid),
         );
         view.identify(&mut rest.unplanned);
-        replaced.extend(self.find_doubtful(log, &rest, view).await?);
+        let doubtful = self.find_doubtful(log, &rest, view).await?;
         let (folded, outweighed) = self.find_outweighed(folded, &rest).await?;
         replaced.extend(outweighed);
         let now: BTreeMap<Oid, Arc<Layout>> = in_snapshot
@@ -382,6 +382,9 @@ impl SettleContext<'_> {
             carried = self.find_carried(&session, view, &rest, &altered).await?;
             replaced.retain(|oid| !carried.contains_key(oid));
         }
+        // Their changed keys may be incomplete, so they cannot be carried either.
+        carried.retain(|oid, _| !doubtful.contains(oid));
+        replaced.extend(doubtful);
         let scratch = self.scratch.clone();
         let directory = env.blocking(move || scratch.part("fixes")).await?;
         self.backup.steps.begin("reading changed rows again", 0, 0);
