@@ -22,6 +22,7 @@ impl Audit<'_> {
         for (first, copy) in COPIES {
             let request = v1::ListBackupsRequest {
                 collection: copy.to_owned(),
+                options: true,
                 ..v1::ListBackupsRequest::default()
             };
             let chains = surely(|| self.script.client.list_backups(request.clone()))

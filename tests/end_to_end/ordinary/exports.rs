@@ -8,8 +8,16 @@ use super::compare::{differences, dump_and_restore};
 use super::files::{Database, databases};
 use super::server;
 
+/// The databases and formats that are known to be worse. See `docs/guides/EXPORT.md`.
+const KNOWN: [(&str, &[&str]); 3] = [
+    ("backslashes_as_escapes", &["directory", "custom", "plain"]),
+    ("postgis_odd_values", &["directory", "custom", "plain"]),
+    // As in pg_dump's script, psql misreads what follows the rows of a table that it cannot create.
+    ("order_of_definitions", &["plain"]),
+];
+
 /// Returns what is worse than after `pg_dump | pg_restore`.
-fn compare_exports(databases: &[Database], formats: &[&str]) -> Vec<String> {
+fn compare_exports(databases: &[Database], formats: &[&str], jobs: &str) -> Vec<String> {
     let (source, peer, place) = (server(), server(), TestDirectory::create());
     for database in databases {
         database.create(&source);
@@ -35,7 +43,7 @@ fn compare_exports(databases: &[Database], formats: &[&str]) -> Vec<String> {
                 &path,
             ]);
             database.create_empty(&target);
-            let errors = load(&target, name, format, &path);
+            let errors = load(&target, name, (format, jobs), &path);
             let mut worse = differences(&source, &target, name);
             if !worse.is_empty() {
                 let theirs = differences(&source, &peer, name);
@@ -48,7 +56,10 @@ fn compare_exports(databases: &[Database], formats: &[&str]) -> Vec<String> {
                 };
                 worse.retain(|it| !theirs.contains(it) && !is_named(it));
             }
-            if !worse.is_empty() || ![0, 8].contains(&exported.code) {
+            let is_known = KNOWN
+                .iter()
+                .any(|(known, formats)| known == name && formats.contains(format));
+            if worse.is_empty() == is_known || ![0, 8].contains(&exported.code) {
                 wrong.push(format!(
                     "{name} as {format}: {worse:?}\n{}\n{errors}",
                     exported.stderr
@@ -60,10 +71,10 @@ fn compare_exports(databases: &[Database], formats: &[&str]) -> Vec<String> {
 }
 
 /// Loads an export, and returns the errors.
-fn load(target: &Server, database: &str, format: &str, path: &str) -> String {
+fn load(target: &Server, database: &str, (format, jobs): (&str, &str), path: &str) -> String {
     let (program, options): (_, &[&str]) = match format {
         "plain" => ("psql", &["-Xq", "-f"]),
-        _ => ("pg_restore", &["-j2"]),
+        _ => ("pg_restore", &[jobs]),
     };
     let mut command = Command::new(target.binaries().join(program));
     let output = command
@@ -77,13 +88,14 @@ fn load(target: &Server, database: &str, format: &str, path: &str) -> String {
 #[test]
 fn every_kind_of_object_is_exported_as_well_as_by_pg_dump() {
     let every_kind = Vec::from_iter(databases().pop());
-    let wrong = compare_exports(&every_kind, &["directory", "plain"]);
+    let wrong = compare_exports(&every_kind, &["directory", "plain"], "-j2");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
 #[ignore = "long"]
 fn no_export_is_worse_than_that_of_pg_dump() {
-    let wrong = compare_exports(&databases(), &["directory", "custom", "plain"]);
+    // With several jobs, `pg_restore` grants privileges in any order, also from an archive of pg_dump.
+    let wrong = compare_exports(&databases(), &["directory", "custom", "plain"], "-j1");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

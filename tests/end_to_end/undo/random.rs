@@ -159,11 +159,14 @@ fn predict([before, after, live]: [&State; 3]) -> (BTreeSet<RowName>, State) {
     );
     let is_back = |name: &RowName| live.get(name) == before.get(name);
     // A row without a key may be half of an update.
-    let needs_nothing = |name: &RowName| match name.1.starts_with('(') {
-        true => changed
-            .iter()
-            .all(|other| other.0 != name.0 || is_back(other)),
-        false => is_back(name),
+    let needs_nothing = |name: &RowName| {
+        if name.1.starts_with('(') {
+            changed
+                .iter()
+                .all(|other| other.0 != name.0 || is_back(other))
+        } else {
+            is_back(name)
+        }
     };
     let open = changed
         .iter()

@@ -293,7 +293,7 @@ fn expiry(cx: &Context, chain: &v1::Chain) -> String {
     match chain.expires.parse::<Timestamp>() {
         Ok(time) if time <= cx.now => "Expires after the next backup".to_owned(),
         Ok(time) => format!("Expires {}", ui::distance(time, cx.now)),
-        Err(_) => format!("Kept: {}", chain.kept),
+        Err(_) => format!("Kept: {}", ui::without_ids(&chain.kept)),
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn details(text: &str) -> Markup {
 }
 
 /// Replaces `job 1885898773042827264` with `a job`, and names a schedule by its label.
-fn without_ids(text: &str) -> String {
+pub(crate) fn without_ids(text: &str) -> String {
     let mut words: Vec<String> = Vec::new();
     let mut rest = text.split(' ').peekable();
     while let Some(word) = rest.next() {

@@ -31,6 +31,8 @@ pub struct Contents {
     pub(super) matviews: Vec<MaterializedView>,
     /// Sorted by OID.
     pub(super) large_objects: Vec<LargeObject>,
+    /// Whether the default comment on schema `public` was removed.
+    pub(super) lacks_public_comment: bool,
     /// The names of the server's roles.
     pub(super) roles: Vec<String>,
 }
@@ -176,6 +178,9 @@ impl Contents {
             from_json(&layer_reader.blob(newest.layer, &catalog.globals).await?)?;
         Ok(Self {
             roles: globals.roles.into_iter().map(|role| role.name).collect(),
+            lacks_public_comment: is_whole
+                && catalog.facts.has_public
+                && !catalog.facts.has_public_comment,
             sequences: sequences.collect(),
             tables,
             facts: catalog.facts.clone(),

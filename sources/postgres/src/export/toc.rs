@@ -45,14 +45,17 @@ pub(super) fn list_entries(contents: &Contents) -> Vec<(Entry, Data<'_>)> {
     builder
         .entries
         .extend(before.iter().map(|entry| (adapt(entry), Data::None)));
+    if contents.lacks_public_comment {
+        let entry = builder.add("COMMENT", Section::None, "SCHEMA public", Data::None);
+        "COMMENT ON SCHEMA public IS NULL;\n".clone_into(&mut entry.definition);
+    }
     contents
         .large_objects
         .iter()
         .for_each(|object| builder.add_large_object(object));
     builder.add_data(contents);
-    builder
-        .entries
-        .extend(after.iter().map(|entry| (adapt(entry), Data::None)));
+    builder.add_after_rows(after);
+
     builder.add_refreshes(contents);
     builder.entries
 }
@@ -98,6 +101,32 @@ impl<'a> Builder<'a> {
             needs: Vec::new(),
         };
         &mut self.entries.push_mut((entry, data)).0
+    }
+
+    /// Adds the entries that follow the rows. A table is among them if its default calls a function
+    /// that needs a constraint. Its data then moves behind it.
+    fn add_after_rows(&mut self, after: &[Entry]) {
+        let mut missing = BTreeSet::from_iter(after.iter().map(|entry| entry.id));
+        let mut waiting = Vec::from_iter(self.entries.extract_if(.., |(entry, _)| {
+            let needs_missing = entry.needs.iter().any(|id| missing.contains(id));
+            entry.section == Section::Rows && needs_missing && missing.insert(entry.id)
+        }));
+        for entry in after {
+            let mut next = Some((adapt(entry), Data::None));
+            while let Some((mut entry, data)) = next {
+                if entry.section != Section::None {
+                    entry.section = Section::After;
+                }
+                missing.remove(&entry.id);
+                self.entries.push((entry, data));
+                let is_ready =
+                    |(entry, _): &(Entry, _)| !entry.needs.iter().any(|id| missing.contains(id));
+                next = waiting
+                    .iter()
+                    .position(is_ready)
+                    .map(|place| waiting.remove(place));
+            }
+        }
     }
 
     fn add_large_object(&mut self, object: &LargeObject) {

@@ -55,7 +55,8 @@ impl Restorer {
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<LoggedRelation>, Fault> {
         let selection = self.selection(restore, layer_reader).await?;
-        let restore = &*self.fit_to_role(restore, &selection, layer_reader).await?;
+        let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
+        let restore = fitted.as_deref().unwrap_or(restore);
         let maintenance = self.target.maintenance().await?;
         let plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
         plan.refuse()?;

@@ -55,7 +55,8 @@ impl Restorer {
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
         let selection = self.selection(restore, layer_reader).await?;
-        let restore = &*self.fit_to_role(restore, &selection, layer_reader).await?;
+        let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
+        let restore = fitted.as_deref().unwrap_or(restore);
         let maintenance = self.target.maintenance().await?;
         let target = TargetFacts::read(&maintenance).await?;
         // Only the first database uses this session, so that it is not left idle for long.

@@ -167,7 +167,8 @@ impl Restorer {
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
         let selection = self.selection(restore, layer_reader).await?;
-        let restore = &*self.fit_to_role(restore, &selection, layer_reader).await?;
+        let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
+        let restore = fitted.as_deref().unwrap_or(restore);
         if let Some(database) = selection.of_groups(relation) {
             let loading = self.load_groups(restore, database, &range, layer_reader, progress);
             return loading.await;

@@ -5,23 +5,21 @@
 
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::Fault;
-use std::borrow::Cow;
 
 use super::Restorer;
 use super::plan::{TargetFacts, owners};
 use super::select::Selection;
 
 impl Restorer {
-    /// Returns the restore as this role can perform it. Only a test can differ from its request.
-    pub(super) async fn fit_to_role<'a>(
+    /// Returns a restore test without owners, if this role cannot assign them all.
+    pub(super) async fn fit_to_role(
         &self,
-        restore: &'a LoggedRestore,
+        restore: &LoggedRestore,
         selection: &Selection,
         layer_reader: &dyn LayerReader,
-    ) -> Result<Cow<'a, LoggedRestore>, Fault> {
-        let mut restore = Cow::Borrowed(restore);
+    ) -> Result<Option<Box<LoggedRestore>>, Fault> {
         if restore.job_options.scratch.is_none() {
-            return Ok(restore);
+            return Ok(None);
         }
         let ask = async || {
             let target = TargetFacts::read(&self.target.maintenance().await?).await?;
@@ -32,9 +30,11 @@ impl Restorer {
             let owners = owners(selection, layer_reader).await?;
             Ok(!strangers.any(|role| owners.contains(role)))
         };
-        if !*Box::pin(selection.may_assign_owners.get_or_try_init(ask)).await? {
-            restore.to_mut().options.owners = false;
+        if *Box::pin(selection.may_assign_owners.get_or_try_init(ask)).await? {
+            return Ok(None);
         }
-        Ok(restore)
+        let mut fitted = Box::new(restore.clone());
+        fitted.options.owners = false;
+        Ok(Some(fitted))
     }
 }
