@@ -110,7 +110,11 @@ impl PgBackRest {
     /// Writes the files of the last backup into a new directory. No server starts on them.
     pub(super) async fn restore(&self, bench: &Bench<'_>) -> Result<Sample, Fault> {
         let data = self.directory.path().join("restored");
-        let options = ["--type=none", &format!("--process-max={STREAMS}")];
+        let spool = format!(
+            "--spool-path={}",
+            self.directory.path().join("spool").display()
+        );
+        let options = ["--type=none", &spool, &format!("--process-max={STREAMS}")];
         let restore = self.program("restore", &data.display().to_string(), &options);
         let sample = bench.meter.measure(vec![restore]).await;
         removed(&data)?;
