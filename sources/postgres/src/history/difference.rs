@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::table_rows::{RowSink, TableRows, update_row};
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{
-    ChangedKeys, Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
+    Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
 };
 use crate::log::key::Key;
 use crate::log::multiset::content_key;
@@ -227,12 +227,10 @@ async fn find_changed(
         return Ok(candidates);
     }
     let base = NeededBaseRows {
-        needed,
-        key: states[0].layout.key.clone(),
         changes,
         candidates,
     };
-    Ok(states[0].read_base(base).await?.candidates)
+    Ok(states[0].read_base(Some(needed), base).await?.candidates)
 }
 
 /// Passes on the changed rows that differ, and notes the keys of the base rows that the comparison
@@ -285,17 +283,12 @@ fn compare_changes(
 
 /// Passes on what each state has made of the needed base rows.
 struct NeededBaseRows {
-    needed: ChangedKeys,
-    key: Vec<usize>,
     changes: [Option<Arc<RelationChanges>>; 2],
     candidates: Candidates,
 }
 
 impl RowSink for NeededBaseRows {
     fn take(&mut self, row: Tuple) -> Result<(), Fault> {
-        if !self.needed.contains(Oid(0), &Key::of(&row, &self.key)?)? {
-            return Ok(());
-        }
         for (side, changes) in Side::BOTH.into_iter().zip(&self.changes) {
             if let Some(row) = update_row(changes.as_deref(), row.clone())? {
                 self.candidates.side = side;

@@ -1,19 +1,23 @@
 //! Reads the rows that a table has in a selected state, as a restore would load them.
 
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_env::Env;
-use holdfast_source::LayerReader;
+use holdfast_source::{LayerReader, TupleBlock};
 use holdfast_types::Fault;
 use std::sync::Arc;
 
 use crate::layer::lineage::{BaseObject, StoredLayout};
-use crate::log::fold::Op;
+use crate::log::fold::{ChangedKeys, Op};
+use crate::log::key::key_into;
 use crate::log::scratch_dirs::ScratchDir;
 use crate::restore::select::relation_changes::{RelationChanges, parse};
 use crate::restore::select::table_states::ChainReader;
 use crate::restore::select::{SelectedDatabase, SelectedRelation};
-use crate::server::layout::Layout;
+use crate::server::layout::{Layout, Oid};
 use crate::server::tuple::Tuple;
+
+/// The number of objects that are read at once.
+const AT_ONCE: usize = 4;
 
 /// Takes rows, off the event loop.
 pub(super) trait RowSink: Send + 'static {
@@ -69,24 +73,36 @@ impl<'a> TableRows<'a> {
         self.scratch.env()
     }
 
-    /// Passes on every base row, even if a change has replaced it.
-    pub(super) async fn read_base<S: RowSink>(&self, mut sink: S) -> Result<S, Fault> {
-        let columns = self.layout.columns.len();
-        for object in &self.base.1 {
-            let mut blocks = object.blocks(self.layer_reader, self.base.0, self.layout.oid);
-            let mut next = blocks.try_next().await?;
-            while let Some(block) = next {
-                let stored = Arc::clone(&self.stored);
-                let taking = self.env().blocking(move || {
-                    let block = stored.read_block(block)?;
-                    block
-                        .rows
-                        .iter()
-                        .try_for_each(|range| sink.take(parse(&block.bytes, range, columns)?))?;
-                    Ok(sink)
-                });
-                (sink, next) = futures::try_join!(taking, blocks.try_next())?;
-            }
+    /// Passes on the base rows with these keys, or all. That includes those that a change has replaced.
+    pub(super) async fn read_base<S: RowSink>(
+        &self,
+        keys: Option<ChangedKeys>,
+        mut sink: S,
+    ) -> Result<S, Fault> {
+        let (keys, layout) = (Arc::new(keys), Arc::new(self.layout.clone()));
+        let objects = self.base.1.iter();
+        let objects =
+            Vec::from_iter(objects.map(|it| it.blocks(self.layer_reader, self.base.0, layout.oid)));
+        let picking = stream::iter(objects)
+            .flatten_unordered(AT_ONCE)
+            .map_ok(|block| {
+                let (stored, layout, keys) = (
+                    Arc::clone(&self.stored),
+                    Arc::clone(&layout),
+                    Arc::clone(&keys),
+                );
+                self.env().blocking(move || {
+                    pick_rows(&stored.read_block(block)?, &layout, Option::as_ref(&keys))
+                })
+            });
+        let mut picked = picking.try_buffered(AT_ONCE).boxed();
+        let mut next = picked.try_next().await?;
+        while let Some(rows) = next {
+            let taking = self.env().blocking(move || {
+                rows.into_iter().try_for_each(|row| sink.take(row))?;
+                Ok(sink)
+            });
+            (sink, next) = futures::try_join!(taking, picked.try_next())?;
         }
         Ok(sink)
     }
@@ -97,7 +113,7 @@ impl<'a> TableRows<'a> {
             changes: self.changes.clone(),
             sink,
         };
-        let CurrentRows { changes, mut sink } = self.read_base(current).await?;
+        let CurrentRows { changes, mut sink } = self.read_base(None, current).await?;
         let Some(mut entries) = changes.map(|it| it.entries()) else {
             return Ok(sink);
         };
@@ -111,6 +127,25 @@ impl<'a> TableRows<'a> {
         };
         self.env().blocking(reading).await
     }
+}
+
+/// Parses the rows of a block that have one of `keys`, or all. Blocking.
+fn pick_rows(
+    block: &TupleBlock,
+    layout: &Layout,
+    keys: Option<&ChangedKeys>,
+) -> Result<Vec<Tuple>, Fault> {
+    let (mut cursor, mut key, mut rows) = (keys.map(ChangedKeys::cursor), Vec::new(), Vec::new());
+    for range in &block.rows {
+        if let (Some(cursor), Some(row)) = (&mut cursor, block.bytes.get(range.clone())) {
+            key_into(row, &layout.key, &mut key)?;
+            if !cursor.contains(Oid(0), &key)? {
+                continue;
+            }
+        }
+        rows.push(parse(&block.bytes, range, layout.columns.len())?);
+    }
+    Ok(rows)
 }
 
 /// Returns what a base row has become.

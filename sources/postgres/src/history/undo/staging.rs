@@ -106,6 +106,7 @@ pub(super) async fn send_rows(
             search_path: Some(search_path.to_owned()),
             is_lenient: false,
             condition: None,
+            freezes: false,
         };
         let blocks = stream::try_unfold(table.difference.rows_of(side), |(mut entries, left)| {
             env.blocking(move || {
