@@ -72,7 +72,7 @@ fn whole_databases_come_back_as_they_were_and_never_worse_than_with_pg_restore()
         let unnamed = unnamed.filter(|it| !is_named(&restore.stderr, it));
         wrong.extend(unnamed.map(|it| format!("{}: {it}: not named", database.name)));
         if !ours.is_empty() {
-            dump_and_restore(&source, &peer, database);
+            dump_and_restore(&source, &peer, database, "custom");
             let theirs = differences(&source, &peer, &database.name);
             let worse = ours.iter().filter(|it| !theirs.contains(it));
             wrong.extend(worse.map(|it| format!("{}: worse than pg_restore: {it}", database.name)));

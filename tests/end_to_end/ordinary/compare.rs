@@ -100,17 +100,27 @@ fn rows(server: &Server, database: &str, role: &str) -> BTreeMap<String, String>
 ///
 /// # Panics
 /// If a program does not start.
-pub(crate) fn dump_and_restore(source: &Server, target: &Server, database: &Database) {
+pub(crate) fn dump_and_restore(
+    source: &Server,
+    target: &Server,
+    database: &Database,
+    format: &str,
+) {
     database.create_empty(target);
     let mut dump = Command::new(source.binaries().join("pg_dump"))
-        .args(["--format=custom", "--dbname"])
+        .args(["--format", format, "--dbname"])
         .arg(source.dsn(&database.name))
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
         .expect("pg_dump starts");
     let archive = dump.stdout.take().expect("its output is a pipe");
-    let _ = Command::new(target.binaries().join("pg_restore"))
+    let (loader, options): (_, &[&str]) = match format {
+        "plain" => ("psql", &["-Xq", "--output=/dev/null"]),
+        _ => ("pg_restore", &[]),
+    };
+    let _ = Command::new(target.binaries().join(loader))
+        .args(options)
         .arg("--dbname")
         .arg(target.dsn(&database.name))
         .stdin(archive)

@@ -8,26 +8,17 @@ use super::compare::{differences, dump_and_restore};
 use super::files::{Database, databases};
 use super::server;
 
-/// The databases and formats that are known to be worse. See `docs/guides/EXPORT.md`.
-const KNOWN: [(&str, &[&str]); 3] = [
-    ("backslashes_as_escapes", &["directory", "custom", "plain"]),
-    ("postgis_odd_values", &["directory", "custom", "plain"]),
-    // As in pg_dump's script, psql misreads what follows the rows of a table that it cannot create.
-    ("order_of_definitions", &["plain"]),
-];
-
-/// Returns what is worse than after `pg_dump | pg_restore`.
+/// Returns what is worse than through pg_dump, in an archive or a script.
 fn compare_exports(databases: &[Database], formats: &[&str], jobs: &str) -> Vec<String> {
-    let (source, peer, place) = (server(), server(), TestDirectory::create());
+    let (source, place) = (server(), TestDirectory::create());
     for database in databases {
         database.create(&source);
-        dump_and_restore(&source, &peer, database);
     }
     let (from, state) = (source.dsn("postgres"), place.path("state"));
     run(&backup_line(&from, &place.collection(), &state, &[])).assert_ok();
     let mut wrong = Vec::new();
     for format in formats {
-        let target = server();
+        let (target, peer) = (server(), server());
         for database in databases {
             let name = &database.name;
             let path = place.path(&format!("{name}-{format}"));
@@ -46,6 +37,12 @@ fn compare_exports(databases: &[Database], formats: &[&str], jobs: &str) -> Vec<
             let errors = load(&target, name, (format, jobs), &path);
             let mut worse = differences(&source, &target, name);
             if !worse.is_empty() {
+                let like = if *format == "plain" {
+                    "plain"
+                } else {
+                    "custom"
+                };
+                dump_and_restore(&source, &peer, database, like);
                 let theirs = differences(&source, &peer, name);
                 // A script cannot have rows that no scratch database takes, and says so.
                 let is_named = |it: &str| {
@@ -56,10 +53,7 @@ fn compare_exports(databases: &[Database], formats: &[&str], jobs: &str) -> Vec<
                 };
                 worse.retain(|it| !theirs.contains(it) && !is_named(it));
             }
-            let is_known = KNOWN
-                .iter()
-                .any(|(known, formats)| known == name && formats.contains(format));
-            if worse.is_empty() == is_known || ![0, 8].contains(&exported.code) {
+            if !worse.is_empty() || ![0, 8].contains(&exported.code) {
                 wrong.push(format!(
                     "{name} as {format}: {worse:?}\n{}\n{errors}",
                     exported.stderr

@@ -90,6 +90,11 @@ impl Contents {
         self.facts.extensions.iter().any(|it| it.name == name)
     }
 
+    /// Whether the export is loaded with `standard_conforming_strings = off`, which functions may need.
+    pub(super) fn has_backslash_escapes(&self) -> bool {
+        self.archive.entries.iter().any(Entry::turns_on_escapes)
+    }
+
     /// Returns each table's name, and the statement that selects its rows. A partitioned table has
     /// those of its partitions.
     #[must_use]

@@ -9,14 +9,32 @@ use tokio_postgres::types::Type;
 use super::contents::{Contents, Table};
 use crate::restore::{BinaryFormat, RowBlock, TextValues};
 use crate::server::copy::rows_of;
-use crate::server::identifier::{Spelling, literal, quote};
-use crate::server::layout::Column;
+use crate::server::identifier::{Spelling, literal, qualified, quote};
+use crate::server::layout::{Column, FIRST_USER_OID};
 
 /// How one table is loaded.
 #[derive(Debug)]
 pub(super) struct TableData {
     pub(super) statement: String,
     values: TextValues,
+}
+
+/// Returns the name of the type that a domain is based on, or the type's own.
+fn find_base_type<'a>(name: &'a str, contents: &'a Contents) -> &'a str {
+    let (mut base, mut plain) = (name, name.replace('"', ""));
+    // A domain follows the one that it is based on.
+    let entries = contents.archive.entries.iter().rev();
+    for domain in entries.filter(|entry| entry.label == "DOMAIN") {
+        let schema = domain.schema.as_deref().unwrap_or_default();
+        let head = format!("CREATE DOMAIN {} AS ", qualified(schema, &domain.name));
+        if plain == format!("{schema}.{}", domain.name)
+            && let Some(rest) = domain.definition.strip_prefix(&head)
+        {
+            base = rest.split([' ', '\n', ';']).next().unwrap_or(rest);
+            plain = base.replace('"', "");
+        }
+    }
+    base
 }
 
 /// Returns the format of a column whose binary input rejects some of its own values.
@@ -26,8 +44,11 @@ fn find_format(column: &Column, contents: &Contents) -> Option<BinaryFormat> {
         .extensions
         .iter()
         .find(|it| it.name == "postgis");
-    let plain_name = column
-        .type_name
+    let type_name = match postgis {
+        Some(_) if column.type_oid >= FIRST_USER_OID => find_base_type(&column.type_name, contents),
+        _ => &column.type_name,
+    };
+    let plain_name = type_name
         .split('(')
         .next()
         .unwrap_or_default()
@@ -38,7 +59,7 @@ fn find_format(column: &Column, contents: &Contents) -> Option<BinaryFormat> {
             .any(|name| plain_name == format!("{schema}.{name}"))
     };
     match Type::from_oid(column.type_oid.0) {
-        _ if column.as_text || column.type_name.ends_with("[]") => None,
+        _ if column.as_text || type_name.ends_with("[]") => None,
         Some(Type::INT2_VECTOR) => Some(BinaryFormat::Int2Vector),
         Some(Type::OID_VECTOR) => Some(BinaryFormat::OidVector),
         _ => postgis

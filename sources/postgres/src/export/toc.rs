@@ -7,6 +7,7 @@ use super::contents::{Contents, Table};
 use crate::schema::globals::grants;
 use crate::schema::large_objects::LargeObject;
 use crate::schema::{Entry, EntryId, Kind, Section};
+use crate::server::backslashes::to_escaped;
 use crate::server::identifier::{Spelling, literal, qualified, quote};
 use crate::server::layout::Oid;
 
@@ -57,16 +58,17 @@ pub(super) fn list_entries(contents: &Contents) -> Vec<(Entry, Data<'_>)> {
     builder.add_after_rows(after);
 
     builder.add_refreshes(contents);
+    if contents.has_backslash_escapes() {
+        for (entry, _) in &mut builder.entries {
+            entry.definition = to_escaped(&entry.definition);
+        }
+    }
     builder.entries
 }
 
 /// Adapts one of the backup's entries to the archive format that is written.
 fn adapt(entry: &Entry) -> Entry {
     let mut entry = entry.clone();
-    // The definitions were rewritten when they were read.
-    if entry.label == "STDSTRINGS" {
-        "SET standard_conforming_strings = 'on';\n".clone_into(&mut entry.definition);
-    }
     if let Some(method) = entry
         .access_method
         .take_if(|_| entry.relation_kind == Some('p'))

@@ -71,7 +71,7 @@ impl ScratchDatabase<'_> {
                     while let Some(chunk) = chunks.try_next().await? {
                         output(
                             format!(
-                                "SELECT pg_catalog.lo_put({}, {}, '\\x{:x}');\n",
+                                "SELECT pg_catalog.lo_put({}, {}, E'\\\\x{:x}');\n",
                                 chunk.oid, chunk.offset, chunk.bytes
                             )
                             .as_bytes(),

@@ -158,8 +158,7 @@ impl<'a> ArchiveReader<'a> {
         for _ in 0..count {
             entries.push(self.entry()?);
         }
-        let is_off = |it: &Entry| it.label == "STDSTRINGS" && it.definition.contains("'off'");
-        if entries.iter().any(is_off) {
+        if entries.iter().any(Entry::turns_on_escapes) {
             for entry in &mut entries {
                 entry.definition = backslashes::to_standard(&entry.definition);
             }
