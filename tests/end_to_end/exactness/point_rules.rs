@@ -110,3 +110,44 @@ async fn a_table_that_is_rewritten_after_the_snapshot_is_not_read_as_empty() {
         Some(refusal) => assert!(refusal.hint.contains("restore AS OF"), "{refusal:?}"),
     }
 }
+
+/// The log names columns but does not number them, so these changes look alike before and after.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_column_that_replaces_its_namesake_does_not_get_its_values() {
+    let table =
+        "CREATE TABLE twice (id int PRIMARY KEY, n int); INSERT INTO twice VALUES (1, 1), (2, 2)";
+    let mut scene = Scene::with(table, &[BUDGET]).await;
+    let writer = connect(scene.server, "postgres").await;
+    // An open writer keeps the automatic incremental from ending.
+    writer
+        .batch_execute("BEGIN; SELECT pg_current_xact_id()")
+        .await
+        .expect("a transaction");
+    let sql = "UPDATE twice SET n = 9 WHERE id = 1; ALTER TABLE twice DROP n; ALTER TABLE twice ADD n int DEFAULT 7";
+    let point = scene.run_to_point(sql).await;
+    let copy = scene.restore(point, &[]).await.expect("a restore");
+    assert_eq!(scene.server.psql(&copy, "SELECT sum(n) FROM twice"), "14");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_row_that_was_written_before_its_table_was_published_is_not_lost() {
+    let mut scene = Scene::with("", &[BUDGET, ("publication", "true")]).await;
+    let (server, database) = (scene.server, scene.database.clone());
+    let writer = connect(server, &database).await;
+    let create =
+        "CREATE TABLE fresh (id int PRIMARY KEY); COMMIT; BEGIN; INSERT INTO fresh VALUES (1)";
+    writer.batch_execute(create).await.expect("an open writer");
+    let publishing = async {
+        let is_published = "SELECT count(*) FROM pg_publication_tables WHERE tablename = 'fresh'";
+        eventually("the table is published", || async {
+            (server.psql(&database, is_published) == "1").then_some(())
+        })
+        .await;
+        scene.followed.reach_point(clock(server)).await;
+        writer.batch_execute("COMMIT").await.expect("a commit");
+    };
+    tokio::join!(scene.followed.append(), publishing);
+    let point = scene.run_to_point("INSERT INTO fresh VALUES (2)").await;
+    let copy = scene.restore(point, &[]).await.expect("a restore");
+    assert_eq!(server.psql(&copy, "SELECT sum(id) FROM fresh"), "3");
+}

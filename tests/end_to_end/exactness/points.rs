@@ -76,19 +76,25 @@ async fn compare_with_steps(seed: u64) {
     }
     assert!(points > 0, "seed {seed}: no complete point was restored");
 
-    server.kill();
-    server.launch();
-    let writers = Writers::start(server, &scene.database, seed + 1);
-    writers
-        .let_happen(scene.followed.reach_point(clock(server)))
-        .await;
-    writers.stop().await;
-    scene.followed.reach_point(clock(server)).await;
-    let (copy, job) = scene.run_restore("latest", &[], false).await;
-    assert_eq!(job.error, None, "seed {seed}");
-    let want = Truth::read(server, &scene.database);
-    want.assert_is(
-        &Truth::read(server, &copy),
-        &format!("seed {seed}: the latest state, after a crash"),
-    );
+    for (event, is_failover) in [("a crash", false), ("a failover", true)] {
+        server.kill();
+        if is_failover {
+            // The server becomes its own standby, so it has the slot as if it had synchronised it.
+            server.put_file("standby.signal", b"");
+        }
+        server.launch();
+        if is_failover {
+            assert_eq!(server.psql("postgres", "SELECT pg_promote()"), "t");
+        }
+        let writers = Writers::start(server, &scene.database, seed + 1 + u64::from(is_failover));
+        writers
+            .let_happen(scene.followed.reach_point(clock(server)))
+            .await;
+        writers.stop().await;
+        scene.followed.reach_point(clock(server)).await;
+        let (copy, job) = scene.run_restore("latest", &[], false).await;
+        assert_eq!(job.error, None, "seed {seed}");
+        let what = format!("seed {seed}: the latest state, after {event}");
+        Truth::read(server, &scene.database).assert_is(&Truth::read(server, &copy), &what);
+    }
 }
