@@ -27,7 +27,7 @@ struct Application {
     migrate: &'static str,
 }
 
-const APPLICATIONS: [Application; 4] = [
+const APPLICATIONS: [Application; 5] = [
     Application {
         name: "synapse",
         prepare: r#"python -m synapse.app.homeserver --server-name example.test --config-path hs.yaml \
@@ -36,6 +36,12 @@ const APPLICATIONS: [Application; 4] = [
             PYTHONPATH="$FILES/old" update_synapse_database --database-config hs.yaml \
                 --run-background-updates"#,
         migrate: "update_synapse_database --database-config hs.yaml --run-background-updates",
+    },
+    Application {
+        name: "airflow",
+        prepare: r#"printf '[database]\nsql_alchemy_conn = postgresql:///app\n' > airflow.cfg
+            AIRFLOW_HOME="$PWD" airflow db migrate --to-version 2.2.0"#,
+        migrate: r#"AIRFLOW_HOME="$PWD" airflow db migrate"#,
     },
     Application {
         name: "django",

@@ -29,6 +29,7 @@ pub(crate) struct ApplicationsArguments {
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Application {
     Synapse,
+    Airflow,
     Django,
     Mediawiki,
     Roundcube,
@@ -54,7 +55,7 @@ impl Application {
             Self::Synapse => Packages::Python {
                 old: Some(OLD_SYNAPSE),
             },
-            Self::Django => Packages::Python { old: None },
+            Self::Airflow | Self::Django => Packages::Python { old: None },
             Self::Mediawiki => Packages::Debian("mediawiki=1:1.39.*"),
             Self::Roundcube => Packages::Debian("roundcube-core=1.6.*"),
         }
