@@ -1,7 +1,9 @@
 //! Typed values of the fields that the released protocol carries as text. Front ends use these, so
 //! that each spelling is known in one place.
 
-use holdfast_types::{AsOf, Hlc, JobKind, JobState, NEXT_STEP, ScheduledLayer, Timestamp};
+use holdfast_types::{
+    AsOf, Hlc, JobKind, JobState, NEXT_STEP, OPEN_EARLY, ScheduledLayer, Timestamp,
+};
 
 use crate::v1;
 
@@ -45,12 +47,15 @@ impl v1::Job {
             .filter_map(|note| note.strip_prefix(NEXT_STEP))
     }
 
-    /// Returns the notes that are neither problems nor next steps.
+    /// Returns the notes that are neither problems nor next steps, and that still hold.
     pub fn plain_notes(&self) -> impl Iterator<Item = &str> {
+        let is_outdated =
+            |note: &str| note.starts_with(OPEN_EARLY) && self.is_in(JobState::Succeeded);
         let notes = self.notes.iter();
         notes
             .filter(|note| !note.starts_with(NEXT_STEP) && !self.problems.contains(note))
             .map(String::as_str)
+            .filter(move |note| !is_outdated(note))
     }
 
     /// Returns what the job waits for, to be shown after the word "waiting".

@@ -41,10 +41,27 @@ fn server() -> Server {
 
 #[test]
 fn whole_databases_come_back_as_they_were_and_never_worse_than_with_pg_restore() {
+    compare_restores(None);
+}
+
+#[test]
+#[ignore = "long"]
+fn databases_that_open_early_end_no_worse_than_with_pg_restore() {
+    compare_restores(Some("opens_first"));
+}
+
+/// Adds `first_table` to each database, and lets all other tables follow it.
+fn compare_restores(first_table: Option<&str>) {
     let (source, target, peer) = (server(), server(), server());
     let databases = databases();
     for database in &databases {
         database.create(&source);
+        if let Some(table) = first_table {
+            let create = format!(
+                "SET session_replication_role = replica; SET default_transaction_read_only = off; CREATE SCHEMA {table}; CREATE TABLE {table}.{table} ()"
+            );
+            source.psql(&database.name, &create);
+        }
     }
     let place = tempfile::tempdir().expect("a temporary directory");
     let collection = format!("file://{}/backups", place.path().display());
@@ -62,7 +79,13 @@ fn whole_databases_come_back_as_they_were_and_never_worse_than_with_pg_restore()
     let backup = run(&backup);
     assert_eq!(backup.code, 0, "{}\n{}", backup.stdout, backup.stderr);
     let to = target.dsn("postgres");
-    let restore = run(&["restore", "FROM", &collection, "--to", &to]);
+    let mut line = vec!["restore", "FROM", &collection, "--to", &to];
+    line.extend(
+        first_table
+            .iter()
+            .flat_map(|table| ["--first-table", table]),
+    );
+    let restore = run(&line);
     let mut wrong: Vec<String> = Vec::new();
     for database in &databases {
         let ours = differences(&source, &target, &database.name);

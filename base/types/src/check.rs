@@ -23,6 +23,9 @@ pub struct MemberCheck {
     /// What keeps the member from being protected as well as it could be, the most serious first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacks: Vec<Lack>,
+    /// For a large restore, the time to expect, and then the settings that would shorten it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advice: Vec<String>,
 }
 
 /// What something that a member lacks is needed for.

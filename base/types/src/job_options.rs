@@ -14,6 +14,9 @@ use crate::spec::JobSpec;
 use crate::undo::Undo;
 use crate::units::Millis;
 
+/// The maximum number of patterns in one option.
+const MAX_PATTERNS: usize = 1000;
+
 /// Options of a backup, a restore or a schedule, beside those that their specifications have fields
 /// for.
 ///
@@ -61,6 +64,8 @@ pub struct JobOptions {
     pub condition: String,
     /// Makes a restore an undo: it creates nothing, and sets rows of the live database back.
     pub undo: Option<Box<Undo>>,
+    /// For a restore, the patterns of the tables with which a database opens before the others.
+    pub first_tables: Vec<String>,
 }
 
 /// Exclusion patterns, in the syntax of [`NamePattern`].
@@ -111,6 +116,7 @@ pub(crate) enum StoredOption {
     AlertRows(AlertRule),
     Condition(String),
     Undo(Box<Undo>),
+    FirstTables(Vec<String>),
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -145,6 +151,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.alert_rows.map(StoredOption::AlertRows),
             (!options.condition.is_empty()).then_some(StoredOption::Condition(options.condition)),
             options.undo.map(StoredOption::Undo),
+            patterns(options.first_tables, StoredOption::FirstTables),
         ];
         all.into_iter().flatten().collect()
     }
@@ -175,6 +182,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::AlertRows(rule) => options.alert_rows = Some(rule),
                 StoredOption::Condition(condition) => options.condition = condition,
                 StoredOption::Undo(undo) => options.undo = Some(undo),
+                StoredOption::FirstTables(list) => options.first_tables = list,
             }
         }
         options
@@ -198,6 +206,15 @@ impl JobOptions {
             || self.alert_rows.is_some()
             || !self.condition.is_empty()
             || self.undo.is_some()
+            || !self.first_tables.is_empty()
+    }
+
+    /// Parses [`Self::first_tables`].
+    ///
+    /// # Errors
+    /// As [`Exclusions::read`].
+    pub fn read_first_tables(&self) -> Result<Vec<NamePattern>, Fault> {
+        read_patterns(&self.first_tables, 3, "tables")
     }
 }
 
@@ -221,9 +238,6 @@ impl JobSpec {
 }
 
 impl Exclusions {
-    /// The maximum number of patterns of each kind.
-    const MAX_EXCLUSION_PATTERNS: usize = 1000;
-
     /// Returns whether nothing is excluded.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -236,33 +250,33 @@ impl Exclusions {
     /// `InvalidArgument` if a pattern is invalid or has too many parts for its kind, or if there
     /// are too many patterns.
     pub fn read(&self) -> Result<ExclusionPatterns, Fault> {
-        let read = |list: &[String], parts: usize, what: &str| {
-            if list.len() > Self::MAX_EXCLUSION_PATTERNS {
-                let many = format!(
-                    "more than {} patterns of {what}",
-                    Self::MAX_EXCLUSION_PATTERNS
-                );
-                return Err(Fault::invalid(many));
-            }
-            let mut patterns = Vec::new();
-            for text in list {
-                let pattern: NamePattern = text.parse()?;
-                if pattern.parts() > parts {
-                    return Err(Fault::invalid(format!(
-                        "{text} has too many parts for a pattern of {what}"
-                    ))
-                    .hint("put a name that contains a dot in double quotes"));
-                }
-                patterns.push(pattern);
-            }
-            Ok(patterns)
-        };
         Ok(ExclusionPatterns {
-            databases: read(&self.databases, 1, "databases")?,
-            schemas: read(&self.schemas, 2, "schemas")?,
-            tables: read(&self.tables, 3, "tables")?,
+            databases: read_patterns(&self.databases, 1, "databases")?,
+            schemas: read_patterns(&self.schemas, 2, "schemas")?,
+            tables: read_patterns(&self.tables, 3, "tables")?,
         })
     }
+}
+
+/// Parses patterns that may have up to `parts` parts.
+fn read_patterns(list: &[String], parts: usize, what: &str) -> Result<Vec<NamePattern>, Fault> {
+    if list.len() > MAX_PATTERNS {
+        return Err(Fault::invalid(format!(
+            "more than {MAX_PATTERNS} patterns of {what}"
+        )));
+    }
+    let mut patterns = Vec::new();
+    for text in list {
+        let pattern: NamePattern = text.parse()?;
+        if pattern.parts() > parts {
+            return Err(Fault::invalid(format!(
+                "{text} has too many parts for a pattern of {what}"
+            ))
+            .hint("put a name that contains a dot in double quotes"));
+        }
+        patterns.push(pattern);
+    }
+    Ok(patterns)
 }
 
 impl fmt::Display for Exclusions {
@@ -356,6 +370,7 @@ mod tests {
             alert_rows: Some(AlertRule::Percent(20)),
             condition: "note = 'x'".into(),
             undo: None,
+            first_tables: vec!["orders".into()],
             fallback: Some(Fallback {
                 points: Vec::new(),
                 recovery_point: Millis(10_000),
@@ -375,7 +390,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, alert_rows = '20%', where = 'note = ''x''', new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), new_name_if_exists"
         );
     }
 

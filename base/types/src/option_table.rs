@@ -172,6 +172,16 @@ impl JobOption {
             help: "PostgreSQL: restore only the rows of the named tables that meet an SQL condition",
             field: Field::Condition,
         },
+        Self {
+            name: "first_tables",
+            flag: "first-table",
+            short: None,
+            jobs: &[Restore],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: open a database with the tables that match, before the others",
+            field: Field::Patterns(|options| &mut options.first_tables),
+        },
     ];
 }
 
@@ -241,7 +251,7 @@ impl JobOption {
         matches!(
             self.field,
             Field::Globals(_) | Field::Patterns(_) | Field::Condition
-        )
+        ) && self.name != "first_tables"
     }
 
     /// The value of a `Bool` option that is not its default.
@@ -293,6 +303,7 @@ impl JobOption {
                     .cloned()
                     .collect();
                 options.exclude.read()?;
+                options.read_first_tables()?;
             }
             Field::Duration(field) => {
                 *field(options) = duration(single()?)?;

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 /// The prefix of a note that suggests a next step after a restore.
 pub const NEXT_STEP: &str = "next: ";
 
+/// The prefix of a note that a database can be used although its restore has not ended.
+pub const OPEN_EARLY: &str = "open: ";
+
 /// The options of a restore. Sources that contain only rows support none of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreOptions {

@@ -4,7 +4,7 @@
 use holdfast_client::changes::is_undo;
 use holdfast_client::v1::{FollowedDatabase, Job, TaskStep};
 use holdfast_postgres::export::ScratchProgress;
-use holdfast_types::{ByteCount, JobState};
+use holdfast_types::{ByteCount, JobState, OPEN_EARLY};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ pub struct ProgressDisplay {
     output: Output,
     bar: ProgressBar,
     last: String,
-    /// The large changes that have been reported.
-    large_changes: Vec<String>,
+    /// The lines that have been printed above the bar.
+    news: Vec<String>,
 }
 
 impl ProgressDisplay {
@@ -30,13 +30,13 @@ impl ProgressDisplay {
             output,
             bar: create_bar(output),
             last: String::new(),
-            large_changes: Vec::new(),
+            news: Vec::new(),
         }
     }
 
     /// Shows the job's current state.
     pub fn show(&mut self, job: &Job) {
-        self.report_large_changes(job);
+        self.report_news(job);
         self.bar.set_prefix(title(job));
         self.bar
             .set_position((job.fraction_completed.clamp(0.0, 1.0) * BAR_STEPS as f64) as u64);
@@ -60,12 +60,17 @@ impl ProgressDisplay {
         }
     }
 
-    fn report_large_changes(&mut self, job: &Job) {
-        let lines = Vec::from_iter(job.followed.iter().flat_map(large_change_lines));
-        for line in lines.iter().filter(|it| !self.large_changes.contains(it)) {
+    /// Prints what cannot wait for the job's end.
+    fn report_news(&mut self, job: &Job) {
+        let opened = job
+            .plain_notes()
+            .filter(|note| note.starts_with(OPEN_EARLY));
+        let mut lines = Vec::from_iter(opened.map(str::to_owned));
+        lines.extend(job.followed.iter().flat_map(large_change_lines));
+        for line in lines.iter().filter(|it| !self.news.contains(it)) {
             self.bar.suspend(|| self.output.note(line));
         }
-        self.large_changes = lines;
+        self.news = lines;
     }
 
     /// Clears the bar.

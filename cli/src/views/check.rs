@@ -153,6 +153,7 @@ impl CheckedMemberView {
             ]);
         }
         lines.push(table.to_string());
+        lines.extend(check.advice.iter().cloned());
         if !check.holds.is_empty() {
             let mut table =
                 Table::new(&["hold", "database", "wal kept", "limit", "state", "xmin age"]);

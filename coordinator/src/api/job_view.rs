@@ -4,7 +4,9 @@ use holdfast_ledger::{
     ExpiredChain, Job, JobNote, JobProgress, Ledger, MemberProgress, RunningTask,
 };
 use holdfast_proto::{fault_to_wire, v1};
-use holdfast_types::{JobKind, JobSpec, JobState, Millis, RestoreSpec, Target, Timestamp};
+use holdfast_types::{
+    JobKind, JobSpec, JobState, Millis, OPEN_EARLY, RestoreSpec, Target, Timestamp,
+};
 
 use super::follow_view::{followed, following_status};
 use super::job_waits::{WAITING_FOR, job_waits, stuck_tasks, waiting_lines};
@@ -237,7 +239,10 @@ fn texts<'a>(job: &Job, notes: impl Iterator<Item = &'a JobNote>) -> Vec<String>
     let notes = notes.map(|note| {
         let member = note.member.and_then(|index| members.get(index as usize));
         match member {
-            Some(member) if members.len() > 1 => format!("member {}: {}", member.name, note.text),
+            Some(member) if members.len() > 1 => match note.text.strip_prefix(OPEN_EARLY) {
+                Some(text) => format!("{OPEN_EARLY}member {}: {text}", member.name),
+                None => format!("member {}: {}", member.name, note.text),
+            },
             _ => note.text.clone(),
         }
     });

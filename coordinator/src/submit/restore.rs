@@ -149,6 +149,14 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
             "name the tables whose rows it selects, and leave out schema_only",
         ),
         (
+            !parsed.job_options.first_tables.is_empty()
+                && (is_of_tables
+                    || options.schema_only
+                    || parsed.job_options.globals == Globals::Only),
+            "cannot use \"first_tables\" without the rows of whole databases",
+            "leave the option out, or restore databases with their rows",
+        ),
+        (
             options.verify_data && !options.schema_only,
             "cannot use \"verify_backup_table_data\" without \"schema_only\"",
             "a restore that loads the rows verifies them anyway",

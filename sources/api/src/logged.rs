@@ -232,6 +232,12 @@ pub trait LayerReader: Send + Sync {
     /// Returns the names of the objects that a relation's spans wrote, in range order.
     async fn objects(&self, layer: usize, relation: RelationId) -> Result<Vec<String>, Fault>;
 
+    /// Returns the size of the rows in those objects, or zero if it is unknown.
+    async fn span_bytes(&self, layer: usize, relation: RelationId) -> Result<ByteCount, Fault> {
+        let _ = (layer, relation);
+        Ok(ByteCount(0))
+    }
+
     /// Streams the rows of a tuple object.
     fn tuples(&self, layer: usize, name: &str) -> BoxStream<'static, Result<TupleBlock, Fault>>;
 

@@ -6,7 +6,8 @@
 //! 4. `load` sends the rows, each part exactly once.
 //! 5. `finish` verifies them, builds the rest and makes everything visible. Or `discard` drops it.
 //!
-//! `destination` is the server side that all steps share.
+//! `destination` is the server side that all steps share. `early_opening` takes a database's important
+//! tables through all steps within `begin`.
 //!
 //! A relation's span bounds are first a byte 0 with the index of a base object (u32 BE), and then a
 //! byte 1 with the index of a part of the changed rows (u32 BE).
@@ -19,6 +20,7 @@ mod begin;
 mod discard;
 
 mod destination;
+mod early_opening;
 mod finish;
 mod load;
 mod plan;
@@ -40,7 +42,7 @@ use crate::server::layout::{Layout, Oid};
 use crate::server::session::Session;
 use reporter::RestoreReporter;
 use select::relation_changes::RelationChanges;
-use select::{SelectedDatabase, SelectedRelation, Selection, TargetDatabase, broken};
+use select::{SelectedDatabase, SelectedRelation, Selection, Stage, TargetDatabase, broken};
 
 pub use finish::indexes::IndexLimits;
 
@@ -78,11 +80,11 @@ const KEPT_SELECTIONS: usize = 2;
 /// The number of idle relations whose changed rows stay cached on disk for their next span.
 const KEPT_RELATIONS: usize = 4;
 
-/// The number of sessions that build indexes, and their total server memory in MiB.
-const INDEX_LIMITS: IndexLimits = IndexLimits {
-    sessions: 4,
-    memory: 1024,
-};
+/// The least number of sessions that compare rows and build indexes.
+const MIN_SESSIONS: usize = 4;
+
+/// The server memory that all of those share, in MiB.
+const INDEX_MEMORY_MIB: u64 = 1024;
 
 /// A job, the index of a database in it, and a relation.
 type RelationKey = (JobId, u32, Oid);
@@ -97,6 +99,8 @@ pub struct Restorer {
     tools: Option<String>,
     /// Limits the number of loads that send rows at once.
     streams: Semaphore,
+    /// The number of sessions for work that is not split into spans.
+    sessions: usize,
     /// The cached selections, most recent last.
     selections: Mutex<Vec<(JobId, Arc<Selection>)>>,
     /// The cached changes, most recent last.
@@ -181,6 +185,7 @@ impl Restorer {
             target: Target::new(env, dsn),
             tools: None,
             streams: Semaphore::new(Semaphore::MAX_PERMITS),
+            sessions: MIN_SESSIONS,
             selections: Mutex::default(),
             changed: Mutex::default(),
             scratch_dirs,
@@ -198,11 +203,20 @@ impl Restorer {
     #[must_use]
     pub fn with_streams(mut self, streams: usize) -> Self {
         self.streams = Semaphore::new(streams.clamp(1, Semaphore::MAX_PERMITS));
+        // An index build has parallel workers of its own.
+        self.sessions = (streams / 2).max(MIN_SESSIONS);
         self
     }
 
     fn env(&self) -> &Env {
         self.target.env()
+    }
+
+    fn index_limits(&self) -> IndexLimits {
+        IndexLimits {
+            sessions: self.sessions,
+            memory: INDEX_MEMORY_MIB,
+        }
     }
 
     /// Waits for a free stream to the server.
@@ -264,10 +278,13 @@ impl Restorer {
                 if self.is_in_place(restore, selected, maintenance).await? {
                     return Ok(Destination::New(new.in_place()));
                 }
-                Destination::New(match begin::spare_name(restore, name) {
-                    Some(spare) => new.or_named(spare),
-                    None => new,
-                })
+                let is_split = matches!(selected.stage, Stage::First(_));
+                Destination::New(
+                    match begin::spare_name(restore, name).filter(|_| !is_split) {
+                        Some(spare) => new.or_named(spare),
+                        None => new,
+                    },
+                )
             }
             TargetDatabase::Existing(tables) => {
                 let make = || {

@@ -7,6 +7,7 @@ mod dependents;
 pub mod expressions;
 pub mod globals;
 pub mod large_objects;
+pub(crate) mod late_entries;
 mod lookup;
 mod matviews;
 mod needs;

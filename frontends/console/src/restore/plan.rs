@@ -21,6 +21,8 @@ const MAX_NUMBER: u32 = 20;
 /// A member's report of a dry run.
 #[derive(Deserialize)]
 struct MemberReport {
+    #[serde(default)]
+    advice: Vec<String>,
     findings: Vec<PlanFinding>,
 }
 
@@ -41,6 +43,7 @@ struct DryRun {
     refused: Vec<PlanFinding>,
     different: Vec<PlanFinding>,
     unchanged: Vec<PlanFinding>,
+    advice: Vec<String>,
 }
 
 impl DryRun {
@@ -60,6 +63,14 @@ impl DryRun {
             }
             let report: MemberReport =
                 serde_json::from_str(&member.report).map_err(|_| Fault::internal(context))?;
+            let of_member = |line| {
+                if is_several {
+                    format!("{}: {line}", member.name)
+                } else {
+                    line
+                }
+            };
+            run.advice.extend(report.advice.into_iter().map(of_member));
             for mut finding in report.findings {
                 if is_several {
                     finding.object = format!("{} on {}", finding.object, member.name);
@@ -225,6 +236,7 @@ fn findings(run: &DryRun) -> Markup {
                     @for finding in &run.different { (finding_row(finding, "differs")) }
                 }
             }
+            @for line in &run.advice { p.muted { (line) } }
             @if !run.unchanged.is_empty() {
                 details id="unchanged" {
                     summary { "Restored unchanged: " (ui::count(run.unchanged.len() as u64)) }

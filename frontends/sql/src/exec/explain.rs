@@ -212,6 +212,8 @@ impl Execution<'_> {
                 };
                 lines.push(format!("  {level} {}: {}", text("object"), text("what")));
             }
+            let advice = report["advice"].as_array().into_iter().flatten();
+            lines.extend(advice.filter_map(|line| Some(format!("  {}", line.as_str()?))));
         }
         Ok(())
     }

@@ -44,6 +44,7 @@ pub(crate) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault>
         holds: hold_status::all(member, &session).await?,
         lacks: lacks::list(&report, tool, may_create_databases(&session).await?),
         sizes: report.databases.iter().map(size).collect(),
+        advice: Vec::new(),
     })
 }
 

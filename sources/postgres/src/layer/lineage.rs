@@ -15,7 +15,7 @@ use crate::log::fold::Entry;
 use crate::server::layout::{Layout, Oid};
 
 /// A layer's catalog of one database.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct LayerCatalog {
     /// The layer's index among those being read.
     pub(crate) layer: usize,

@@ -4,16 +4,19 @@
 mod in_place;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures::FutureExt;
 use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore, Notes};
 use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::early_opening::note_opening;
 use super::load::absent_tables;
 use super::load::postponed_rows::postpone_generated;
 use super::load::{NoProgress, OnRejection};
+use super::plan::definitions::DatabaseSchema;
 use super::plan::{Contents, OWN_DATABASES, PlannedDatabase};
 use super::select::skipped_objects;
-use super::select::{SelectedDatabase, SelectedRelation};
+use super::select::{SelectedDatabase, SelectedRelation, Stage};
 use super::{RestoreReporter, Restorer};
 use crate::restore::{DatabaseRestore, is_rejection, usable_tablespaces};
 use crate::schema::DumpTool;
@@ -58,7 +61,7 @@ impl Restorer {
         let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
         let restore = fitted.as_deref().unwrap_or(restore);
         let maintenance = self.target.maintenance().await?;
-        let plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
+        let mut plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
         plan.refuse()?;
         plan.note(restore)?;
         skipped_objects::note_unused(restore, &selection.databases);
@@ -68,39 +71,38 @@ impl Restorer {
         // Only the first database uses this session, so that it is not left idle for long.
         let mut maintenance = Some(maintenance);
         let mut relations = Vec::new();
+        // The others can wait until these are open.
+        plan.databases
+            .sort_by_key(|it| matches!(it.selected.stage, Stage::Only));
         for PlannedDatabase {
             selected,
             mut definitions,
             contents,
         } in plan.databases
         {
-            let reporter = RestoreReporter::of(restore, &selected.name);
             let mut skipped = BTreeSet::new();
             match (contents, maintenance.take()) {
                 (Contents::Database(new), maintenance) => {
                     definitions.options.tablespaces.clone_from(&tablespaces);
-                    new.create(maintenance, restore.options.owners).await?;
-                    let steps = definitions.steps();
-                    match new.before(&steps, &reporter).await {
-                        Err(fault) if is_rejection(&fault) && selected.chosen().is_none() => {
-                            Box::pin(self.load_extension_tables(
-                                restore,
-                                selected,
-                                &new,
-                                layer_reader,
-                            ))
+                    if matches!(selected.stage, Stage::First(_)) {
+                        drop(maintenance);
+                        let databases = (selected, selection.databases.as_slice());
+                        self.open_early(restore, databases, definitions, &new, layer_reader)
+                            .boxed()
                             .await?;
-                            new.before_leniently(&steps, &reporter).await?;
-                        }
-                        other => other?,
+                        continue;
                     }
-                    skipped = absent_tables::find_absent(&new, selected, &reporter).await?;
-                    skipped.extend(postpone_generated(&new, selected).await?);
+                    new.create(maintenance, restore.options.owners).await?;
+                    skipped = self
+                        .define(restore, selected, &definitions, &new, layer_reader)
+                        .boxed()
+                        .await?;
                 }
                 (Contents::Tables(both), maintenance) => {
                     drop(maintenance);
                     let (tables, planned) = *both;
                     let tool = self.tool(plan.target.major).await?;
+                    let reporter = RestoreReporter::of(restore, &selected.name);
                     tables.prepare(&planned, &tool, &reporter).await?;
                 }
             }
@@ -109,7 +111,41 @@ impl Restorer {
                     .extend(cut_all(selected, &skipped, restore.part_size, layer_reader).await?);
             }
         }
+        for rest in selection
+            .databases
+            .iter()
+            .filter(|it| matches!(it.stage, Stage::Rest))
+        {
+            note_opening(restore, rest);
+            relations
+                .extend(cut_all(rest, &BTreeSet::new(), restore.part_size, layer_reader).await?);
+        }
         Ok(relations)
+    }
+
+    /// Creates the objects that precede a new database's rows. Returns the tables that get no spans.
+    pub(super) async fn define(
+        &self,
+        restore: &LoggedRestore,
+        selected: &SelectedDatabase,
+        definitions: &DatabaseSchema,
+        new: &DatabaseRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<BTreeSet<Oid>, Fault> {
+        let (steps, reporter) = (
+            definitions.steps(),
+            RestoreReporter::of(restore, &selected.name),
+        );
+        match new.before(&steps, &reporter).await {
+            Err(fault) if is_rejection(&fault) && selected.chosen().is_none() => {
+                Box::pin(self.load_extension_tables(restore, selected, new, layer_reader)).await?;
+                new.before_leniently(&steps, &reporter).await?;
+            }
+            other => other?,
+        }
+        let mut skipped = absent_tables::find_absent(new, selected, &reporter).await?;
+        skipped.extend(postpone_generated(new, selected).await?);
+        Ok(skipped)
     }
 
     /// Loads the tables of the extensions that exist so far. A definition may need their rows, such
@@ -193,7 +229,7 @@ async fn make_globals(
 }
 
 /// Splits all of a database's relations into spans, except those in `skipped`.
-async fn cut_all(
+pub(super) async fn cut_all(
     database: &SelectedDatabase,
     skipped: &BTreeSet<Oid>,
     part_size: ByteCount,

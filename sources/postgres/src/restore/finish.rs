@@ -25,8 +25,8 @@ use super::load::{NoProgress, OnRejection, parts_of, table_of};
 use super::plan::definitions::DatabaseSchema;
 use super::plan::is_bare;
 use super::select::sequence_values::sequence_values;
-use super::select::{SelectedDatabase, TargetDatabase};
-use super::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums};
+use super::select::{SelectedDatabase, Stage, TargetDatabase};
+use super::{Destination, RestoreReporter, Restorer, Sums};
 use crate::layer::catalog::from_json;
 use crate::layer::fingerprint::fingerprint;
 use crate::restore::{DatabaseRestore, RestoreProgress, TableRestore, TargetFacts, exists};
@@ -64,6 +64,9 @@ impl Restorer {
         let mut total = RowSum::default();
         let mut finished = Vec::new();
         for database in &selection.databases {
+            if matches!(database.stage, Stage::First(_)) {
+                continue;
+            }
             let definitions = self.definitions(restore, database, &target, layer_reader);
             let definitions = definitions.await?;
             if is_bare(restore, database, &definitions.archive) {
@@ -88,10 +91,10 @@ impl Restorer {
             };
             total.merge(&sum);
             let around = match &database.into {
-                TargetDatabase::New(_) => RelatedObjects::default(),
-                TargetDatabase::Existing(tables) => {
+                TargetDatabase::Existing(tables) if matches!(database.stage, Stage::Only) => {
                     RelatedObjects::of(restore, database, tables, &definitions, &target)?
                 }
+                _ => RelatedObjects::default(),
             };
             if restore.job_options.scratch.is_none() {
                 finished.push((database, around));
@@ -111,12 +114,17 @@ impl Restorer {
                 }
             }
         }
+        for database in &selection.databases {
+            self.add_last_objects(restore, database, &target, layer_reader)
+                .boxed()
+                .await?;
+        }
         restore.steps.clear();
         self.forget(restore.job);
         Ok(total)
     }
 
-    async fn finish_new(
+    pub(super) async fn finish_new(
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
@@ -154,6 +162,8 @@ impl Restorer {
         let mut sum = RowSum::default();
         let steps = definitions.steps();
         let is_whole = matches!(database.into, TargetDatabase::New(None));
+        let lacks_objects =
+            !database.without.entries.is_empty() || matches!(database.stage, Stage::First(_));
         if restore.options.reads_rows() {
             let destination = Destination::New(new.clone());
             sum = self
@@ -174,7 +184,7 @@ impl Restorer {
             }
         }
         let reporter = RestoreReporter::of(restore, &database.name);
-        new.indexes(&steps, INDEX_LIMITS, &reporter).await?;
+        new.indexes(&steps, self.index_limits(), &reporter).await?;
         if !restore.options.schema_only {
             let mut values = sequence_values(database, layer_reader).await?;
             if !is_whole || !database.without.entries.is_empty() {
@@ -187,26 +197,24 @@ impl Restorer {
                     .collect();
                 values.retain(|value| made.contains(&value.oid));
             }
-            if !absent(new.marks(), &session).await?.is_empty() {
+            if lacks_objects || !absent(new.marks(), &session).await?.is_empty() {
                 values = keep_existing(&session, values).await?;
             }
             for refused in sequences::restore(&session, &values).await? {
                 reporter.problem(&refused, None)?;
             }
         }
-        new.after(&steps, INDEX_LIMITS, &reporter).await?;
+        new.after(&steps, self.index_limits(), &reporter).await?;
         // A restore test refreshes no view, because its query may act on other servers.
         let mut views = match (restore.options.schema_only || new.is_test(), is_whole) {
             (false, true) => database.newest()?.catalog.matviews.clone(),
             _ => Vec::new(),
         };
-        if !database.without.entries.is_empty() {
-            let made = definitions.subset.entries.iter();
-            let made = made.filter(|entry| entry.kind() == Kind::MaterializedView);
-            let made: BTreeSet<_> = made.map(|it| (it.schema.as_deref(), &it.name)).collect();
-            views.retain(|view| made.contains(&(Some(view.schema.as_str()), &view.name)));
+        if lacks_objects {
+            definitions.keep_created(&mut views);
         }
-        new.fill(&steps, &views, INDEX_LIMITS, &reporter).await?;
+        new.fill(&steps, &views, self.index_limits(), &reporter)
+            .await?;
         check_no_crash(session).await?;
         new.finish(&steps, &reporter).await?;
         Ok(sum)
@@ -241,7 +249,7 @@ impl Restorer {
                 reporter.problem(&refused, None)?;
             }
         }
-        tables.finish(INDEX_LIMITS, &reporter).await?;
+        tables.finish(self.index_limits(), &reporter).await?;
         check_no_crash(session).await?;
         Ok(sum)
     }

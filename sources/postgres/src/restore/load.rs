@@ -247,6 +247,9 @@ impl Restorer {
         let destination = self.destination(restore, database).await?;
         let mut target = destination.load_target(database, layout)?;
         target.is_lenient = on_rejection == OnRejection::LeaveOut;
+        let (layer, objects) = database.base_objects(relation, layer_reader).await?;
+        target.freezes =
+            objects.len() == 1 && changed.is_none() && matches!(destination, Destination::New(_));
         let session = destination.session().await?;
         check_condition(&session, &target, &layout.display_name()).await?;
         prefer_fast_compression(&session).await?;
@@ -266,7 +269,6 @@ impl Restorer {
             writes: !restore.options.schema_only,
             layer_reader,
         };
-        let (layer, objects) = database.base_objects(relation, layer_reader).await?;
         for (number, object) in objects.iter().enumerate() {
             let number = u32::try_from(number).unwrap_or(u32::MAX);
             if number < covered.base.0 || number >= covered.base.1 {

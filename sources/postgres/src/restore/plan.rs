@@ -13,6 +13,7 @@ pub(super) mod patterns;
 mod report;
 mod rights;
 mod settings;
+mod speed;
 mod tables;
 mod target_facts;
 mod trial;
@@ -25,7 +26,7 @@ use self::definitions::DatabaseSchema;
 use super::load::large_objects;
 use super::select::short_lived_partitions;
 use super::select::skipped_objects::missing_databases;
-use super::select::{SelectedDatabase, Selection, TargetDatabase};
+use super::select::{SelectedDatabase, Selection, Stage, TargetDatabase};
 use super::{Destination, Restorer};
 use crate::layer::catalog::from_json;
 use crate::layer::name_list::list;
@@ -141,6 +142,22 @@ impl Restorer {
         }
         let mut taken = BTreeSet::new();
         for selected in &selection.databases {
+            match selected.stage {
+                Stage::Only => {}
+                // The plan of the first stage covers the whole database.
+                Stage::Rest => continue,
+                Stage::First(_)
+                    if Box::pin(self.is_open(restore, selected, maintenance)).await? =>
+                {
+                    continue;
+                }
+                Stage::First(_) if plan.target.may_create_databases => {}
+                Stage::First(_) => {
+                    let why = "the role may not create databases, which first tables need";
+                    let help = "ALTER ROLE … CREATEDB, or leave out first_tables";
+                    plan.add(None, [Finding::blocks(object(selected), why, help)]);
+                }
+            }
             let definitions = self.definitions(restore, selected, &plan.target, layer_reader);
             let mut findings = match definitions.await {
                 Ok(definitions) if is_bare(restore, selected, &definitions.archive) => {

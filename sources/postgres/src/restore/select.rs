@@ -14,6 +14,7 @@ pub(crate) mod relation_changes;
 pub(crate) mod sequence_values;
 pub(crate) mod short_lived_partitions;
 pub(crate) mod skipped_objects;
+mod stages;
 pub(crate) mod table_states;
 mod unknown_objects;
 
@@ -38,6 +39,7 @@ use crate::restore::{Finding, StagedTable, TableRestore};
 use crate::server::layout::{Layout, Oid, WalPosition};
 
 pub(crate) use crate::layer::lineage::{Base, BaseObject, LayerCatalog, broken};
+pub(crate) use stages::Stage;
 
 /// One relation with rows.
 #[derive(Debug)]
@@ -77,7 +79,7 @@ pub(crate) struct SelectedDatabase {
     /// The commits before this LSN are restored. `None` restores all.
     pub(crate) upto: Option<WalPosition>,
     /// The changes of the last layer, if that stands for the collected log.
-    pub(crate) log: Option<LoggedState>,
+    pub(crate) log: Option<Arc<LoggedState>>,
     /// What the user is told about the state that the collected log gives.
     pub(crate) findings: Vec<Finding>,
     /// The source's databases that existed at the restore point, and that no layer has. Only the
@@ -86,6 +88,7 @@ pub(crate) struct SelectedDatabase {
     /// The database's name on the target.
     pub(crate) name: String,
     pub(crate) into: TargetDatabase,
+    pub(crate) stage: Stage,
     /// The SQL condition that selects the rows to restore.
     pub(crate) condition: Option<String>,
     /// The relations, sorted by OID.
@@ -110,6 +113,7 @@ impl SelectedDatabase {
             new_databases: Vec::new(),
             name,
             into,
+            stage: Stage::Only,
             condition: None,
             relations: Vec::new(),
             without: SkippedObjects::default(),
@@ -324,6 +328,7 @@ impl Selection {
         databases
             .iter_mut()
             .try_for_each(SelectedDatabase::resolve)?;
+        Box::pin(stages::split(restore, &mut databases, layer_reader)).await?;
         Ok(Self {
             databases,
             may_assign_owners: OnceCell::new(),
@@ -341,9 +346,5 @@ fn again(others: &[SelectedDatabase], database: Oid) -> Result<Vec<LayerCatalog>
     };
     let selected = others.iter().find(is_match);
     let selected = selected.ok_or_else(|| broken("it has no layers"))?;
-    Ok(selected
-        .layers
-        .iter()
-        .map(|layer| LayerCatalog::new(layer.layer, layer.catalog.clone()))
-        .collect())
+    Ok(selected.layers.clone())
 }

@@ -13,7 +13,11 @@ impl Archive {
         loop {
             let before = gone.len();
             for entry in &self.entries {
-                let needs_one = entry.needs.iter().any(|need| gone.contains(need));
+                let needs_gone = |it: &Entry| it.needs.iter().any(|need| gone.contains(need));
+                // Only the sequence's own entry names the table that owns it.
+                let mut sequences = entry.needs.iter().filter_map(|need| by_id.get(need));
+                let needs_one = needs_gone(entry)
+                    || entry.label == "SEQUENCE OWNED BY" && sequences.any(|it| needs_gone(it));
                 if !needs_one || entry.kind() == Kind::Sequence {
                     continue;
                 }
@@ -59,12 +63,12 @@ impl Archive {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::schema::Section;
     use crate::server::layout::Oid;
 
-    fn entry(id: EntryId, label: &str, name: &str, needs: &[EntryId]) -> Entry {
+    pub(crate) fn entry(id: EntryId, label: &str, name: &str, needs: &[EntryId]) -> Entry {
         Entry {
             id,
             catalog: Oid(0),
@@ -83,28 +87,33 @@ mod tests {
         }
     }
 
-    #[test]
-    fn what_needs_a_table_goes_with_it() {
-        let archive = Archive {
+    pub(crate) fn archive(entries: Vec<Entry>) -> Archive {
+        Archive {
             database: "d".to_owned(),
             server_version: "15".to_owned(),
             dump_version: "15".to_owned(),
-            entries: vec![
-                entry(1, "TABLE", "parent", &[]),
-                entry(2, "TABLE", "leaf", &[]),
-                entry(3, "TABLE ATTACH", "leaf", &[2, 1]),
-                entry(4, "VIEW", "seen", &[1]),
-                entry(5, "VIEW", "twice", &[4]),
-                entry(6, "TABLE", "other", &[]),
-                entry(7, "FK CONSTRAINT", "other fk", &[6, 1]),
-                entry(8, "SEQUENCE", "own", &[1]),
-                entry(9, "SEQUENCE", "shared", &[1]),
-                entry(10, "SEQUENCE OWNED BY", "shared", &[9, 1]),
-                entry(11, "DEFAULT", "other id", &[6, 9]),
-            ],
-        };
+            entries,
+        }
+    }
+
+    #[test]
+    fn what_needs_a_table_goes_with_it() {
+        let archive = archive(vec![
+            entry(1, "TABLE", "parent", &[]),
+            entry(2, "TABLE", "leaf", &[]),
+            entry(3, "TABLE ATTACH", "leaf", &[2, 1]),
+            entry(4, "VIEW", "seen", &[1]),
+            entry(5, "VIEW", "twice", &[4]),
+            entry(6, "TABLE", "other", &[]),
+            entry(7, "FK CONSTRAINT", "other fk", &[6, 1]),
+            entry(8, "SEQUENCE", "own", &[1]),
+            entry(9, "SEQUENCE", "shared", &[1]),
+            entry(10, "SEQUENCE OWNED BY", "shared", &[9]),
+            entry(11, "DEFAULT", "other id", &[6, 9]),
+            entry(12, "SEQUENCE OWNED BY", "own", &[8]),
+        ]);
         let gone = |first: EntryId| archive.with_dependents([first].into());
-        assert_eq!(gone(1), [1, 2, 3, 4, 5, 7, 8, 10].into());
+        assert_eq!(gone(1), [1, 2, 3, 4, 5, 7, 8, 10, 12].into());
         assert_eq!(gone(2), [2, 3].into());
         assert_eq!(gone(6), [6, 7, 11].into());
     }

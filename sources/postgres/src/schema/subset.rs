@@ -28,8 +28,23 @@ impl Archive {
                 .ok_or_else(|| Fault::not_found(format!("relation {oid} is not in the schema")))?;
             chosen.insert(*id);
         }
-        let mut kept = BTreeSet::new();
-        let mut open: Vec<EntryId> = chosen.iter().copied().collect();
+        let kept = self.with_own_objects(&chosen);
+        self.check_parents_chosen(&chosen, &by_id)?;
+        let entries = self.entries.iter();
+        let entries =
+            entries.filter(|entry| kept.contains(&entry.id) || entry.kind() == Kind::Session);
+        Ok(Self {
+            database: self.database.clone(),
+            server_version: self.server_version.clone(),
+            dump_version: self.dump_version.clone(),
+            entries: entries.cloned().collect(),
+        })
+    }
+
+    /// Returns some tables, their own objects and the dependencies of both.
+    pub(super) fn with_own_objects(&self, tables: &BTreeSet<EntryId>) -> BTreeSet<EntryId> {
+        let (by_id, mut kept) = (self.by_id(), BTreeSet::new());
+        let mut open: Vec<EntryId> = tables.iter().copied().collect();
         // A table's own objects have comments and privileges too, so repeat until nothing is added.
         loop {
             while let Some(id) = open.pop() {
@@ -41,24 +56,14 @@ impl Archive {
                 }
             }
             for entry in &self.entries {
-                if !kept.contains(&entry.id) && belongs(entry, &chosen, &kept, &by_id) {
+                if !kept.contains(&entry.id) && belongs(entry, tables, &kept, &by_id) {
                     open.push(entry.id);
                 }
             }
             if open.is_empty() {
-                break;
+                return kept;
             }
         }
-        self.check_parents_chosen(&chosen, &by_id)?;
-        let entries = self.entries.iter();
-        let entries =
-            entries.filter(|entry| kept.contains(&entry.id) || entry.kind() == Kind::Session);
-        Ok(Self {
-            database: self.database.clone(),
-            server_version: self.server_version.clone(),
-            dump_version: self.dump_version.clone(),
-            entries: entries.cloned().collect(),
-        })
     }
 
     /// Returns the extensions whose operator classes an exclusion constraint may use. pg_dump

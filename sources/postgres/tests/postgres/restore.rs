@@ -8,6 +8,7 @@ mod definitions;
 mod driver;
 mod empty_targets;
 mod event_triggers;
+mod first_tables;
 mod forms;
 mod history;
 mod instants;

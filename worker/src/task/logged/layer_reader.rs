@@ -206,6 +206,13 @@ impl LayerReader for JobLayerReader {
         Ok(objects.into_iter().map(|object| object.name).collect())
     }
 
+    async fn span_bytes(&self, layer: usize, relation: RelationId) -> Result<ByteCount, Fault> {
+        self.gate.check()?;
+        let layer_member = self.layers.layer_member(layer, &self.member)?;
+        let objects = self.layers.objects_of(layer_member, relation).await?;
+        Ok(objects.iter().map(|object| object.logical).sum())
+    }
+
     fn tuples(&self, layer: usize, name: &str) -> BoxStream<'static, Result<TupleBlock, Fault>> {
         stream::once(self.clone().tuple_blocks(layer, name.to_owned()))
             .try_flatten()

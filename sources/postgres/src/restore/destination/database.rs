@@ -73,6 +73,13 @@ impl DatabaseRestore {
         self
     }
 
+    /// Continues in the published database, which an application may be using.
+    pub(crate) fn published(mut self) -> Self {
+        self.work_db.database.clone_from(&self.name);
+        self.work_db.name = None;
+        self
+    }
+
     /// The marks of this restore.
     #[must_use]
     pub fn marks(&self) -> &Marks {

@@ -25,6 +25,14 @@ impl RestoreName {
         }
     }
 
+    /// Creates the names for the objects that follow a database's late tables.
+    pub(crate) fn of_last_objects(job: JobId, number: u32) -> Self {
+        Self {
+            base: format!("{HIDDEN}{job}_{number}_last"),
+            test_mark: None,
+        }
+    }
+
     /// Creates the names for a database of a restore test.
     #[must_use]
     pub(crate) fn of_test(job: JobId, number: u32, mark: ScratchMark) -> Self {

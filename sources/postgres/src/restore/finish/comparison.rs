@@ -11,7 +11,7 @@ use tokio_postgres::types::Type;
 use crate::layer::fingerprint::{RowForms, fingerprint};
 use crate::layer::read_groups::{ReadGroup, groups};
 use crate::restore::select::{SelectedDatabase, SelectedRelation};
-use crate::restore::{Destination, INDEX_LIMITS, RestoreReporter, Restorer, Sums, lock};
+use crate::restore::{Destination, RestoreReporter, Restorer, Sums, lock};
 use crate::restore::{LoadTarget, RestoreProgress, run_on_sessions};
 use crate::server::layout::{Column, FIRST_USER_OID, Handling, Layout, Oid, WholeReason};
 use crate::server::session::Session;
@@ -53,22 +53,18 @@ impl Restorer {
         }
         queue.sort_by_key(|relation| sum_of(relation).bytes);
         let largest_first = queue.into_iter().rev();
-        run_on_sessions(
-            INDEX_LIMITS.sessions,
-            largest_first,
-            |relations| async move {
-                let session = destination.data_session().await?;
-                for relation in relations {
-                    let (name, sum) = (relation.layout.display_name(), sum_of(relation));
-                    reporter.started(&name);
-                    let target = destination.load_target(database, &relation.layout)?;
-                    compare_one(&session, &relation.layout, &target, &sum).await?;
-                    reporter.ended(&name, sum.bytes.0);
-                }
-                destination.keep_session(session);
-                Ok(())
-            },
-        )
+        run_on_sessions(self.sessions, largest_first, |relations| async move {
+            let session = destination.data_session().await?;
+            for relation in relations {
+                let (name, sum) = (relation.layout.display_name(), sum_of(relation));
+                reporter.started(&name);
+                let target = destination.load_target(database, &relation.layout)?;
+                compare_one(&session, &relation.layout, &target, &sum).await?;
+                reporter.ended(&name, sum.bytes.0);
+            }
+            destination.keep_session(session);
+            Ok(())
+        })
         .await
     }
 
@@ -81,7 +77,7 @@ impl Restorer {
         loaded: &Sums,
     ) -> Result<BTreeSet<Oid>, Fault> {
         let same = &Mutex::new(BTreeSet::new());
-        run_on_sessions(INDEX_LIMITS.sessions, groups, |groups| async move {
+        run_on_sessions(self.sessions, groups, |groups| async move {
             let session = destination.data_session().await?;
             for group in groups {
                 let group = Arc::new(group);
@@ -193,9 +189,16 @@ async fn count(
     }
     let name = session.spelling().qualified(&target.schema, &target.table);
     let filter = layout.filter.as_deref().unwrap_or_default();
+    // One large table would leave the server's other cores idle.
+    session
+        .execute("RESET max_parallel_workers_per_gather")
+        .await?;
     let sql = format!("SELECT count(*) FROM ONLY {name} {filter}");
     let row = session
         .within(LONG_DEADLINE, session.client().query_one(&sql, &[]))
+        .await?;
+    session
+        .execute("SET max_parallel_workers_per_gather = 0")
         .await?;
     Ok(u64::try_from(row.get::<_, i64>(0)).ok())
 }

@@ -45,6 +45,8 @@ pub struct LoadTarget {
     pub is_lenient: bool,
     /// The checked SQL condition that selects the rows to keep.
     pub condition: Option<String>,
+    /// Whether one part has all of the table's rows, so that they may be written frozen.
+    pub freezes: bool,
 }
 
 impl LoadTarget {
@@ -59,6 +61,7 @@ impl LoadTarget {
             search_path: None,
             is_lenient: false,
             condition: None,
+            freezes: false,
         }
     }
 }
@@ -101,7 +104,12 @@ pub async fn load_noted(
     note: impl FnOnce() -> Option<String> + Send,
 ) -> Result<LoadOutcome, Fault> {
     let mark = format!("part/{part}");
-    let begun = if is_unlogged(session, target).await? {
+    let table = TableState::read(session, target).await?;
+    let target = &LoadTarget {
+        freezes: target.freezes && table.may_be_replaced && !target.is_lenient,
+        ..target.clone()
+    };
+    let begun = if table.is_unlogged {
         marks.begin_fleeting(session, &mark).await?
     } else {
         marks.begin(session, &mark).await?
@@ -173,15 +181,30 @@ pub(crate) async fn prefer_fast_compression(session: &Session) -> Result<(), Fau
     run(session, "cannot set up a session", sql).await
 }
 
-/// Whether the table is unlogged, so that a server crash discards its loaded rows.
-async fn is_unlogged(session: &Session, target: &LoadTarget) -> Result<bool, Fault> {
-    leave_transaction(session).await?;
-    let sql = format!(
-        "SELECT relpersistence = 'u' FROM pg_catalog.pg_class WHERE oid = {}::pg_catalog.regclass",
-        literal(&qualified(&target.schema, &target.table))
-    );
-    let rows = query_rows(session, "cannot find the table to load", &sql).await?;
-    Ok(rows.first().is_some_and(|row| row.flag(0)))
+/// What decides how a part is loaded into a table.
+struct TableState {
+    /// Whether a server crash discards its rows.
+    is_unlogged: bool,
+    /// Whether it can get a new file, without losing a row or firing a trigger.
+    may_be_replaced: bool,
+}
+
+impl TableState {
+    async fn read(session: &Session, target: &LoadTarget) -> Result<Self, Fault> {
+        leave_transaction(session).await?;
+        let sql = format!(
+            "SELECT relpersistence = 'u', relkind = 'r' AND NOT relhastriggers AND pg_catalog.pg_relation_size(oid) = 0 \
+             AND relam = (SELECT oid FROM pg_catalog.pg_am WHERE amname = 'heap') AND pg_catalog.has_table_privilege(oid, 'TRUNCATE') \
+             FROM pg_catalog.pg_class WHERE oid = {}::pg_catalog.regclass",
+            literal(&qualified(&target.schema, &target.table))
+        );
+        let rows = query_rows(session, "cannot find the table to load", &sql).await?;
+        let flag = |place| rows.first().is_some_and(|row| row.flag(place));
+        Ok(Self {
+            is_unlogged: flag(0),
+            may_be_replaced: flag(1),
+        })
+    }
 }
 
 /// Copies rows into a table, in the session's transaction. Returns their number.
@@ -202,6 +225,7 @@ pub(crate) async fn copy(
         let halfway = format!("pg_temp.{}", quote(HALFWAY));
         let all = LoadTarget {
             condition: None,
+            freezes: false,
             ..target.clone()
         };
         copy_into(session, &halfway, &all, rows, context).await?;
@@ -261,10 +285,16 @@ async fn copy_into(
         .as_deref()
         .map_or(String::new(), set_path);
     let encoding = literal(&target.encoding);
-    let settings = format!("{path}SET LOCAL client_encoding = {encoding}");
+    // Frozen rows need no hint bits and no vacuum later, and under `wal_level = minimal` no WAL.
+    let (replace, freeze) = if target.freezes {
+        (format!("TRUNCATE ONLY {table}; "), ", FREEZE")
+    } else {
+        (String::new(), "")
+    };
+    let settings = format!("{replace}{path}SET LOCAL client_encoding = {encoding}");
     run(session, context, &settings).await?;
     let sql = format!(
-        "COPY {place} ({}) FROM STDIN (FORMAT binary){}",
+        "COPY {place} ({}) FROM STDIN (FORMAT binary{freeze}){}",
         names.join(", "),
         where_clause(target)
     );

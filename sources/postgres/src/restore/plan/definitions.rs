@@ -10,7 +10,7 @@ use crate::restore::select::{SelectedDatabase, TargetDatabase};
 use crate::restore::{
     Finding, TargetFacts, join_names, keep_rights, limit_rights, spare_missing_roles,
 };
-use crate::schema::{Archive, Entry, EntryId, Kind, Lookups, Plan, PlanOptions};
+use crate::schema::{Archive, Entry, EntryId, Kind, Lookups, MaterializedView, Plan, PlanOptions};
 use crate::server::layout::Oid;
 
 /// A database's definitions.
@@ -28,6 +28,14 @@ impl DatabaseSchema {
     /// Returns the steps that create the definitions.
     pub(crate) fn steps(&self) -> Plan {
         Plan::of(&self.subset, &self.options)
+    }
+
+    /// Keeps the materialised views that are among the definitions.
+    pub(crate) fn keep_created(&self, views: &mut Vec<MaterializedView>) {
+        let made = self.subset.entries.iter();
+        let made = made.filter(|entry| entry.kind() == Kind::MaterializedView);
+        let made: BTreeSet<_> = made.map(|it| (it.schema.as_deref(), &it.name)).collect();
+        views.retain(|view| made.contains(&(Some(view.schema.as_str()), &view.name)));
     }
 }
 

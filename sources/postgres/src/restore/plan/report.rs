@@ -204,6 +204,9 @@ impl Restorer {
         };
         let plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
         check.mode = plan.summary(restore);
+        if !restore.options.schema_only && !plan.databases.is_empty() {
+            check.advice = Box::pin(self.advise(&selection, &maintenance, layer_reader)).await?;
+        }
         check.findings = plan.report();
         for database in selection
             .databases

@@ -353,7 +353,7 @@ fn renamed(
 
 /// Stages a table under its own name, or under `to`, which is `schema.table`. A name without a dot
 /// keeps the schema.
-fn staged(layout: &Layout, to: Option<&str>) -> StagedTable {
+pub(super) fn staged(layout: &Layout, to: Option<&str>) -> StagedTable {
     let (to_schema, to_name) = match to {
         None => (layout.schema.as_str(), layout.name.as_str()),
         Some(to) => match to.strip_prefix(&format!("{}.", layout.schema)) {

@@ -418,7 +418,7 @@ impl LogRestore<'_> {
         selected.findings.extend(findings);
         selected.upto = Some(upto);
         let end = LogEnd::Segment(Box::new(state));
-        selected.log = Some(LoggedState { changes, end });
+        selected.log = Some(Arc::new(LoggedState { changes, end }));
         Ok(())
     }
 }

@@ -201,7 +201,7 @@ impl LogRestore<'_> {
             contents,
             cached: Mutex::default(),
         }));
-        selected.log = Some(LoggedState { changes, end });
+        selected.log = Some(Arc::new(LoggedState { changes, end }));
         Ok(())
     }
 }

@@ -17,7 +17,7 @@ pub(crate) const PG_CRON: &str = "pg_cron";
 pub(crate) const CRON_SCHEMA: &str = "cron";
 
 /// The objects of a database that a restore does not create.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct SkippedObjects {
     /// The skipped entries of the schema archive.
     pub(crate) entries: BTreeSet<EntryId>,

@@ -8,7 +8,7 @@ use holdfast_types::{ErrorCode, HoldId, KeyRange, Lsn, Position, Relation, Table
 
 use crate::collection::Chain;
 use crate::restore::driver::LoadCounter;
-use crate::restore::{contents, member_with, renamed, restorer};
+use crate::restore::{contents, member, member_with, renamed, restorer};
 
 /// More tables than fit into one transaction. Some of them are loaded individually.
 const TABLES: &str = "
@@ -155,4 +155,29 @@ async fn what_is_refused_of_one_small_table_is_named_and_the_others_hold() {
     assert!(are_of_it, "{problems:#?}");
     let indexes = "SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' AND indexname <> 'picky_index' ORDER BY 1";
     assert_eq!(server.psql(&name, indexes), server.psql(&database, indexes));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_of_one_part_needs_no_vacuum() {
+    let server = Server::of_test();
+    let database = server.create_database("frozen");
+    server.psql(&database, "CREATE TABLE t (id int PRIMARY KEY) WITH (autovacuum_enabled = off); INSERT INTO t SELECT generate_series(1, 900)");
+    let (source, mut chain) = (member(server, "frozen"), Chain::default());
+    chain
+        .backup(
+            &source,
+            4705,
+            Target::Databases(vec![database.clone()]),
+            false,
+            |_| {},
+        )
+        .await;
+    source.release(HoldId(4705)).await.expect("released");
+    let name = format!("{database}_again");
+    chain
+        .restore(&restorer(server), &renamed(4705, &database, &name, None))
+        .await
+        .expect("restored");
+    let pages = "SELECT reltuples, relallvisible = relpages FROM pg_class WHERE relname = 't'";
+    assert_eq!(server.psql(&name, pages), "900|t");
 }
