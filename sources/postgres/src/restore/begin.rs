@@ -116,6 +116,13 @@ impl Restorer {
             .iter()
             .filter(|it| matches!(it.stage, Stage::Rest))
         {
+            if self
+                .has_opened_whole(restore, rest, &selection.databases)
+                .boxed()
+                .await?
+            {
+                continue;
+            }
             note_opening(restore, rest);
             relations
                 .extend(cut_all(rest, &BTreeSet::new(), restore.part_size, layer_reader).await?);

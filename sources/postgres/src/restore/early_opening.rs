@@ -5,6 +5,8 @@
 //! 3. Spans load those tables, and the end of the job publishes them like any restored tables.
 //! 4. The last objects follow, such as the views on them.
 //!
+//! If the server refuses step 2, step 1 is repeated with all tables in another hidden database.
+//!
 //! # Crash consistency
 //! The marks of step 4 are created right after those of step 1, and outlive them. If only they
 //! exist, step 1 is done. They also tell the published database from another of its name, and
@@ -24,8 +26,16 @@ use super::{
     Restorer, TargetFacts, run_on_sessions,
 };
 use crate::server::session::Session;
+use crate::server::text_row::run;
 
-const WAY_OUT: &str = "name more first tables, or restore without first_tables";
+const MISMATCH: &str = "its stages do not match";
+
+/// The mark of step 4 that no tables follow.
+const WHOLE: &str = "whole";
+
+async fn is_whole(marks: &Marks, session: &Session) -> Result<bool, Fault> {
+    Ok(!marks.with_prefix(session, WHOLE).await?.is_empty())
+}
 
 /// Tells the user that a database is open, and what it still lacks.
 pub(super) fn note_opening(restore: &LoggedRestore, rest: &SelectedDatabase) {
@@ -58,54 +68,142 @@ impl Restorer {
         }
     }
 
+    /// Whether an open database was given its late tables beforehand.
+    pub(super) async fn has_opened_whole(
+        &self,
+        restore: &LoggedRestore,
+        rest: &SelectedDatabase,
+        all: &[SelectedDatabase],
+    ) -> Result<bool, Fault> {
+        let Some(first) = rest.find_first(all) else {
+            return Ok(false);
+        };
+        let session = self.target.session(&first.name).await?;
+        let marks = last_marks(restore, first);
+        Ok(marks.exist(&session).await? && is_whole(&marks, &session).await?)
+    }
+
     /// Takes a database through steps 1 and 2. `all` has the selection of its rest.
     pub(super) async fn open_early(
         &self,
         restore: &LoggedRestore,
         (first, all): (&SelectedDatabase, &[SelectedDatabase]),
-        mut definitions: DatabaseSchema,
+        definitions: DatabaseSchema,
         new: &DatabaseRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let (Stage::First(late), Some(rest)) = (&first.stage, first.find_rest(all)) else {
-            return Err(broken("its stages do not match"));
+        let rest = first.find_rest(all).ok_or_else(|| broken(MISMATCH))?;
+        let (maintenance, marks) = (self.target.maintenance().await?, last_marks(restore, first));
+        let target = TargetFacts::read(&maintenance).await?;
+        let whole = first.join(rest, &definitions.archive);
+        let Destination::New(fallback) = self.destination(restore, &whole).await? else {
+            return Err(broken(MISMATCH));
+        };
+        let was_refused = self
+            .target
+            .has_database(&maintenance, fallback.hidden())
+            .await?;
+        drop(maintenance);
+        let (options, reporter) = (restore.options, RestoreReporter::of(restore, &first.name));
+        let tablespaces = definitions.options.tablespaces.clone();
+        if !was_refused {
+            self.build(
+                restore,
+                first,
+                definitions,
+                (&target, new, &marks),
+                layer_reader,
+            )
+            .boxed()
+            .await?;
+            let prepared = self.prepare_rest(restore, rest, (&target, new.hidden()), layer_reader);
+            match prepared.boxed().await {
+                Ok(()) => {
+                    new.publish(options.grants, options.owners, &reporter).await?;
+                    note_opening(restore, rest);
+                    return Ok(());
+                }
+                Err(fault) if fault.is_retryable() => return Err(fault),
+                Err(fault) => restore.notes.add(format!(
+                    "database {} opens only when it is whole, because its late tables cannot be created apart: {}",
+                    first.name.escape_debug(),
+                    fault.message
+                )),
+            }
+        }
+        let mut definitions = self
+            .definitions(restore, &whole, &target, layer_reader)
+            .await?;
+        definitions.options.tablespaces = tablespaces;
+        self.build(
+            restore,
+            &whole,
+            definitions,
+            (&target, &fallback, &marks),
+            layer_reader,
+        )
+        .boxed()
+        .await?;
+        run(
+            &fallback.session().await?,
+            "cannot mark the database as whole",
+            &marks.once(WHOLE),
+        )
+        .await?;
+        let maintenance = self.target.maintenance().await?;
+        for name in [
+            new.hidden(),
+            &RestoreName::new(restore.job, rest.number).scratch(),
+        ] {
+            if self.target.has_database(&maintenance, name).await? {
+                self.target.drop_hidden(&maintenance, name).await?;
+            }
+        }
+        drop(maintenance);
+        fallback
+            .publish(options.grants, options.owners, &reporter)
+            .await
+    }
+
+    /// Takes step 1, unless an earlier attempt has.
+    async fn build(
+        &self,
+        restore: &LoggedRestore,
+        first: &SelectedDatabase,
+        mut definitions: DatabaseSchema,
+        (target, new, marks): (&TargetFacts, &DatabaseRestore, &Marks),
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        let Stage::First(late) = &first.stage else {
+            return Err(broken(MISMATCH));
         };
         definitions
             .subset
             .entries
             .retain(|entry| !late.all.contains(&entry.id));
-        let (maintenance, marks) = (self.target.maintenance().await?, last_marks(restore, first));
-        let target = TargetFacts::read(&maintenance).await?;
-        let mut is_built = false;
+        let maintenance = self.target.maintenance().await?;
         if self.target.has_database(&maintenance, new.hidden()).await? {
             let session = new.session().await?;
-            is_built = marks.exist(&session).await? && !new.marks().exist(&session).await?;
+            if marks.exist(&session).await? && !new.marks().exist(&session).await? {
+                return Ok(());
+            }
         }
-        if !is_built {
-            new.create(Some(maintenance), restore.options.owners)
-                .await?;
-            marks.create(&new.session().await?).await?;
-            self.load_first(restore, first, &definitions, new, layer_reader)
-                .boxed()
-                .await?;
-            self.finish_new(
-                restore,
-                first,
-                &definitions,
-                (&target, None),
-                new,
-                layer_reader,
-            )
+        new.create(Some(maintenance), restore.options.owners)
+            .await?;
+        marks.create(&new.session().await?).await?;
+        self.load_first(restore, first, &definitions, new, layer_reader)
             .boxed()
             .await?;
-        }
-        self.prepare_rest(restore, rest, (&target, new.hidden()), layer_reader)
-            .boxed()
-            .await?;
-        let reporter = RestoreReporter::of(restore, &first.name);
-        new.publish(restore.options.grants, restore.options.owners, &reporter)
-            .await?;
-        note_opening(restore, rest);
+        self.finish_new(
+            restore,
+            first,
+            &definitions,
+            (target, None),
+            new,
+            layer_reader,
+        )
+        .boxed()
+        .await?;
         Ok(())
     }
 
@@ -141,9 +239,15 @@ impl Restorer {
             for (relation, (range, weight)) in spans {
                 let name = relation.name.to_string();
                 reporter.started(&name);
-                self.load(restore, &relation, range, layer_reader, &mut NoProgress)
-                    .boxed()
-                    .await?;
+                self.load_span(
+                    restore,
+                    first,
+                    (&relation, range),
+                    layer_reader,
+                    &mut NoProgress,
+                )
+                .boxed()
+                .await?;
                 reporter.ended(&name, weight.0);
             }
             Ok(())
@@ -160,32 +264,24 @@ impl Restorer {
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
         let Destination::Existing(mut tables) = self.destination(restore, rest).await? else {
-            return Err(broken("its stages do not match"));
+            return Err(broken(MISMATCH));
         };
         hidden.clone_into(&mut tables.work_db.database);
         let definitions = self
             .definitions(restore, rest, target, layer_reader)
             .await?;
         let tables = tables.with_lookups(definitions.options.lookups.clone());
-        let context = format!(
-            "cannot open database {} before its other tables",
-            rest.name.escape_debug()
-        );
+
         let plan = tables.plan(&definitions.subset, target).await?;
         let mut findings = plan.findings.iter();
         if let Some(it) = findings.find(|it| matches!(it.level, Level::Blocks | Level::Missing)) {
-            return Err(
-                Fault::precondition(format!("{context}: {}: {}", it.object, it.what)).hint(WAY_OUT),
-            );
+            return Err(Fault::precondition(format!("{}: {}", it.object, it.what)));
         }
         let (tool, reporter) = (
             self.tool(target.major).await?,
             RestoreReporter::of(restore, &rest.name),
         );
-        match tables.prepare(&plan, &tool, &reporter).await {
-            Err(fault) if !fault.is_retryable() => Err(fault.context(context).hint(WAY_OUT)),
-            other => other,
-        }
+        tables.prepare(&plan, &tool, &reporter).await
     }
 
     /// Takes step 4, if this is the first stage of a database and the step is not done.
@@ -217,10 +313,15 @@ impl Restorer {
         let mut definitions = self
             .definitions(restore, first, target, layer_reader)
             .await?;
+        let last = if is_whole(open.marks(), &session).await? {
+            &definitions.archive.find_late(|_| false).last
+        } else {
+            &late.last
+        };
         definitions
             .subset
             .entries
-            .retain(|entry| late.last.contains(&entry.id));
+            .retain(|entry| last.contains(&entry.id));
         let (steps, mut views) = (definitions.steps(), catalog.matviews.clone());
         definitions.keep_created(&mut views);
         let (limits, reporter) = (

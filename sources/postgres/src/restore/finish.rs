@@ -64,7 +64,12 @@ impl Restorer {
         let mut total = RowSum::default();
         let mut finished = Vec::new();
         for database in &selection.databases {
-            if matches!(database.stage, Stage::First(_)) {
+            if matches!(database.stage, Stage::First(_))
+                || self
+                    .has_opened_whole(restore, database, &selection.databases)
+                    .boxed()
+                    .await?
+            {
                 continue;
             }
             let definitions = self.definitions(restore, database, &target, layer_reader);

@@ -169,11 +169,30 @@ impl Restorer {
         let selection = self.selection(restore, layer_reader).await?;
         let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
         let restore = fitted.as_deref().unwrap_or(restore);
-        if let Some(database) = selection.of_groups(relation) {
+        let database = match selection.of_groups(relation) {
+            Some(database) => database,
+            None => find(&selection, relation)?,
+        };
+        self.load_span(restore, database, (relation, range), layer_reader, progress)
+            .await
+    }
+
+    /// Loads a span of a relation, or of the small tables, of one database.
+    pub(super) async fn load_span(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        (relation, range): (&Relation, KeyRange),
+        layer_reader: &dyn LayerReader,
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        if database.groups_id() == Ok(relation.id) {
             let loading = self.load_groups(restore, database, &range, layer_reader, progress);
             return loading.await;
         }
-        let (database, relation) = find(&selection, relation)?;
+        let relation = database
+            .relation(split_relation_id(relation.id).1)
+            .ok_or_else(|| super::select::broken("a span has no table"))?;
         let range = (&range, OnRejection::Postpone);
         self.load_range(restore, database, relation, range, layer_reader, progress)
             .await
@@ -294,10 +313,7 @@ impl Restorer {
     }
 }
 
-fn find<'a>(
-    selection: &'a Selection,
-    relation: &Relation,
-) -> Result<(&'a SelectedDatabase, &'a SelectedRelation), Fault> {
+fn find<'a>(selection: &'a Selection, relation: &Relation) -> Result<&'a SelectedDatabase, Fault> {
     let (database, oid) = split_relation_id(relation.id);
     selection
         .databases
@@ -306,7 +322,7 @@ fn find<'a>(
             let newest = selected.newest();
             newest.is_ok_and(|newest| newest.catalog.database == database)
         })
-        .find_map(|selected| Some((selected, selected.relation(oid)?)))
+        .find(|selected| selected.relation(oid).is_some())
         .ok_or_else(|| {
             Fault::not_found(format!(
                 "relation {} is not part of the restore",

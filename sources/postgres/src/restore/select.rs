@@ -42,7 +42,7 @@ pub(crate) use crate::layer::lineage::{Base, BaseObject, LayerCatalog, broken};
 pub(crate) use stages::Stage;
 
 /// One relation with rows.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct SelectedRelation {
     pub(crate) layout: Layout,
     pub(crate) base: Base,

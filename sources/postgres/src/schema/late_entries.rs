@@ -22,7 +22,14 @@ pub(crate) struct LateEntries {
 impl Archive {
     /// Returns what can follow, given the tables that are not needed at once.
     pub(crate) fn find_late(&self, may_wait: impl Fn(&Entry) -> bool) -> LateEntries {
-        let mut late = self.ids(|entry| entry.kind() == Kind::Table && may_wait(entry));
+        let bodies = self.find_computing_functions();
+        let is_read = |table: &Entry| {
+            bodies
+                .iter()
+                .any(|body| body.contains(&table.name.to_lowercase()))
+        };
+        let mut late =
+            self.ids(|entry| entry.kind() == Kind::Table && may_wait(entry) && !is_read(entry));
         loop {
             let (before, needed) = (late.len(), self.find_needed_early(&late));
             late.retain(|table| !needed.contains(table));
@@ -44,6 +51,21 @@ impl Archive {
             all,
             last,
         }
+    }
+
+    /// Returns the definitions of the functions that run while rows are loaded and indexed, in lower
+    /// case. The server does not record which tables those read.
+    fn find_computing_functions(&self) -> Vec<String> {
+        let computing = self
+            .entries
+            .iter()
+            .filter(|it| matches!(it.kind(), Kind::Table | Kind::Index | Kind::Constraint));
+        let called = BTreeSet::from_iter(computing.flat_map(|it| &it.needs));
+        let functions = self
+            .entries
+            .iter()
+            .filter(|it| it.kind() == Kind::Function && called.contains(&it.id));
+        functions.map(|it| it.definition.to_lowercase()).collect()
     }
 
     fn ids(&self, is_wanted: impl Fn(&Entry) -> bool) -> BTreeSet<EntryId> {

@@ -142,7 +142,7 @@ impl SelectedDatabase {
 
     /// Returns the relation id that stands for the groups. It uses the database's index in the
     /// restore, because one database may be restored into several. No table has such a low OID.
-    fn groups_id(&self) -> Result<RelationId, Fault> {
+    pub(super) fn groups_id(&self) -> Result<RelationId, Fault> {
         Ok(relation_id(
             self.newest()?.catalog.database,
             Oid(self.number),

@@ -1,6 +1,6 @@
 //! Estimates the time of a restore, and names the target's settings that would shorten it.
 //!
-//! The rates and the settings are those that `docs/reference/BENCHMARKS.md` has measured.
+//! The rates are the best and the worst of `docs/reference/BENCHMARKS.md`.
 
 use holdfast_source::LayerReader;
 use holdfast_types::{ByteCount, Fault};
@@ -11,7 +11,7 @@ use crate::server::session::Session;
 use crate::server::text_row::query_rows;
 
 /// The seconds for each GiB of rows on two cores: wide rows, and narrow ones with several indexes.
-const SECONDS_PER_GIB: [u64; 2] = [12, 50];
+const SECONDS_PER_GIB: [u64; 2] = [12, 60];
 
 const MILLIS_PER_TABLE: u64 = 6;
 
@@ -145,8 +145,8 @@ mod tests {
             }
             .describe()
         };
-        assert!(describe(1, 4).starts_with("13 to 52 seconds for 1"));
+        assert!(describe(1, 4).starts_with("13 to 62 seconds for 1"));
         assert!(describe(0, 50_000).starts_with("5 to 6 minutes"));
-        assert!(describe(1024, 4).starts_with("3 to 15 hours"));
+        assert!(describe(1024, 4).starts_with("3 to 18 hours"));
     }
 }

@@ -150,6 +150,28 @@ impl SelectedDatabase {
         ))
     }
 
+    /// Returns a first stage that has the late tables too, under the number of their selection.
+    pub(crate) fn join(&self, rest: &Self, archive: &Archive) -> Self {
+        let mut whole = Self::new(
+            rest.number,
+            self.layers.clone(),
+            self.name.clone(),
+            self.into.clone(),
+        );
+        whole.stage = Stage::First(Arc::new(archive.find_late(|_| false)));
+        (whole.upto, whole.log) = (self.upto, self.log.clone());
+        whole.without = self.without.clone();
+        whole.relations = [self.relations.as_slice(), &rest.relations].concat();
+        whole.relations.sort_by_key(|it| it.layout.oid);
+        whole
+    }
+
+    /// Returns the selection that precedes this one, if this one has late tables.
+    pub(crate) fn find_first<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
+        let is_first = |it: &&Self| matches!(it.stage, Stage::First(_)) && it.name == self.name;
+        matches!(self.stage, Stage::Rest).then(|| all.iter().find(is_first))?
+    }
+
     /// Returns the selection with the tables that follow this one's.
     pub(crate) fn find_rest<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
         all.iter()

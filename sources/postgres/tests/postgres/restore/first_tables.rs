@@ -175,3 +175,36 @@ async fn a_database_opens_whole_if_values_may_name_the_late_tables() {
         "{notes:?}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_database_opens_whole_if_its_late_tables_cannot_be_created_apart() {
+    let server = Server::of_test();
+    let database = server.create_database("apart");
+    server.psql(
+        &database,
+        include_str!("../../ordinary/order_of_definitions.sql"),
+    );
+    let (source, mut chain) = (member(server, "apart"), Chain::default());
+    let target = Target::Databases(vec![database.clone()]);
+    chain.backup(&source, 4705, target, false, |_| {}).await;
+    source.release(HoldId(4705)).await.expect("released");
+    let (name, restore) = with_first(4705, &database, &["invoice"]);
+    restorer(server)
+        .begin(&restore, &chain)
+        .await
+        .expect("begun");
+    chain
+        .restore(&restorer(server), &restore)
+        .await
+        .expect("restored by another worker");
+    assert_eq!(contents(server, &database), contents(server, &name));
+    assert_eq!(schema_of(server, &database), schema_of(server, &name));
+    assert_eq!(hidden(server, 4705, &[&name]), "");
+    let notes = restore.notes.take();
+    assert!(
+        notes
+            .iter()
+            .any(|note| note.contains("cannot be created apart")),
+        "{notes:?}"
+    );
+}
