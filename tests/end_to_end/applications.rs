@@ -40,7 +40,8 @@ const APPLICATIONS: [Application; 5] = [
     Application {
         name: "airflow",
         prepare: r#"printf '[database]\nsql_alchemy_conn = postgresql:///app\n' > airflow.cfg
-            AIRFLOW_HOME="$PWD" airflow db migrate --to-version 2.2.0"#,
+            # It creates the old schema, and then fails to use it.
+            AIRFLOW_HOME="$PWD" airflow db migrate --to-version 2.2.0 --no-reserialize-dags || true"#,
         migrate: r#"AIRFLOW_HOME="$PWD" airflow db migrate"#,
     },
     Application {

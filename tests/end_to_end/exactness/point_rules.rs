@@ -114,8 +114,8 @@ async fn a_table_that_is_rewritten_after_the_snapshot_is_not_read_as_empty() {
 /// The log names columns but does not number them, so these changes look alike before and after.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_column_that_replaces_its_namesake_does_not_get_its_values() {
-    let table =
-        "CREATE TABLE twice (id int PRIMARY KEY, n int); INSERT INTO twice VALUES (1, 1), (2, 2)";
+    // An altered table is copied if it is small.
+    let table = "CREATE TABLE twice (id int PRIMARY KEY, n int); INSERT INTO twice SELECT generate_series(1, 50000), 1";
     let mut scene = Scene::with(table, &[BUDGET]).await;
     let writer = connect(scene.server, "postgres").await;
     // An open writer keeps the automatic incremental from ending.
@@ -126,7 +126,10 @@ async fn a_column_that_replaces_its_namesake_does_not_get_its_values() {
     let sql = "UPDATE twice SET n = 9 WHERE id = 1; ALTER TABLE twice DROP n; ALTER TABLE twice ADD n int DEFAULT 7";
     let point = scene.run_to_point(sql).await;
     let copy = scene.restore(point, &[]).await.expect("a restore");
-    assert_eq!(scene.server.psql(&copy, "SELECT sum(n) FROM twice"), "14");
+    assert_eq!(
+        scene.server.psql(&copy, "SELECT sum(n) FROM twice"),
+        "350000"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
