@@ -121,6 +121,20 @@ impl Lookups {
         }
     }
 
+    /// Gives copies of expressions the search paths of their originals. A scratch database lacks the
+    /// settings of the owners.
+    pub(crate) fn lend_paths(&self, copies: &mut [Expression]) {
+        for copy in copies {
+            let originals = self.objects.iter().flat_map(BTreeMap::values);
+            let alike = originals.filter(|it| copy.uses.iter().all(|one| it.uses.contains(one)));
+            let mut paths = BTreeSet::from_iter(alike.map(|it| it.running.clone()));
+            // The path of another owner could find other functions.
+            if let (Some(path), true) = (paths.pop_first(), paths.is_empty()) {
+                copy.search_path = join_paths([path, copy.search_path.clone()], []);
+            }
+        }
+    }
+
     /// Returns whether any expression uses a function or operator that is not built in.
     pub(super) fn has_functions(&self) -> bool {
         !self.running.is_empty()

@@ -109,7 +109,8 @@ impl TableRestore {
         build(&session, &Plan::of(&archive, options)).await?;
         drop_defaults(&session, &plan.missing_sequences).await?;
         self.rename(&session, &outside).await?;
-        let expressions = expressions::capture(&session).await?;
+        let mut expressions = expressions::capture(&session).await?;
+        options.lookups.lend_paths(&mut expressions);
         drop((session, outside));
         let options = DumpOptions {
             schemas: self.stages.values().cloned().collect(),

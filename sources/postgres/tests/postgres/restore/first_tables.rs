@@ -208,3 +208,32 @@ async fn a_database_opens_whole_if_its_late_tables_cannot_be_created_apart() {
         "{notes:?}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_functions_of_a_late_table_run_under_the_search_path_of_its_owner() {
+    let server = Server::of_test();
+    let database = server.create_database("paths");
+    server.psql(&database, &format!(
+        "CREATE ROLE biller; ALTER ROLE biller IN DATABASE {database} SET search_path = shared;
+        CREATE SCHEMA shared AUTHORIZATION biller; SET search_path = shared;
+        CREATE FUNCTION rate() RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 2';
+        CREATE FUNCTION public.tax(int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN $1 * rate(); END';
+        CREATE TABLE public.bill AS SELECT 1 AS net; ALTER TABLE public.bill OWNER TO biller;
+        CREATE INDEX ON public.bill (public.tax(net)); CREATE TABLE public.orders ()"
+    ));
+    let (source, mut chain) = (member(server, "paths"), Chain::default());
+    let target = Target::Databases(vec![database.clone()]);
+    chain.backup(&source, 4706, target, false, |_| {}).await;
+    source.release(HoldId(4706)).await.expect("released");
+    let (name, restore) = with_first(4706, &database, &["orders"]);
+    chain
+        .restore(&restorer(server), &restore)
+        .await
+        .expect("restored");
+    assert_eq!(schema_of(server, &database), schema_of(server, &name));
+    let notes = restore.notes.take();
+    assert!(
+        notes.iter().any(|note| note.starts_with(OPEN_EARLY)),
+        "{notes:?}"
+    );
+}
