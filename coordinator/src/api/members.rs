@@ -38,6 +38,11 @@ pub(super) async fn add(core: &Core, request: v1::AddMemberRequest) -> Result<()
         }
     }
     tracing::info!(address = request.address, "coordinator {new} added");
+    // The answer lists this node's members, and a follower may not have the change yet. The change
+    // stands even if it cannot catch up.
+    if request.replace != node.id().0 {
+        let _ = node.linearizable(|_| ()).await;
+    }
     Ok(())
 }
 
