@@ -13,6 +13,7 @@ fi
 holdfast=$(realpath "$1") megabits=${2:-100} rows=${3:-8000000}
 PATH=$(pg_config --bindir):$PATH
 work=$(mktemp -d)
+# In its own PID namespace, this kills only what the script has started.
 trap 'kill -9 -1; rm -rf "$work"' EXIT
 chmod 755 "$work"
 cd "$work"
