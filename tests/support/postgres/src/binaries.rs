@@ -247,14 +247,15 @@ pub(crate) fn install(name: &str, fill: impl FnOnce(&Path)) -> PathBuf {
     root
 }
 
-/// Returns `target/postgres`, located relative to the running test binary (`target/debug/deps/…`).
-fn cache_directory() -> PathBuf {
+/// Returns `target/postgres`, located relative to the running program (`target/debug/…`) or test
+/// (`target/debug/deps/…`).
+pub(crate) fn cache_directory() -> PathBuf {
     let binary = std::env::current_exe().expect("the test binary has a path");
-    let deps = binary.ancestors().find(|path| path.ends_with("deps"));
-    let target = deps.and_then(|deps| deps.parent()?.parent());
+    let mut directories = binary.ancestors().skip(1);
+    let profile = directories.find(|path| !path.ends_with("deps"));
+    let target = profile.and_then(Path::parent);
     target
-        .or(binary.parent())
-        .expect("the test binary is in a directory")
+        .expect("the binary is in a build directory")
         .join("postgres")
 }
 

@@ -1,6 +1,7 @@
 //! Server configuration.
 
 use crate::binaries::Version;
+use crate::release::Release;
 
 /// A server's configuration. The defaults suit most tests: the local version, trust authentication,
 /// `wal_level = logical`, `fsync` off.
@@ -8,6 +9,8 @@ use crate::binaries::Version;
 pub struct Options {
     /// The PostgreSQL version.
     pub version: Version,
+    /// A certain minor release of that version.
+    pub release: Option<Release>,
     /// Additional `postgresql.conf` settings. The last value for a name wins.
     pub settings: Vec<(String, String)>,
     /// The lines of `pg_hba.conf`. `None` trusts every connection.
@@ -16,7 +19,7 @@ pub struct Options {
     pub initdb: Vec<String>,
     /// Files to write to the data directory before the start, such as certificates, by name.
     pub files: Vec<(String, Vec<u8>)>,
-    /// Locales to compile for this server alone, such as `de_DE`.
+    /// Locales that this server has besides the system's, such as `de_DE`.
     pub locales: Vec<String>,
 }
 
@@ -32,11 +35,22 @@ impl Options {
     pub fn of(version: Version) -> Self {
         Self {
             version,
+            release: None,
             settings: Vec::new(),
             hba: None,
             initdb: Vec::new(),
             files: Vec::new(),
             locales: Vec::new(),
+        }
+    }
+
+    /// Returns the default options for a minor release.
+    #[must_use]
+    pub fn of_release(release: Release) -> Self {
+        let version = release.version;
+        Self {
+            release: Some(release),
+            ..Self::of(version)
         }
     }
 

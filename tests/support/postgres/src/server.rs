@@ -4,7 +4,7 @@ use holdfast_test_ports::free_port;
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ impl Server {
     }
 
     /// Like [`Server::start`], but much faster. All servers of one version that are started this
-    /// way share a system identifier.
+    /// way, with the same arguments for `initdb`, share a system identifier.
     ///
     /// # Panics
     /// As [`Server::start`].
@@ -102,7 +102,10 @@ impl Server {
 
     /// Allocates a directory, its guard and a port, without starting anything.
     fn place(options: Options) -> Self {
-        let binaries = options.version.binaries();
+        let binaries = match &options.release {
+            Some(release) => release.binaries.clone(),
+            None => options.version.binaries(),
+        };
         let user = User::find();
         let directory = tempfile::Builder::new()
             .prefix("holdfast-pg-")
@@ -157,13 +160,16 @@ impl Server {
 
     /// Copies the cached output of `initdb`.
     fn copy_initialised(&self) {
-        assert!(self.options.initdb.is_empty(), "only the usual one is kept");
         let copy = |from: &Path, to: &Path| {
             let mut command = Command::new("cp");
             let status = command.arg("-a").arg(from).arg(to).status();
             assert!(status.expect("cp starts").success(), "cp failed");
         };
-        let name = format!("data-{}", self.options.version.major());
+        let version = match &self.options.release {
+            Some(release) => release.name.clone(),
+            None => self.options.version.major().to_string(),
+        };
+        let name = format!("data-{version}{}", self.options.initdb.concat());
         let kept = install(&name, |directory| {
             self.initialise();
             copy(&self.data(), &directory.join("data"));
@@ -188,13 +194,14 @@ impl Server {
             self.user.own(&path);
         }
         for locale in &self.options.locales {
-            let mut command = self.user.command(Path::new("localedef"));
-            command.args(["-f", "UTF-8", "-i", locale]);
-            let status = command.arg(self.directory.join(locale)).status();
-            assert!(
-                status.expect("localedef starts").success(),
-                "no locale {locale}"
-            );
+            let compiled = install(&format!("locale-{locale}"), |directory| {
+                let mut command = Command::new("localedef");
+                command.args(["-f", "UTF-8", "-i", locale]);
+                let status = command.arg(directory.join(locale)).status();
+                let status = status.expect("localedef starts");
+                assert!(status.success(), "no locale {locale}");
+            });
+            symlink(compiled.join(locale), self.directory.join(locale)).expect("a link");
         }
         self.configure();
     }
