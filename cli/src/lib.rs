@@ -31,7 +31,7 @@ mod typed_line;
 mod views;
 
 use holdfast_env::Env;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, fail_point};
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -65,6 +65,12 @@ fn run_command(run: impl AsyncFnOnce(&Context, Command) -> Result<Exit, Fault>) 
         Err(exit) => return exit.into(),
     };
     let output = Output::new(cli.globals.json);
+    if cfg!(debug_assertions)
+        && let Ok(name) = std::env::var(fail_point::VARIABLE)
+    {
+        output.warning(&format!("the deliberate bug {name} is switched on"));
+        fail_point::activate(&name);
+    }
     // actix requires one thread and one LocalSet. Blocking work runs on tokio's pool.
     let exit = actix_rt::System::new().block_on(async move {
         let mut context = Context::new(Env::system(), output, cli.globals.coordinator);

@@ -1,14 +1,17 @@
-//! Fail points: named places where the simulator can switch on a deliberate bug.
+//! Fail points: named places where the simulator or the hunt can switch on a deliberate bug.
 //!
-//! The simulator owns the names (`sim/src/mutant.rs`), and `docs/internals/SIMULATOR.md` lists
-//! them. Fail points work only in builds with debug assertions. In a release, [`is_active`] is the
-//! constant `false`, so the compiler removes the bugs.
+//! They own the names (`sim/src/mutant.rs`, `tests/hunt/src/mutants.rs`), and their pages in
+//! `docs/internals/` list them. Fail points work only in builds with debug assertions. In a release,
+//! [`is_active`] is the constant `false`, so the compiler removes the bugs.
 
 use std::sync::OnceLock;
 
 static ACTIVE: OnceLock<String> = OnceLock::new();
 
-/// Activates a fail point for the rest of this process. Only the simulator calls this.
+/// The environment variable that names a fail point for the `holdfast` program.
+pub const VARIABLE: &str = "HOLDFAST_FAIL_POINT";
+
+/// Activates a fail point for the rest of this process.
 ///
 /// # Panics
 /// If another fail point is already active.

@@ -5,7 +5,7 @@
 
 use bytes::{Bytes, BytesMut};
 use holdfast_source::TupleBlock;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, fail_point};
 use serde::{Deserialize, Serialize};
 use tokio_postgres::types::Type;
 
@@ -80,6 +80,9 @@ pub(crate) async fn read_added_values(
 
 /// Returns the value of an added column, or `None` for null.
 pub(crate) fn find_value(added: &[AddedValue], attnum: i16) -> Option<Bytes> {
+    if fail_point::is_active("forgets-added-values") {
+        return None;
+    }
     let own = added.iter().find(|added| added.attnum == attnum)?;
     Some(Bytes::copy_from_slice(&own.value))
 }

@@ -9,7 +9,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
 use holdfast_source::TupleBlock;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, fail_point};
 use std::sync::Arc;
 
 use super::changes::ChangePosition;
@@ -72,7 +72,7 @@ pub(crate) async fn merge(
             let Some(entry) = entries.next_entry()? else {
                 break;
             };
-            if entry.op == Op::Delete {
+            if entry.op == Op::Delete && !fail_point::is_active("keeps-removed-rows") {
                 removed.put(make_entry(
                     relation,
                     content_of(&entry.version.key)?,

@@ -5,7 +5,7 @@
 //! stack is replaced once the changes outweigh the first copy. So a restore reads few copies, and
 //! at most about twice the table.
 
-use holdfast_types::{ByteCount, Fault};
+use holdfast_types::{ByteCount, Fault, fail_point};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -163,7 +163,10 @@ impl Scanner {
                 ranges,
             } => {
                 copies.truncate(kept);
-                let xmin = copies.last().map_or(0, |copy| copy.xmin);
+                let mut xmin = copies.last().map_or(0, |copy| copy.xmin);
+                if fail_point::is_active("scan-skips-new-rows") {
+                    xmin = snapshot.xmin;
+                }
                 for ranges in &ranges {
                     let rows = table
                         .read_since(session, ranges, xmin)

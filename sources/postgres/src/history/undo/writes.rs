@@ -3,7 +3,7 @@
 //! All tables are written by one query. The server checks foreign keys when that has ended, so neither
 //! their order nor a cycle matters.
 
-use holdfast_types::undo::OnConflict;
+use holdfast_types::{fail_point, undo::OnConflict};
 
 use super::checks::make_block;
 use super::live_tables::OwnedSequence;
@@ -41,6 +41,7 @@ impl UndoTable {
         let (counts, overwrites) = (self.difference.counts, on_conflict == OnConflict::Overwrite);
         match action {
             Action::Delete => counts.inserted > 0 || overwrites && !self.columns.has_key(),
+            Action::Update if fail_point::is_active("undo-skips-updates") => false,
             Action::Update => {
                 self.columns.has_key() && (counts.updated > 0 || overwrites && counts.deleted > 0)
             }

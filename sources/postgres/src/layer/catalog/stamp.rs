@@ -1,5 +1,6 @@
 //! Stamps, which show whether the log has all of a table's changes between two moments.
 
+use holdfast_types::fail_point;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -60,12 +61,14 @@ impl NameStamp {
     /// Whether the table had its name throughout.
     pub(crate) fn has_name_of(&self, then: &Self) -> bool {
         (self.name_xid, self.schema_xid) == (then.name_xid, then.schema_xid)
+            || fail_point::is_active("trusts-names")
     }
 
     /// Whether no rows can have been written while the table was unlogged.
     fn was_logged_since(&self, then: &Self) -> bool {
         self.file == then.file
             || self.toast == then.toast && (self.toast != Oid(0) || self.is_emptied)
+            || fail_point::is_active("trusts-new-files")
     }
 }
 
@@ -110,8 +113,8 @@ impl RelationStamp {
     #[must_use]
     pub fn has_form_of(&self, then: &Self) -> bool {
         let is_same = |(label, xid): (&String, &String)| self.labels.get(label) == Some(xid);
-        self.columns == then.columns
-            && then.labels.iter().all(is_same)
+        (self.columns == then.columns || fail_point::is_active("ignores-columns"))
+            && (then.labels.iter().all(is_same) || fail_point::is_active("ignores-labels"))
             && (then.key.is_empty() || self.key == then.key)
     }
 
