@@ -67,12 +67,10 @@ const APPLICATIONS: [Application; 5] = [
 ];
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "needs an application, which `cargo xtask applications` installs"]
 async fn an_application_migrates_without_an_error_and_comes_back_equal() {
-    let Ok(files) = std::env::var("HOLDFAST_APPLICATION") else {
-        eprintln!("left out: HOLDFAST_APPLICATION names no application");
-        return;
-    };
+    let files = std::env::var("HOLDFAST_APPLICATION");
+    let files = files.expect("HOLDFAST_APPLICATION names an application's directory");
     let is_named = |application: &&Application| Path::new(&files).ends_with(application.name);
     let application = APPLICATIONS.iter().find(is_named).expect("a known name");
     let (source, directory) = (start_server(), TestDirectory::create());

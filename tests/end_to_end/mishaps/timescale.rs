@@ -24,12 +24,10 @@ const STATE: &str = "SELECT count(*), sum(v), (SELECT sum(sum) FROM daily), (TAB
     current_setting('timescaledb.restoring') FROM m";
 
 #[test]
-#[ignore = "long"]
+#[ignore = "needs a server with TimescaleDB in HOLDFAST_TIMESCALE_SERVER"]
 fn a_chain_of_hypertables_comes_back_equal() {
-    let Ok(server) = std::env::var("HOLDFAST_TIMESCALE_SERVER") else {
-        eprintln!("left out: HOLDFAST_TIMESCALE_SERVER names no server");
-        return;
-    };
+    let server = std::env::var("HOLDFAST_TIMESCALE_SERVER");
+    let server = server.expect("HOLDFAST_TIMESCALE_SERVER names a server with TimescaleDB");
     let directory = TestDirectory::create();
     let types = |line: &str| {
         let output = type_line(directory.root(), line);

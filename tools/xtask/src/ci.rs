@@ -5,11 +5,11 @@
 //! It must take less than 55 minutes from a clean clone on two slow cores. `--long` runs the checks
 //! that do not fit.
 
-use crate::package::output;
+use crate::package::{output, run_command};
 use crate::step::{Steps, execute, execute_built, succeeds};
 use crate::suites::{self, END_TO_END, Length};
 use crate::tree::{self, Tree};
-use crate::{Result, ledger_fuzz, package, servers, test, tidy};
+use crate::{Result, exactness, ledger_fuzz, package, servers, test, tidy};
 use cargo_metadata::Message;
 use clap::Args;
 use std::path::Path;
@@ -18,7 +18,7 @@ use std::process::Command;
 /// Selects which parts of CI run.
 #[derive(Debug, Args)]
 pub(crate) struct CiArguments {
-    /// Skip the ledger fuzzer, the simulator, the end-to-end suite and the demo
+    /// Skip the ledger fuzzer, the simulator, the end-to-end suite, the hunt and the demo
     #[arg(long)]
     quick: bool,
     /// Run only the long checks that CI leaves out
@@ -42,6 +42,12 @@ const LONG_FUZZ_STEPS: u64 = 1_500_000;
 const JOBS: u32 = 2;
 /// The seed that is run twice and compared line by line.
 const META_SEED: u32 = 1;
+/// The hunt's seeds that a change must pass. They are small, and need no other release of PostgreSQL.
+const HUNT_SEEDS: &str = "--local --groups 20 --seed 1 --seeds 3 --no-shrink";
+/// How long the long checks hunt with new seeds.
+const HUNT_MINUTES: u32 = 20;
+/// The seconds that a statement may wait for the test build, which is slow.
+const HUNT_MAX_WAIT: u32 = 60;
 
 /// Runs all CI steps.
 pub(crate) fn run(arguments: &CiArguments) -> Result<()> {
@@ -57,6 +63,9 @@ pub(crate) fn run(arguments: &CiArguments) -> Result<()> {
     let is_root = succeeds(&root, "test -w /");
     if !is_root && !arguments.quick && !arguments.long {
         println!("Left out: the tests of full disks, which need root to mount file systems.");
+    }
+    if arguments.long {
+        print!("{}", suites::describe_skipped());
     }
     println!("ci: ok");
     Ok(())
@@ -109,6 +118,17 @@ fn simulate(steps: &mut Steps, root: &Path, name: &str, arguments: &str) -> Resu
     steps.run(name, || execute_built(root, "holdfast-sim", arguments))
 }
 
+/// Runs the hunt on the test build.
+fn hunt(steps: &mut Steps, root: &Path, name: &str, arguments: &str) -> Result<()> {
+    let binary = tree::target_directory().join("debug/holdfast");
+    let mut command = Command::new(binary.with_file_name("holdfast-hunt"));
+    command
+        .args(arguments.split(' '))
+        .env("HOLDFAST_BIN", binary);
+    command.arg(format!("--max-wait={HUNT_MAX_WAIT}"));
+    steps.run(name, || run_command(command.current_dir(root)))
+}
+
 fn fuzz_ledger(steps: &mut Steps, count: u64) -> Result<()> {
     let fuzz = || ledger_fuzz::run_for_ci(count, u64::from(JOBS));
     steps.run("ledger fuzz", fuzz)
@@ -126,6 +146,8 @@ fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
     steps.run("end to end", || {
         suites::run(root, &end_to_end, Length::Short)
     })?;
+    hunt(steps, root, "hunt records", "replay")?;
+    hunt(steps, root, "hunt seeds", HUNT_SEEDS)?;
     steps.run("demo", || {
         check_shared_build(root)?;
         execute(root, "cargo run --locked -- demo")
@@ -168,5 +190,18 @@ fn run_long_checks(steps: &mut Steps, root: &Path) -> Result<()> {
     let scenarios = format!("scenarios --jobs {JOBS}");
     simulate(steps, root, "sim scenarios", &scenarios)?;
     let seeds = format!("run --seeds {LONG_SEEDS} --jobs {JOBS}");
-    simulate(steps, root, "sim seeds", &seeds)
+    simulate(steps, root, "sim seeds", &seeds)?;
+    simulate(
+        steps,
+        root,
+        "sim mutants",
+        &format!("mutants --jobs {JOBS}"),
+    )?;
+    steps.run("exactness", exactness::run_for_ci)?;
+    hunt(steps, root, "hunt mutants", "mutants --local --groups 40")?;
+    steps.command(
+        "hunt",
+        root,
+        &format!("cargo xtask hunt --minutes {HUNT_MINUTES}"),
+    )
 }

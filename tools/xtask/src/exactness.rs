@@ -2,10 +2,12 @@
 //! reproduce byte for byte. CI runs a few.
 
 use clap::Args;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 
+use crate::package::run_command;
+use crate::step::make_seed;
 use crate::suites::END_TO_END;
-use crate::tree;
+use crate::{Result, tree};
 
 /// The options of the exactness tests.
 #[derive(Debug, Args)]
@@ -13,9 +15,9 @@ pub(crate) struct ExactnessArguments {
     /// The number of seeds to run
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// The first seed
-    #[arg(long, default_value_t = 1)]
-    first: u64,
+    /// The first seed; a new one each time by default
+    #[arg(long)]
+    first: Option<u64>,
     /// The server's major version: 14 to 18
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(14..=18))]
     version: u32,
@@ -32,19 +34,27 @@ const WITHIN: [&str; 2] = [
     "restore::instants::an_instant_is_what_was_or_is_refused_by_name",
 ];
 /// The tests with real processes, in the end-to-end suite.
-const THROUGH: [&str; 3] = [
+const THROUGH: [&str; 4] = [
     "exactness::restored_databases_are_the_truth_whatever_is_killed",
     "exactness::stories::",
     "exactness::points::",
+    "undo::random::",
 ];
+
+/// The number of seeds of each test in the long checks.
+const LONG_SEEDS: u64 = 2;
 
 /// Runs the tests with the given seeds. They print each seed and fail at the first difference. The
 /// server dominates their run time, so they use the build of `cargo test`.
-pub(crate) fn run(arguments: &ExactnessArguments) -> ExitCode {
+pub(crate) fn run(arguments: &ExactnessArguments) -> Result<()> {
     let (suite, tests) = if arguments.cluster {
         (END_TO_END, &THROUGH[..])
     } else {
         ("postgres", &WITHIN[..])
+    };
+    let first = match arguments.first {
+        Some(first) => first,
+        None => make_seed()?,
     };
     let mut command = Command::new(env!("CARGO"));
     command
@@ -54,17 +64,22 @@ pub(crate) fn run(arguments: &ExactnessArguments) -> ExitCode {
         .current_dir(tree::root())
         .env("CARGO_TARGET_DIR", tree::target_directory())
         .env("HOLDFAST_EXACTNESS_SEEDS", arguments.seeds.to_string())
-        .env("HOLDFAST_EXACTNESS_FIRST", arguments.first.to_string());
+        .env("HOLDFAST_EXACTNESS_FIRST", first.to_string());
     // Debian's server needs no download.
     if arguments.version != 15 {
         command.env("HOLDFAST_EXACTNESS_VERSION", arguments.version.to_string());
     }
-    match command.status() {
-        Ok(status) if status.success() => ExitCode::SUCCESS,
-        Ok(_) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("error: cannot run cargo: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    run_command(&mut command)
+}
+
+/// Runs a few new seeds of all tests.
+pub(crate) fn run_for_ci() -> Result<()> {
+    [false, true].into_iter().try_for_each(|cluster| {
+        run(&ExactnessArguments {
+            seeds: LONG_SEEDS,
+            first: None,
+            version: 15,
+            cluster,
+        })
+    })
 }

@@ -6,6 +6,7 @@ mod ci;
 mod end_to_end;
 mod exactness;
 mod fixtures;
+mod hunt;
 mod ledger_fuzz;
 mod package;
 mod postgres;
@@ -40,7 +41,9 @@ enum Task {
     Tidy(tidy::TidyArguments),
     /// Run the simulator with these arguments
     Sim(sim::SimArguments),
-    /// Compare PostgreSQL backups with the original data under random workloads, for many seeds
+    /// Look for faults with random histories on real PostgreSQL servers
+    Hunt(hunt::HuntArguments),
+    /// Compare PostgreSQL backups with the original data while several writers run, for many seeds
     Exactness(exactness::ExactnessArguments),
     /// Run a fleet through an hour of outages, failovers and lost machines, and restore and compare
     /// every backup
@@ -69,7 +72,11 @@ fn main() -> ExitCode {
         Task::Ci(arguments) => ci::run(&arguments),
         Task::Tidy(arguments) => tidy::run(&arguments),
         Task::Sim(arguments) => return sim::run(&arguments),
-        Task::Exactness(arguments) => return exactness::run(&arguments),
+        Task::Hunt(arguments) => match hunt::run(&arguments) {
+            Ok(code) => return code,
+            Err(error) => Err(error),
+        },
+        Task::Exactness(arguments) => exactness::run(&arguments),
         Task::Week(arguments) => week::run(&arguments),
         Task::Upgrade(arguments) => upgrade::run(&arguments),
         Task::Applications(arguments) => applications::run(&arguments),

@@ -3,7 +3,7 @@
 use crate::{Result, tree};
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Runs commands in sequence, stops at the first failure, and records each duration.
 #[derive(Debug, Default)]
@@ -47,6 +47,11 @@ impl Steps {
 /// The seed of the property tests in all steps, whose result must depend only on the commit.
 /// Plain `cargo test` generates new cases each time.
 const PROPERTY_SEED: &str = "1";
+
+/// Returns a seed that no earlier run has had.
+pub(crate) fn make_seed() -> Result<u64> {
+    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())
+}
 
 /// Runs a command line in the workspace root, and passes its output through.
 pub(crate) fn execute(root: &Path, line: &str) -> Result<()> {

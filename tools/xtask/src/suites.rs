@@ -1,7 +1,9 @@
-//! The tests that plain `cargo test` leaves out. Both kinds are marked where they stand:
+//! The tests that plain `cargo test` leaves out. Each kind is marked where it stands:
 //!
 //! * A *suite* is a test program that needs servers. Its manifest says `test = false`.
 //! * A *long* test is ignored, with a reason that begins with "long".
+//! * A test that needs what no step installs is ignored, with a reason that begins with "needs". It
+//!   fails without that, so the long checks skip it, and say so.
 
 use cargo_metadata::{Metadata, Target};
 use std::path::Path;
@@ -14,6 +16,35 @@ pub(crate) const LONG: &str = "#[ignore = \"long";
 
 /// The suite with real `holdfast` processes.
 pub(crate) const END_TO_END: &str = "end_to_end";
+
+/// The tests that need what no step installs: their modules, the variable that names it, and the way to
+/// run them.
+const NEEDY_TESTS: [(&str, &str, &str); 2] = [
+    (
+        "mishaps::timescale::",
+        "HOLDFAST_TIMESCALE_SERVER",
+        "name a server with TimescaleDB in that variable",
+    ),
+    (
+        "applications::",
+        "HOLDFAST_APPLICATION",
+        "run `cargo xtask applications`",
+    ),
+];
+
+/// Returns the tests that the long checks skip here.
+fn find_skipped() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+    let tests = NEEDY_TESTS.into_iter();
+    tests.filter(|(_, variable, _)| std::env::var_os(variable).is_none())
+}
+
+/// Returns a line for each test that the long checks skip here.
+pub(crate) fn describe_skipped() -> String {
+    let describe = |(module, variable, remedy)| {
+        format!("Skipped: {module}, because {variable} is not set: {remedy}.\n")
+    };
+    find_skipped().map(describe).collect()
+}
 
 /// Returns the suites of the workspace.
 pub(crate) fn find(metadata: &Metadata) -> Vec<&Target> {
@@ -53,6 +84,12 @@ pub(crate) fn run(root: &Path, targets: &str, length: Length) -> Result<()> {
     };
     match length {
         Length::Short => execute(root, &line),
-        Length::Long => execute(root, &format!("{line} --ignored")),
+        Length::Long => {
+            let skips = find_skipped().map(|(module, ..)| format!(" --skip {module}"));
+            execute(
+                root,
+                &format!("{line} --ignored{}", skips.collect::<String>()),
+            )
+        }
     }
 }

@@ -2,8 +2,8 @@
 //! a few events.
 
 use clap::Args;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use crate::step::make_seed;
 use crate::{Result, end_to_end};
 
 /// The options of the week test.
@@ -22,7 +22,7 @@ pub(crate) fn run(arguments: &WeekArguments) -> Result<()> {
     let minutes = arguments.minutes;
     let seed = match arguments.seed {
         Some(seed) => seed,
-        None => SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(),
+        None => make_seed()?,
     };
     let variables = [
         ("HOLDFAST_WEEK_MINUTES", minutes.to_string()),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The allowed direct dependencies of each crate, outside tests. `*` allows everything, and nothing
 /// may depend on such a crate.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 29] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
     ("types", &[]),
     ("ledger", &["types"]),
     ("format", &["types"]),
@@ -84,6 +84,8 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 29] = [
     ),
     ("sim", &["*"]),
     ("tests", &["*"]),
+    // It tests a program from the outside, which may be of another release.
+    ("hunt", &["postgres-testing", "test-ports", "types"]),
     ("sql", &["client", "env", "node", "proto", "types"]),
     ("metrics", &["client", "env", "types"]),
     ("console", &["client", "env", "types"]),

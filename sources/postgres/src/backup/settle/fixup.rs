@@ -3,7 +3,7 @@
 
 use futures::{StreamExt, TryStreamExt, pin_mut};
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, fail_point};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write as _;
@@ -48,8 +48,9 @@ pub fn must_be_read_whole(
     truncated: Option<&LastTruncation>,
     is_altered: bool,
 ) -> bool {
-    let is_explained =
-        truncated.is_some_and(|it| it.xid == file_node_xid && (!it.is_followed || !is_altered));
+    let is_explained = truncated
+        .is_some_and(|it| it.xid == file_node_xid && (!it.is_followed || !is_altered))
+        || fail_point::is_active("trusts-new-files");
     !planned.same_form(in_snapshot)
         || planned.handling != in_snapshot.handling
         || (planned.file_node != in_snapshot.file_node && !is_explained)

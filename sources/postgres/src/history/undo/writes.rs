@@ -41,7 +41,6 @@ impl UndoTable {
         let (counts, overwrites) = (self.difference.counts, on_conflict == OnConflict::Overwrite);
         match action {
             Action::Delete => counts.inserted > 0 || overwrites && !self.columns.has_key(),
-            Action::Update if fail_point::is_active("undo-skips-updates") => false,
             Action::Update => {
                 self.columns.has_key() && (counts.updated > 0 || overwrites && counts.deleted > 0)
             }
@@ -75,7 +74,11 @@ impl UndoTable {
                     (replaces_rows || self.difference.updated_columns.contains(place))
                         && !is_fixed(name)
                 });
-                let set = Vec::from_iter(set.map(|(_, name)| format!("{0} = t.{0}", quote(name))));
+                let mut set =
+                    Vec::from_iter(set.map(|(_, name)| format!("{0} = t.{0}", quote(name))));
+                if fail_point::is_active("undo-sets-one-column") {
+                    set.truncate(1);
+                }
                 let set = Some(set.join(", ")).filter(|it| !it.is_empty())?;
                 format!(
                     "UPDATE ONLY {table} l SET {set} FROM {target} t WHERE {is_own} AND l.ctid = t.holdfast_place RETURNING l.tableoid, l.ctid"

@@ -1,0 +1,125 @@
+//! The refusals that are right, although `pg_dump` and `pg_restore` succeed.
+//!
+//! Keep the list short. A wrong result never belongs on it, and neither does a fault that is merely
+//! known: that is an open finding.
+
+use std::collections::BTreeSet;
+
+use crate::finding::Finding;
+use crate::group::Group;
+use crate::play::mark::Mark;
+use crate::script::{Address, Event, Job, Reader, Script, Step};
+
+struct Acceptance {
+    reason: &'static str,
+    /// The message has one of these.
+    texts: &'static [&'static str],
+    applies: fn(&Circumstances, Option<Group>) -> bool,
+}
+
+const ACCEPTED: [Acceptance; 5] = [
+    Acceptance {
+        reason: "the log lacks the rows of some kinds of table",
+        texts: &[
+            "not in the change log",
+            "copied whole",
+            "the log lacks its rows",
+        ],
+        applies: |it, group| it.needs_log && !it.is_logged(group),
+    },
+    Acceptance {
+        reason: "the log lacks DDL",
+        texts: &[
+            "does not record the state",
+            "is in the chain, but not as of",
+            "has no table \"",
+        ],
+        applies: |it, group| it.needs_log && it.has_ddl(group),
+    },
+    Acceptance {
+        reason: "the log does not say whose partition a short-lived table was",
+        texts: &["may have had another partition"],
+        applies: |it, _| it.needs_log && it.has_ddl(None),
+    },
+    Acceptance {
+        reason: "a transaction is in no log if none of its tables is",
+        texts: &["has no transaction"],
+        applies: |it, _| it.needs_log && it.logged_groups.is_empty(),
+    },
+    Acceptance {
+        reason: "a restore of tables takes nothing from schemas without tables",
+        texts: &["nothing is restored into schema"],
+        applies: |it, _| it.reader == Reader::Tables,
+    },
+];
+
+/// What a script did around the moment that a reader is asked for.
+#[derive(Debug)]
+pub(super) struct Circumstances {
+    reader: Reader,
+    /// Whether the moment lies between backups and points.
+    needs_log: bool,
+    /// The groups whose tables are all of a kind that the log must have.
+    logged_groups: BTreeSet<Group>,
+    /// The groups that have DDL between the backup before the moment, and the backup or point after it.
+    changed_groups: BTreeSet<Group>,
+    /// Whether something in that time concerns all groups: such DDL, or a server's or follower's end.
+    has_general_change: bool,
+}
+
+impl Circumstances {
+    pub(super) fn of(script: &Script, reader: Reader, mark: &Mark) -> Self {
+        let is_backup = |step: &Step| matches!(step, Step::Run(job, _) if *job != Job::Compaction);
+        let is_point =
+            |step: &Step| matches!(step, Step::Mark(_, Address::Point | Address::Latest));
+        let (earlier, later) = script.steps.split_at(mark.step);
+        let start = earlier.iter().rposition(is_backup).unwrap_or(0);
+        let length = later.iter().position(|it| is_backup(it) || is_point(it));
+        let end = length.map_or(script.steps.len(), |it| mark.step + it);
+        let mut circumstances = Self {
+            reader,
+            needs_log: mark.needs_log(),
+            logged_groups: mark.truths[0].logged_groups.clone(),
+            changed_groups: BTreeSet::new(),
+            has_general_change: false,
+        };
+        // A role can publish only the tables that it owns.
+        if script.setup.role.is_some() && script.setup.has_publication() {
+            circumstances.logged_groups.clear();
+        }
+        for step in &script.steps[start..end] {
+            let is_ddl = step.statement().is_some_and(|it| it.is_ddl());
+            let is_end = matches!(
+                step,
+                Step::Event(Event::Kill | Event::Crash | Event::Failover)
+            );
+            match step.group() {
+                Some(group) if is_ddl => circumstances.changed_groups.extend([group]),
+                _ => circumstances.has_general_change |= is_ddl || is_end,
+            }
+        }
+        circumstances
+    }
+
+    /// Whether the log must have all changes to a group's rows.
+    pub(super) fn is_logged(&self, group: Option<Group>) -> bool {
+        group.is_some_and(|it| self.logged_groups.contains(&it)) && !self.has_ddl(group)
+    }
+
+    /// Whether a group had DDL. Without a group, whether any had.
+    fn has_ddl(&self, group: Option<Group>) -> bool {
+        self.has_general_change
+            || group.map_or(!self.changed_groups.is_empty(), |it| {
+                self.changed_groups.contains(&it)
+            })
+    }
+
+    /// Returns the reason for which a refusal is right, if there is one.
+    pub(super) fn find_reason(&self, refusal: &Finding) -> Option<&'static str> {
+        let covers = |it: &&Acceptance| {
+            it.texts.iter().any(|text| refusal.message.contains(text))
+                && (it.applies)(self, refusal.group)
+        };
+        ACCEPTED.iter().find(covers).map(|it| it.reason)
+    }
+}

@@ -1,0 +1,223 @@
+//! Checks `changes` and `undo` on the last transaction of a script.
+
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+use super::accepted::Circumstances;
+use super::{Checker, Reading};
+use crate::Result;
+use crate::coverage::Tally;
+use crate::finding::{Finding, FindingKind};
+use crate::group::Group;
+use crate::play::application::Transaction;
+use crate::play::mark::Mark;
+use crate::program;
+use crate::script::Reader;
+use crate::servers::DATABASE;
+use crate::session::Session;
+use crate::state::{ObjectName, Part, State};
+
+/// The number of rows whose history is checked.
+const ROW_HISTORIES: usize = 3;
+
+/// The tables of all groups: the name in SQL, the name in a list of changes, and the column that is the
+/// primary key.
+const TABLES: &str = "
+    SELECT c.oid::regclass, nspname || '.' || relname,
+        (SELECT attname FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0]
+            WHERE indrelid = c.oid AND indisprimary AND indnkeyatts = 1)
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE relkind = 'r' AND nspname ~ '^g[0-9]+_' ORDER BY nspname, relname";
+
+impl Checker<'_> {
+    /// Checks a reader on the one transaction between two marks, after which nothing has committed.
+    pub(crate) fn check_transaction(
+        &mut self,
+        reader: Reader,
+        before: &Mark,
+        after: &Mark,
+    ) -> Result<Vec<Finding>> {
+        self.start_target()?;
+        let transaction = after
+            .transaction
+            .as_ref()
+            .ok_or("the mark has no transaction")?;
+        if reader == Reader::Undo {
+            let undo = |it: &mut Self, excluded: &_| it.undo(&transaction.number, excluded);
+            return self.check_reader(reader, after, before, undo);
+        }
+        self.check_list(transaction, before, after)
+    }
+
+    fn undo(&self, transaction: &str, excluded: &BTreeSet<Group>) -> Result<Reading> {
+        let mut command = self.holdfast("undo", &self.collection);
+        command.args([
+            "--to",
+            &self.source.dsn(DATABASE),
+            "--transaction",
+            transaction,
+        ]);
+        command.args(
+            excluded
+                .iter()
+                .map(|group| format!("--exclude-table={group}*.*")),
+        );
+        let output = program::run(command.arg("--apply"))?;
+        let plan = output.document();
+        let conflicts = plan["conflicts"].as_array().into_iter().flatten();
+        let conflicts = conflicts.map(|it| {
+            format!(
+                "a conflict without a later write: {}: {}",
+                it["reason"], it["table"]
+            )
+        });
+        let conflicts: Vec<_> = conflicts.map(|it| it.replace('"', "")).collect();
+        if !conflicts.is_empty() {
+            return Ok(Reading {
+                state: None,
+                complaints: conflicts,
+            });
+        }
+        if !output.has_result() {
+            return Ok(Reading::refused(&output));
+        }
+        Ok(Reading {
+            state: Some(State::read(&Session::open(self.source, DATABASE)?)?),
+            complaints: output.complaints(),
+        })
+    }
+
+    /// Compares the list of a transaction with the rows around it, and with the server's counts.
+    fn check_list(
+        &mut self,
+        transaction: &Transaction,
+        before: &Mark,
+        after: &Mark,
+    ) -> Result<Vec<Finding>> {
+        let circumstances = Circumstances::of(self.script, Reader::Changes, after);
+        let mut command = self.holdfast("changes", &self.collection);
+        let output = program::run(command.args(["--transaction", &transaction.number]))?;
+        if !output.is_ok() {
+            return Ok(self.judge(&Reading::refused(&output), &circumstances));
+        }
+        let document = output.document();
+        let listed = &document["transactions"][0];
+        let session = Session::open(self.source, DATABASE)?;
+        let mut findings = Vec::new();
+        let mut histories = 0;
+        for [name, listed_name, key] in session.rows(TABLES)? {
+            let mut entries = listed["tables"].as_array().into_iter().flatten();
+            let entry = entries.find(|it| it["table"] == *listed_name);
+            let is_logged = circumstances.is_logged(Group::named_in(&name));
+            let object = ObjectName {
+                part: Part::Rows,
+                name,
+            };
+            let rows = [before, after].map(|mark| mark.truths[0].state.0.get(&object));
+            // The rows of a hash partition count for its parent.
+            let [Some(then), Some(now)] = rows else {
+                continue;
+            };
+            let name = &object.name;
+            let symptom = match entry {
+                Some(entry) => {
+                    find_wrong_count(entry, then, now, transaction.writes.get(name).copied())
+                }
+                None if is_logged && then != now => Some("the list of a transaction lacks a table"),
+                None => None,
+            };
+            if let Some(symptom) = symptom {
+                let entry = entry.unwrap_or(&Value::Null);
+                let detail = format!(
+                    "{name} went from {} to {} rows; listed: {entry}",
+                    then.len(),
+                    now.len()
+                );
+                findings.push(Finding::new(FindingKind::Difference, symptom).with_detail(&detail));
+            }
+            self.coverage
+                .count(Tally::Comparisons, "changes of a transaction", 1);
+            if entry.is_some() && is_logged && !key.is_empty() && histories < ROW_HISTORIES {
+                histories += 1;
+                findings.extend(self.check_row(
+                    &session,
+                    &transaction.number,
+                    &listed["commit"],
+                    name,
+                    &key,
+                )?);
+            }
+        }
+        Ok(findings)
+    }
+
+    /// A row that the transaction wrote must have its commit in its history.
+    fn check_row(
+        &mut self,
+        session: &Session,
+        transaction: &str,
+        commit: &Value,
+        table: &str,
+        key: &str,
+    ) -> Result<Vec<Finding>> {
+        let column = key.replace('"', "\"\"");
+        let written = format!(
+            "SELECT key FROM ONLY {table}, format('%s', \"{column}\") AS printed (key)
+             WHERE xmin = '{transaction}' AND key ~ '^[ -~]{{1,80}}$' LIMIT 1"
+        );
+        let Some(value) = session.column(&written).unwrap_or_default().pop() else {
+            return Ok(Vec::new());
+        };
+        let mut command = self.holdfast("changes", &self.collection);
+        command.args(["--table", table, "--server", &self.source.dsn(DATABASE)]);
+        let output = program::run(command.arg(format!("--key={key}={value}")))?;
+        self.coverage
+            .count(Tally::Comparisons, "changes of a row", 1);
+        let document = output.document();
+        let mut versions = document["versions"].as_array().into_iter().flatten();
+        let finding = match output.complaints().first() {
+            Some(complaint) => Finding::new(FindingKind::Complaint, complaint),
+            None if versions.any(|it| it["transaction"]["commit"] == *commit) => {
+                return Ok(Vec::new());
+            }
+            None => Finding::new(
+                FindingKind::Difference,
+                "the history of a row lacks a transaction",
+            ),
+        };
+        Ok(vec![
+            finding.with_detail(&format!("{table}, where {key} is {value}")),
+        ])
+    }
+}
+
+/// Returns what is wrong with a table's entry in a list. The server has counted at most `writes` rows.
+fn find_wrong_count(
+    entry: &Value,
+    then: &[String],
+    now: &[String],
+    writes: Option<usize>,
+) -> Option<&'static str> {
+    if entry["truncated"] == true {
+        return None;
+    }
+    let [inserted, updated, deleted] =
+        ["inserted", "updated", "deleted"].map(|it| read_count(entry, it));
+    let new_rows = now
+        .iter()
+        .filter(|it| then.binary_search(it).is_err())
+        .count();
+    if then.len() + inserted != now.len() + deleted || inserted + updated < new_rows {
+        Some("the counts of a transaction do not explain a table's rows")
+    } else if inserted.max(deleted) + updated > writes.unwrap_or(0) {
+        // An update of a key may count as a deletion and an insertion.
+        Some("a transaction has more changes than the server has counted")
+    } else {
+        None
+    }
+}
+
+fn read_count(entry: &Value, name: &str) -> usize {
+    let count = entry[name].as_u64().and_then(|it| usize::try_from(it).ok());
+    count.unwrap_or(0)
+}

@@ -1,0 +1,223 @@
+//! Runs the `holdfast` program under test, and reads what it reports.
+
+use serde_json::Value;
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{Read, Seek, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::Result;
+
+/// How long a command may take before it counts as hanging.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(150);
+
+/// How often a condition is checked.
+pub(crate) const POLL: Duration = Duration::from_millis(15);
+
+/// The exit code of a job that succeeded with problems.
+const PROBLEMS: i32 = 8;
+
+/// The build that is tested.
+#[derive(Debug, Clone)]
+pub(crate) struct Program {
+    pub(crate) binary: PathBuf,
+    /// The deliberate bug that is switched on.
+    pub(crate) mutant: Option<&'static str>,
+    /// How long a statement may wait for Holdfast.
+    pub(crate) max_wait: Duration,
+    /// Whether plays print Holdfast's steps and complaints.
+    pub(crate) is_traced: bool,
+}
+
+impl Program {
+    /// Fails if a mutant is asked of a build that has none.
+    pub(crate) fn check_mutant(&self) -> Result<()> {
+        let Some(mutant) = self.mutant else {
+            return Ok(());
+        };
+        let directory = tempfile::tempdir()?;
+        let mut command = self.command(directory.path(), directory.path());
+        if run(command.args(["completions", "bash"]))?
+            .stderr
+            .contains(mutant)
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "{} has no mutants; use a build with debug assertions",
+            self.binary.display()
+        )
+        .into())
+    }
+
+    /// Returns a command that knows no cluster and no profile, and keeps its files in `directory`.
+    pub(crate) fn command(&self, directory: &Path, tools: &Path) -> Command {
+        let mut command = Command::new(&self.binary);
+        let inherited = std::env::vars_os().map(|(name, _)| name);
+        let is_setting = |name: &OsStr| {
+            let name = name.to_string_lossy();
+            name.starts_with("HOLDFAST_") || name.starts_with("PG")
+        };
+        for name in inherited.filter(|it| is_setting(it)) {
+            command.env_remove(name);
+        }
+        command
+            .current_dir(directory)
+            .env("HOME", directory)
+            .env("TMPDIR", directory)
+            .env("XDG_CONFIG_HOME", directory)
+            .env("XDG_STATE_HOME", directory)
+            .env("HOLDFAST_COORDINATOR", "")
+            .env("HOLDFAST_PG_TOOLS", tools)
+            .envs(
+                self.mutant
+                    .map(|it| (holdfast_types::fail_point::VARIABLE, it)),
+            );
+        command
+    }
+}
+
+/// A started command. Dropping it kills it.
+#[derive(Debug)]
+pub(crate) struct Invocation {
+    child: Child,
+    stdout: File,
+    stderr: File,
+    started: Instant,
+}
+
+impl Invocation {
+    pub(crate) fn start(command: &mut Command, input: &str) -> Result<Self> {
+        let mut stdin = tempfile::tempfile()?;
+        stdin.write_all(input.as_bytes())?;
+        stdin.rewind()?;
+        let stdout = tempfile::tempfile()?;
+        let stderr = tempfile::tempfile()?;
+        command.stdin(stdin);
+        command.stdout(Stdio::from(stdout.try_clone()?));
+        command.stderr(Stdio::from(stderr.try_clone()?));
+        let child = command.spawn();
+        let child =
+            child.map_err(|error| format!("{}: {error}", command.get_program().display()))?;
+        Ok(Self {
+            child,
+            stdout,
+            stderr,
+            started: Instant::now(),
+        })
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Whether the command has ended, or has run for too long.
+    pub(crate) fn is_over(&mut self) -> Result<bool> {
+        Ok(self.child.try_wait()?.is_some() || self.started.elapsed() > DEADLINE)
+    }
+
+    pub(crate) fn wait(mut self) -> Result<Output> {
+        while !self.is_over()? {
+            std::thread::sleep(POLL);
+        }
+        let status = self.child.try_wait()?;
+        Ok(Output {
+            ending: match status.map(|it| it.code()) {
+                Some(Some(code)) => Ending::Exit(code),
+                Some(None) => Ending::Signal,
+                None => Ending::Hang,
+            },
+            stdout: read_all(&mut self.stdout)?,
+            stderr: read_all(&mut self.stderr)?,
+        })
+    }
+}
+
+impl Drop for Invocation {
+    fn drop(&mut self) {
+        // It has usually ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn read_all(file: &mut File) -> Result<String> {
+    let mut bytes = Vec::new();
+    file.rewind()?;
+    file.read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Runs a command to its end.
+pub(crate) fn run(command: &mut Command) -> Result<Output> {
+    Invocation::start(command, "")?.wait()
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    Exit(i32),
+    Signal,
+    Hang,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Output {
+    pub(crate) ending: Ending,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+}
+
+impl Output {
+    pub(crate) fn is_ok(&self) -> bool {
+        self.ending == Ending::Exit(0)
+    }
+
+    /// Whether the command did its work, perhaps with problems.
+    pub(crate) fn has_result(&self) -> bool {
+        self.is_ok() || self.ending == Ending::Exit(PROBLEMS)
+    }
+
+    /// Returns the last document of a command with `--json`, or null.
+    pub(crate) fn document(&self) -> Value {
+        let documents = serde_json::Deserializer::from_str(&self.stdout).into_iter();
+        documents
+            .map_while(std::result::Result::ok)
+            .last()
+            .unwrap_or(Value::Null)
+    }
+
+    /// Returns the errors and problems of a command with `--json`. There are some unless it exits
+    /// with 0.
+    pub(crate) fn complaints(&self) -> Vec<String> {
+        if self.is_ok() {
+            return Vec::new();
+        }
+        let lines = self.stderr.lines();
+        let mut documents: Vec<Value> = lines
+            .filter_map(|it| serde_json::from_str(it).ok())
+            .collect();
+        documents.push(self.document());
+        let mut complaints = Vec::new();
+        for document in &documents {
+            complaints.extend(document["error"]["message"].as_str());
+            let warning = document["warning"].as_str();
+            complaints.extend(warning.and_then(|it| it.strip_prefix("problem: ")));
+            let problems = document["problems"].as_array().into_iter().flatten();
+            complaints.extend(problems.filter_map(Value::as_str));
+        }
+        let last = self.stderr.lines().last().unwrap_or("");
+        match self.ending {
+            Ending::Exit(code) if complaints.is_empty() => {
+                return vec![format!("the command exits with {code}: {last}")];
+            }
+            Ending::Exit(_) => {}
+            Ending::Signal => return vec!["a signal ends the command".to_owned()],
+            Ending::Hang => return vec!["the command does not end".to_owned()],
+        }
+        // A job's error is printed twice, once with the job's number.
+        complaints.dedup_by(|later, earlier| earlier.ends_with(*later));
+        complaints.into_iter().map(str::to_owned).collect()
+    }
+}
