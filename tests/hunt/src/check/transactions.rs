@@ -97,10 +97,17 @@ impl Checker<'_> {
         let circumstances = Circumstances::of(self.script, Reader::Changes, after);
         let mut command = self.holdfast("changes", &self.collection);
         let output = program::run(command.args(["--transaction", &transaction.number]))?;
-        if !output.is_ok() {
-            return Ok(self.judge(&Reading::refused(&output), &circumstances));
-        }
         let document = output.document();
+        if !output.is_ok() {
+            let mut refusal = Reading::refused(&output);
+            if document["transactions"]
+                .as_array()
+                .is_some_and(Vec::is_empty)
+            {
+                refusal.complaints = vec!["the list has no transaction".to_owned()];
+            }
+            return Ok(self.judge(&refusal, &circumstances));
+        }
         let listed = &document["transactions"][0];
         let session = Session::open(self.source, DATABASE)?;
         let mut findings = Vec::new();
