@@ -127,7 +127,8 @@ impl State {
                     definition.push(line);
                 }
             }
-            if place > 0 {
+            // Only a dump with rows has the entry that refreshes a view.
+            if place > 0 && !heading.contains("; Type: MATERIALIZED VIEW DATA;") {
                 self.insert(Part::Definition, heading, vec![definition.join(" ")]);
             }
         }
