@@ -48,7 +48,7 @@ impl Steps {
 /// Plain `cargo test` generates new cases each time.
 const PROPERTY_SEED: &str = "1";
 
-/// Returns a seed that no earlier run has had.
+/// Returns a new seed, from the clock.
 pub(crate) fn make_seed() -> Result<u64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())
 }
