@@ -8,23 +8,26 @@ use std::sync::OnceLock;
 
 static ACTIVE: OnceLock<String> = OnceLock::new();
 
-/// The environment variable that names a fail point for the `holdfast` program.
+/// The environment variable that names fail points for the `holdfast` program.
 pub const VARIABLE: &str = "HOLDFAST_FAIL_POINT";
 
-/// Activates a fail point for the rest of this process.
+/// Activates a fail point for the rest of this process, or several whose names are joined by commas.
 ///
 /// # Panics
-/// If another fail point is already active.
+/// If other fail points are already active.
 pub fn activate(name: &str) {
     let active = ACTIVE.get_or_init(|| name.to_owned());
-    assert_eq!(active, name, "only one fail point can be active");
+    assert_eq!(active, name, "fail points are activated only once");
 }
 
 /// Whether the fail point with this name is active.
 #[inline]
 #[must_use]
 pub fn is_active(name: &str) -> bool {
-    cfg!(debug_assertions) && ACTIVE.get().is_some_and(|active| active == name)
+    cfg!(debug_assertions)
+        && ACTIVE
+            .get()
+            .is_some_and(|active| active.split(',').any(|it| it == name))
 }
 
 #[cfg(test)]
@@ -34,8 +37,9 @@ mod tests {
     #[test]
     fn a_fail_point_is_active_only_with_debug_assertions() {
         assert!(!is_active("one"));
-        activate("one");
+        activate("one,two");
         assert_eq!(is_active("one"), cfg!(debug_assertions));
+        assert_eq!(is_active("two"), cfg!(debug_assertions));
         assert!(!is_active("another"));
     }
 }

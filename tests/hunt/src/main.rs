@@ -155,13 +155,14 @@ fn find_program(arguments: &Arguments) -> Result<Program> {
     let found = binary.canonicalize();
     let program = Program {
         binary: found.map_err(|error| format!("{}: {error}", binary.display()))?,
-        mutant: mutants::MUTANTS
+        mutants: mutants::MUTANTS
             .into_iter()
-            .find(|it| Some(*it) == arguments.mutant.as_deref()),
+            .filter(|it| Some(*it) == arguments.mutant.as_deref())
+            .collect(),
         max_wait: Duration::from_secs(arguments.max_wait.get()),
         is_traced: arguments.trace,
     };
-    program.check_mutant()?;
+    program.check_mutants()?;
     Ok(program)
 }
 

@@ -2,15 +2,18 @@
 //! have a finding that it does not have without the mutant.
 
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::Result;
+use crate::finding::Finding;
 use crate::generate::{Limits, generate};
+use crate::group::Group;
 use crate::play::play;
 use crate::program::Program;
 use crate::record::Record;
 use crate::rehearsal::rehearse;
-use crate::script::Script;
+use crate::script::{Reader, Script, Step};
 use crate::shrink::keep_check;
 
 /// The names of the fail points. `docs/internals/HUNT.md` says what each removes.
@@ -28,6 +31,13 @@ pub(crate) const MUTANTS: [&str; 8] = [
 /// The number of seeds within which each mutant must be caught.
 const SEEDS: u64 = 60;
 
+/// A mutant, with a script that has a finding only with it.
+struct Catch {
+    mutant: &'static str,
+    script: Script,
+    finding: Finding,
+}
+
 /// Returns whether all mutants were caught. Each script that catches one is written to `directory`.
 pub(crate) fn catch_all(
     program: &Program,
@@ -35,25 +45,20 @@ pub(crate) fn catch_all(
     jobs: usize,
     directory: &Path,
 ) -> Result<bool> {
+    program.mutate(&MUTANTS).check_mutants()?;
     let seeds = Mutex::new(1..=SEEDS);
     let free = Mutex::new(MUTANTS.to_vec());
     crate::run_in_threads(jobs, || {
         loop {
-            let Some(seed) = seeds.lock().next().filter(|_| !free.lock().is_empty()) else {
+            let mutants = free.lock().clone();
+            let Some(seed) = seeds.lock().next().filter(|_| !mutants.is_empty()) else {
                 return Ok(());
             };
             let (script, _) = generate(seed, limits)?;
-            let groups = play(&script, program)?
-                .findings
-                .into_iter()
-                .filter_map(|it| it.group);
-            let sound = &script.groups() - &groups.collect();
-            let script = rehearse(&script.keep_groups(&sound))?;
-            for mutant in MUTANTS {
-                if free.lock().contains(&mutant) && catch(mutant, &script, program, directory)? {
-                    println!("mutant {mutant}: caught by seed {seed}");
-                    free.lock().retain(|it| *it != mutant);
-                }
+            for catch in catch_with(&script, program, &mutants)? {
+                println!("mutant {}: caught by seed {seed}", catch.mutant);
+                free.lock().retain(|it| *it != catch.mutant);
+                Record::create(directory, catch.mutant, catch.script, &catch.finding)?;
             }
         }
     })?;
@@ -64,27 +69,65 @@ pub(crate) fn catch_all(
     Ok(free.is_empty())
 }
 
-/// Whether a group of a script has a finding with the mutant, and none without it.
-fn catch(
-    mutant: &'static str,
+/// Plays a script once with all `mutants`. Only the groups that have a finding are played again.
+fn catch_with(script: &Script, program: &Program, mutants: &[&'static str]) -> Result<Vec<Catch>> {
+    let script = keep_checks(script, |_, reader| {
+        matches!(reader, Reader::Restore | Reader::Undo)
+    });
+    let findings = play(&script, &program.mutate(mutants))?.findings;
+    if findings.is_empty() {
+        return Ok(Vec::new());
+    }
+    let suspects = keep_suspects(&script, &findings)?;
+    let unsound = list_groups(&play(&suspects, program)?.findings);
+    let sound = &suspects.groups() - &unsound;
+    if sound.is_empty() {
+        return Ok(Vec::new());
+    }
+    find_culprits(&rehearse(&suspects.keep_groups(&sound))?, program, mutants)
+}
+
+/// Halves `mutants` down to those that give a finding by themselves. The script has none without.
+fn find_culprits(
     script: &Script,
     program: &Program,
-    directory: &Path,
-) -> Result<bool> {
-    let mutated = Program {
-        mutant: Some(mutant),
-        ..program.clone()
+    mutants: &[&'static str],
+) -> Result<Vec<Catch>> {
+    let findings = play(script, &program.mutate(mutants))?.findings;
+    let Some(finding) = findings.iter().find(|it| it.group.is_some()) else {
+        return Ok(Vec::new());
     };
-    mutated.check_mutant()?;
-    for finding in play(script, &mutated)?.findings {
-        let Some(group) = finding.group else {
-            continue;
-        };
-        let own = rehearse(&keep_check(script, &finding).keep_groups(&[group].into()))?;
-        if !play(&own, &mutated)?.findings.is_empty() && play(&own, program)?.findings.is_empty() {
-            Record::create(directory, mutant, own, &finding)?;
-            return Ok(true);
-        }
+    if let [mutant] = mutants {
+        return Ok(vec![Catch {
+            mutant,
+            script: keep_check(script, finding),
+            finding: finding.clone(),
+        }]);
     }
-    Ok(false)
+    let suspects = keep_suspects(script, &findings)?;
+    let (first, second) = mutants.split_at(mutants.len() / 2);
+    let mut catches = find_culprits(&suspects, program, first)?;
+    catches.extend(find_culprits(&suspects, program, second)?);
+    Ok(catches)
+}
+
+fn list_groups(findings: &[Finding]) -> BTreeSet<Group> {
+    findings.iter().filter_map(|it| it.group).collect()
+}
+
+/// Returns a script with only the groups and the checks that had findings.
+fn keep_suspects(script: &Script, findings: &[Finding]) -> Result<Script> {
+    let script = keep_checks(script, |place, _| {
+        findings.iter().any(|it| it.step == place)
+    });
+    rehearse(&script.keep_groups(&list_groups(findings)))
+}
+
+fn keep_checks(script: &Script, is_kept: impl Fn(usize, Reader) -> bool) -> Script {
+    let steps = script.steps.iter().enumerate();
+    let kept = steps.filter(|(place, step)| match step {
+        Step::Check(reader, _) => is_kept(*place, *reader),
+        _ => true,
+    });
+    script.with_steps(kept.map(|(_, step)| step.clone()))
 }

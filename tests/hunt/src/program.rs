@@ -1,5 +1,6 @@
 //! Runs the `holdfast` program under test, and reads what it reports.
 
+use holdfast_types::fail_point;
 use serde_json::Value;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -23,8 +24,8 @@ const PROBLEMS: i32 = 8;
 #[derive(Debug, Clone)]
 pub(crate) struct Program {
     pub(crate) binary: PathBuf,
-    /// The deliberate bug that is switched on.
-    pub(crate) mutant: Option<&'static str>,
+    /// The deliberate bugs that are switched on.
+    pub(crate) mutants: Vec<&'static str>,
     /// How long a statement may wait for Holdfast.
     pub(crate) max_wait: Duration,
     /// Whether plays print Holdfast's steps and complaints.
@@ -32,9 +33,17 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// Fails if a mutant is asked of a build that has none.
-    pub(crate) fn check_mutant(&self) -> Result<()> {
-        let Some(mutant) = self.mutant else {
+    /// Returns the same build with other deliberate bugs.
+    pub(crate) fn mutate(&self, mutants: &[&'static str]) -> Self {
+        Self {
+            mutants: mutants.to_vec(),
+            ..self.clone()
+        }
+    }
+
+    /// Fails if mutants are asked of a build that has none.
+    pub(crate) fn check_mutants(&self) -> Result<()> {
+        let Some(mutant) = self.mutants.first() else {
             return Ok(());
         };
         let directory = tempfile::tempdir()?;
@@ -70,11 +79,10 @@ impl Program {
             .env("XDG_CONFIG_HOME", directory)
             .env("XDG_STATE_HOME", directory)
             .env("HOLDFAST_COORDINATOR", "")
-            .env("HOLDFAST_PG_TOOLS", tools)
-            .envs(
-                self.mutant
-                    .map(|it| (holdfast_types::fail_point::VARIABLE, it)),
-            );
+            .env("HOLDFAST_PG_TOOLS", tools);
+        if !self.mutants.is_empty() {
+            command.env(fail_point::VARIABLE, self.mutants.join(","));
+        }
         command
     }
 }
