@@ -171,12 +171,10 @@ impl<'a> Checker<'a> {
                     .count(Tally::SkippedChecks, &reader.to_string(), 1);
             }
             let count = excluded.len();
-            excluded.extend(
-                reading
-                    .complaints
-                    .iter()
-                    .flat_map(|it| Group::all_named_in(it)),
-            );
+            if reading.state.is_none() {
+                let complaints = reading.complaints.iter();
+                excluded.extend(complaints.flat_map(|it| Group::all_named_in(it)));
+            }
             let complaints = self.judge(&reading, &circumstances);
             if let Some(state) = &reading.state {
                 let counts = |object: &ObjectName| is_compared(reader, expected, &excluded, object);
@@ -196,7 +194,9 @@ impl<'a> Checker<'a> {
             |group: Option<Group>| group.is_none_or(|it| !self.reported_groups.contains(&it));
         findings.retain(|it| is_new(it.group));
         differences.retain(|it| is_new(it.object.group()));
-        let (mut findings, differences) = self.excuse_by_peer(truth, findings, differences)?;
+        let (mut findings, mut differences) = self.excuse_by_peer(truth, findings, differences)?;
+        // A complaint that stands has announced its group's differences.
+        differences.retain(|it| findings.iter().all(|own| own.group != it.object.group()));
         let occasion = if reader == Reader::Undo {
             " after an undo"
         } else {
@@ -251,8 +251,12 @@ impl<'a> Checker<'a> {
                 shared
                     .for_each(|it| println!("          as with pg_dump: {}: {it}", it.summarise()));
             }
-            findings.retain(|it| !peer.explains(it));
-            differences.retain(|it| !peer.shares(it));
+            let explained = Vec::from_iter(findings.extract_if(.., |it| peer.explains(it)));
+            let announced = BTreeSet::from_iter(explained.iter().filter_map(|it| it.group));
+            differences.retain(|it| {
+                let is_announced = it.object.group().is_some_and(|it| announced.contains(&it));
+                !(peer.shares(it) || is_announced && !peer.is_intact(&it.object))
+            });
             let excused = before - findings.len() - differences.len();
             self.coverage
                 .count(Tally::AcceptedRefusals, "pg_dump does no better", excused);

@@ -86,7 +86,9 @@ pub(crate) fn generate(seed: u64, limits: Limits) -> Result<(Script, Coverage)> 
         coverage.note(topic, &data_type.name, used_types.contains(&data_type.name));
     }
     let commands = forms::read_commands(&binaries, &dsn)?;
-    let script = author.rehearsal.finish();
+    let mut script = author.rehearsal.finish();
+    // Large tables are read in page ranges, scanned after DDL, and carried by points.
+    script.setup.small_bytes = (seed % 2 == 1).then(|| "0".to_owned());
     coverage.note_script(&script, &commands);
     Ok((script, coverage))
 }

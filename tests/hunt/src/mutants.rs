@@ -17,8 +17,12 @@ use crate::script::{Reader, Script, Step};
 use crate::shrink::keep_check;
 
 /// The names of the fail points. `docs/internals/HUNT.md` says what each removes.
-pub(crate) const MUTANTS: [&str; 8] = [
+pub(crate) const MUTANTS: [&str; 12] = [
     "trusts-names",
+    "trusts-open-transactions",
+    "trusts-identities",
+    "drops-deletions",
+    "alters-updates",
     "trusts-new-files",
     "ignores-labels",
     "ignores-columns",

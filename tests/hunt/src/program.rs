@@ -5,6 +5,7 @@ use serde_json::Value;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{Read, Seek, Write};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -106,7 +107,8 @@ impl Invocation {
         command.stdin(stdin);
         command.stdout(Stdio::from(stdout.try_clone()?));
         command.stderr(Stdio::from(stderr.try_clone()?));
-        let child = command.spawn();
+        // A wrapper's children end with it.
+        let child = command.process_group(0).spawn();
         let child =
             child.map_err(|error| format!("{}: {error}", command.get_program().display()))?;
         Ok(Self {
@@ -146,7 +148,10 @@ impl Invocation {
 impl Drop for Invocation {
     fn drop(&mut self) {
         // It has usually ended already.
-        let _ = self.child.kill();
+        if matches!(self.child.try_wait(), Ok(None)) {
+            let group = format!("kill -s KILL -- -{}", self.child.id());
+            let _ = Command::new("sh").args(["-c", &group]).status();
+        }
         let _ = self.child.wait();
     }
 }

@@ -9,19 +9,22 @@ use crate::play::{Outcome, play};
 use crate::program::Program;
 use crate::record::Record;
 use crate::rehearsal::rehearse;
-use crate::script::{Script, Statement};
+use crate::script::{Reader, Script, Statement, Step};
 use crate::shrink::shrink;
 
 /// Rehearses and plays a record.
 fn play_record(record: &Record, program: &Program) -> Result<(Script, Outcome)> {
     let script = rehearse(&record.script)?;
     // A seed's script may lose a few statements, whose rows go to partitions by the hash of an OID.
-    if record.symptom.is_none()
-        && let Some(statement) = find_dropped(&record.script, &script)
-    {
-        return Err(format!("this fails without Holdfast too: {}", statement.sql).into());
+    let dropped = find_dropped(&record.script, &script);
+    let mistake = dropped.map(|it| format!("this fails without Holdfast too: {}", it.sql));
+    if let Some(mistake) = mistake.as_ref().filter(|_| record.symptom.is_none()) {
+        return Err(mistake.clone().into());
     }
     let outcome = play(&script, program)?;
+    if let Some(mistake) = mistake.filter(|_| outcome.findings.is_empty()) {
+        return Err(mistake.into());
+    }
     Ok((script, outcome))
 }
 
@@ -43,6 +46,14 @@ fn check_record(record: &Record, program: &Program) -> Result<Vec<String>> {
         .collect();
     if outcome.coverage.total(Tally::SkippedChecks) > 0 {
         faults.push("a check was left out, because its state was not known".to_owned());
+    }
+    let checks_rows =
+        |step: &Step| matches!(step, Step::Check(reader, _) if *reader != Reader::Verify);
+    let has_compared = outcome.coverage.total(Tally::Comparisons)
+        + outcome.coverage.total(Tally::AcceptedRefusals)
+        > 0;
+    if faults.is_empty() && script.steps.iter().any(checks_rows) && !has_compared {
+        faults.push("nothing was compared: use schemas whose names begin like g1_".to_owned());
     }
     Ok(faults)
 }

@@ -28,6 +28,8 @@ pub(crate) struct Setup {
     pub(crate) database_options: Option<String>,
     /// The role of the backups. The default is the superuser.
     pub(crate) role: Option<String>,
+    /// The size up to which Holdfast treats a table as small, in bytes. The default is its own.
+    pub(crate) small_bytes: Option<String>,
     /// The options of each backup.
     pub(crate) backup_options: Vec<String>,
 }
@@ -200,7 +202,7 @@ impl Statement {
     }
 
     pub(crate) fn begins_transaction(&self) -> bool {
-        self.first_word() == "BEGIN"
+        ["BEGIN", "START"].contains(&self.first_word())
     }
 
     pub(crate) fn ends_transaction(&self) -> bool {
@@ -208,7 +210,8 @@ impl Statement {
     }
 
     pub(crate) fn controls_transaction(&self) -> bool {
-        ["BEGIN", "COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE"].contains(&self.first_word())
+        self.begins_transaction()
+            || ["COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE"].contains(&self.first_word())
     }
 
     /// Whether it may do more than to read and write rows.

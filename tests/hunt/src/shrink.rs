@@ -33,6 +33,7 @@ enum Cut {
     Language,
     DatabaseOptions,
     Role,
+    SmallBytes,
     Publication,
     Follower,
 }
@@ -207,6 +208,7 @@ fn list_general_cuts(script: &Script) -> Vec<Cut> {
         Cut::Language,
         Cut::DatabaseOptions,
         Cut::Role,
+        Cut::SmallBytes,
         Cut::Publication,
         Cut::Release,
         Cut::Follower,
@@ -285,6 +287,7 @@ fn apply(script: &Script, cuts: &[Cut]) -> Script {
             Cut::Language => setup.language = None,
             Cut::DatabaseOptions => setup.database_options = None,
             Cut::Role => setup.role = None,
+            Cut::SmallBytes => setup.small_bytes = None,
             Cut::Publication => setup.backup_options.retain(|it| it != Setup::PUBLICATION),
             Cut::Follower => setup.backup_options.retain(|it| it == Setup::PUBLICATION),
             Cut::LaterMarks => {

@@ -25,6 +25,10 @@ const SETTINGS: &str = "
         JOIN pg_database d ON d.oid = setdatabase WHERE datname = current_database()
     UNION ALL SELECT format('%s %s %s', pg_encoding_to_char(encoding), datcollate, datctype)
         FROM pg_database WHERE datname = current_database()
+    UNION ALL SELECT format('%s %s', key, value) FROM pg_database d, jsonb_each_text(to_jsonb(d))
+        WHERE key IN ('datlocprovider', 'daticulocale', 'datlocale', 'datconnlimit') AND datname = current_database()
+    UNION ALL SELECT format('comment: %s', shobj_description(oid, 'pg_database'))
+        FROM pg_database WHERE datname = current_database()
     UNION ALL SELECT format('%s owns it; %s', datdba::regrole, unnest(coalesce(datacl, acldefault('d', datdba))))
         FROM pg_database WHERE datname = current_database()";
 
@@ -84,7 +88,10 @@ impl State {
             };
             let lines = match session.column(&sql) {
                 // A virtual column may fail for a row.
-                Err(error) if error.is_about_rows() => vec![error.message],
+                Err(error) if error.is_about_rows() => {
+                    let count = session.column(&format!("SELECT count(*) FROM ONLY {name}"))?;
+                    [count, vec![error.message]].concat()
+                }
                 other => other.map_err(|error| format!("cannot read {name}: {error}"))?,
             };
             state.insert(part, &owner, lines);

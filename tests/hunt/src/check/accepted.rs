@@ -73,7 +73,11 @@ impl Circumstances {
         let is_point =
             |step: &Step| matches!(step, Step::Mark(_, Address::Point | Address::Latest));
         let (earlier, later) = script.steps.split_at(mark.step);
-        let start = earlier.iter().rposition(is_backup).unwrap_or(0);
+        let mut start = earlier.iter().rposition(is_backup).unwrap_or(0);
+        // That backup's snapshot is not ready at its end, so the log continues the one before.
+        if matches!(later.first(), Some(Step::Mark(_, Address::AfterBackup))) {
+            start = earlier[..start].iter().rposition(is_backup).unwrap_or(0);
+        }
         let length = later.iter().position(|it| is_backup(it) || is_point(it));
         let end = length.map_or(script.steps.len(), |it| mark.step + it);
         let mut circumstances = Self {

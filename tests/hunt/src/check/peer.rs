@@ -90,6 +90,16 @@ impl Peer {
             && (names_any(&self.damaged) || !names_any(&self.intact))
     }
 
+    /// Whether an object is a table whose rows the peer has brought back exactly.
+    pub(super) fn is_intact(&self, object: &ObjectName) -> bool {
+        object.part == Part::Rows && self.intact.contains(&unquote(&object.name))
+    }
+
+    /// Whether an answer is about a table that has come back exactly.
+    fn is_exact_alone(&self, answer: &ObjectName) -> bool {
+        self.intact.contains(&unquote(&answer.name))
+    }
+
     fn has_failed(&self, group: Group) -> bool {
         self.failed.contains(&group)
     }
@@ -103,7 +113,12 @@ impl Peer {
         let found = difference.found.as_ref();
         let is_same = self.state.0.get(object) == found;
         match object.part {
-            Part::Answer => self.inexact.contains(&group) && !self.has_failed(group),
+            // A view may read any table of its group.
+            Part::Answer => {
+                self.inexact.contains(&group)
+                    && !self.has_failed(group)
+                    && !self.is_exact_alone(object)
+            }
             // An error leaves a table empty.
             Part::Rows if found.is_some_and(|rows| !rows.is_empty()) => is_same,
             _ => is_same && !self.has_failed(group),

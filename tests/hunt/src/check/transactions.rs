@@ -112,7 +112,21 @@ impl Checker<'_> {
         let session = Session::open(self.source, DATABASE)?;
         let mut findings = Vec::new();
         let mut histories = 0;
-        for [name, listed_name, key] in session.rows(TABLES)? {
+        let has_truncation = self
+            .script
+            .statements()
+            .any(|it| it.sql.starts_with("TRUNCATE"));
+        let tables = session.rows(TABLES)?;
+        for entry in listed["tables"].as_array().into_iter().flatten() {
+            if tables.iter().all(|[_, name, _]| entry["table"] != *name) {
+                let finding = Finding::new(
+                    FindingKind::Difference,
+                    "a transaction has a table that does not exist",
+                );
+                findings.push(finding.with_detail(&entry.to_string()));
+            }
+        }
+        for [name, listed_name, key] in tables {
             let mut entries = listed["tables"].as_array().into_iter().flatten();
             let entry = entries.find(|it| it["table"] == *listed_name);
             let is_logged = circumstances.is_logged(Group::named_in(&name));
@@ -128,7 +142,8 @@ impl Checker<'_> {
             let name = &object.name;
             let symptom = match entry {
                 Some(entry) => {
-                    find_wrong_count(entry, then, now, transaction.writes.get(name).copied())
+                    let writes = transaction.writes.get(name).copied();
+                    find_wrong_count(entry, then, now, writes, has_truncation)
                 }
                 None if is_logged && then != now => Some("the list of a transaction lacks a table"),
                 None => None,
@@ -204,9 +219,10 @@ fn find_wrong_count(
     then: &[String],
     now: &[String],
     writes: Option<usize>,
+    has_truncation: bool,
 ) -> Option<&'static str> {
     if entry["truncated"] == true {
-        return None;
+        return (!has_truncation).then_some("a transaction has a truncation that it did not make");
     }
     let [inserted, updated, deleted] =
         ["inserted", "updated", "deleted"].map(|it| read_count(entry, it));

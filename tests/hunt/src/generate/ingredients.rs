@@ -167,6 +167,7 @@ pub(crate) fn choose_setup(is_local: bool, random: &mut StdRng) -> Result<(Rehea
             .then(|| choose(&LOCALES, random).to_owned()),
         database_options: None,
         role: role.map(str::to_owned),
+        small_bytes: None,
         backup_options: options.into_iter().map(str::to_owned).collect(),
     };
     let server = servers::start_other(&setup)?;

@@ -44,6 +44,7 @@ pub(crate) struct Cluster<'a> {
     /// The directory of [`PG_DUMP`].
     tools: PathBuf,
     dsn: String,
+    small_bytes: Option<String>,
     address: String,
     process: Option<Invocation>,
     has_source: bool,
@@ -69,6 +70,7 @@ impl<'a> Cluster<'a> {
             setup,
             directory,
             tools,
+            small_bytes: setup.small_bytes.clone(),
             dsn: source.dsn_as(setup.role.as_deref().unwrap_or("postgres"), DATABASE),
             address: format!("127.0.0.1:{}", free_port()),
             process: None,
@@ -93,6 +95,11 @@ impl<'a> Cluster<'a> {
         }
         let mut start = self.command(&["start", "--single", "--data-dir", "cluster"]);
         start.args(["--listen", &self.address]);
+        start.envs(
+            self.small_bytes
+                .iter()
+                .map(|it| ("HOLDFAST_SMALL_TABLE_BYTES", it)),
+        );
         start.arg("--external-io-allow-dir").arg(self.directory);
         let process = Invocation::start(&mut start, "")?;
         fs::write(self.directory.join(PID_FILE), process.pid().to_string())?;

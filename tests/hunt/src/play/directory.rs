@@ -10,7 +10,7 @@ use crate::Result;
 pub(super) const PID_FILE: &str = "cluster.pid";
 
 /// Waits for its input to close, and then cleans up.
-const GUARD: &str = r#"cat; kill -9 "$(cat "$1/$2")"; rm -rf "$1""#;
+const GUARD: &str = r#"cat; kill -s KILL -- "-$(cat "$1/$2")"; rm -rf "$1""#;
 
 #[derive(Debug)]
 pub(super) struct PlayDirectory {

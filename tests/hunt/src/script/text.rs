@@ -119,6 +119,7 @@ impl fmt::Display for Script {
             ("language", &setup.language),
             ("database", &setup.database_options),
             ("role", &setup.role),
+            ("small", &setup.small_bytes),
             ("options", &options),
         ];
         for (name, value) in lines {
@@ -152,6 +153,7 @@ fn read_line(script: &mut Script, line: &str) -> Result<(), String> {
         Some(("language", value)) => setup.language = Some(value.to_owned()),
         Some(("database", value)) => setup.database_options = Some(value.to_owned()),
         Some(("role", value)) => setup.role = Some(value.to_owned()),
+        Some(("small", value)) => setup.small_bytes = Some(value.to_owned()),
         Some(("options", value)) => {
             setup.backup_options = value.split_whitespace().map(str::to_owned).collect();
         }
