@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_types::{
-    ByteCount, Digest, Hlc, JobId, LayerPath, ParentLayer, RowCount, SourceName, Target, Timestamp,
+    ByteCount, DatabaseName, Digest, Hlc, JobId, LayerPath, MemberName, ParentLayer, RowCount,
+    SourceName, Target, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +47,24 @@ pub struct LayerRecord {
     pub objects: u64,
     /// When it was committed.
     pub committed_at: Timestamp,
+    /// How its databases compare with their servers. Only a chain's newest backup keeps this.
+    #[serde(
+        default,
+        with = "holdfast_types::added",
+        skip_serializing_if = "holdfast_types::added::is_default"
+    )]
+    pub comparisons: Vec<ComparedDatabase>,
+}
+
+/// What a chain's comparisons of one database have found.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ComparedDatabase {
+    pub member: MemberName,
+    pub database: DatabaseName,
+    /// See [`holdfast_types::Comparison::equal_at`].
+    pub equal_at: Option<Timestamp>,
+    /// When a layer last found a difference, and mended it.
+    pub differed_at: Option<Timestamp>,
 }
 
 /// All layers, by collection and path.
@@ -127,7 +146,28 @@ impl Catalogue {
     }
 
     /// Inserts a layer, unless it already exists.
-    pub(crate) fn insert(&mut self, layer: LayerRecord) {
+    pub(crate) fn insert(&mut self, mut layer: LayerRecord) {
+        let parent = layer
+            .parent
+            .as_ref()
+            .filter(|_| !layer.comparisons.is_empty());
+        let parent = parent.and_then(|it| {
+            self.collections
+                .get_mut(&layer.collection)?
+                .get_mut(&it.path)
+        });
+        for earlier in parent
+            .map(|it| std::mem::take(&mut it.comparisons))
+            .into_iter()
+            .flatten()
+        {
+            let mut own = layer.comparisons.iter_mut();
+            if let Some(own) =
+                own.find(|it| it.member == earlier.member && it.database == earlier.database)
+            {
+                own.differed_at = own.differed_at.or(earlier.differed_at);
+            }
+        }
         self.collections
             .entry(layer.collection.clone())
             .or_default()

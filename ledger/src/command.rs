@@ -26,8 +26,9 @@ use crate::version_1;
 /// coordinator can read it (see [`Action::RaiseLevel`]). Until then, user requests that need it are
 /// refused (see [`Action::level`]).
 ///
-/// Level 1 brought the tagged encoding. Level 2 adds the shortfalls of a restore.
-pub const COMMAND_LEVEL: u32 = 2;
+/// Level 1 brought the tagged encoding. Level 2 adds the shortfalls of a restore, and level 3
+/// the comparisons of chains with their servers.
+pub const COMMAND_LEVEL: u32 = 3;
 
 /// A change and the time of its proposal. Times serve display and retention, never safety.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -377,6 +378,7 @@ impl Action {
             }
             // Release 0.1.0 would report the missing verifier as damage.
             Self::PutUser { user, .. } if !user.has_password() => 1,
+            _ if self.job_options().is_some_and(JobOptions::needs_level_3) => 3,
             _ if self.job_options().is_some_and(JobOptions::needs_level_2) => 2,
             Self::Access(change) if change.names_undoer() => 2,
             _ if self.has_copy_or_calendar() => 2,

@@ -57,7 +57,7 @@ mod worker;
 
 pub use access::{AccessChange, AllowedStore, Principal, TokenRecord};
 pub use audit::{AuditEntry, AuditResult};
-pub use catalogue::{Catalogue, LayerRecord};
+pub use catalogue::{Catalogue, ComparedDatabase, LayerRecord};
 pub use chain_use::ChainUse;
 pub use codec::{decode_command, decode_outcome, encode_command, encode_outcome};
 pub use command::{Action, COMMAND_LEVEL, Checkpoint, Command, Grant, PartRef, Report, ReportBody};

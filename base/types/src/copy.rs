@@ -32,7 +32,7 @@ pub struct CopySpec {
     pub chains: Vec<String>,
     /// The layers that the target lacks, each after the one that it continues.
     pub layers: Vec<LayerPath>,
-    /// Whether the chains' logs are copied too.
+    /// Whether the chains' logs are copied too, and the whole chains are compared with the target.
     pub copies_logs: bool,
     /// Only workers whose locality contains this run the job.
     pub execution_locality: Locality,

@@ -58,6 +58,8 @@ pub struct JobOptions {
     pub fallback: Option<Fallback>,
     /// Whether a new chain reads its log through a publication.
     pub publication: bool,
+    /// Whether an incremental compares all tables with the server, and not only those in turn.
+    pub compare: bool,
     /// The changes that a follower reports as possible accidents.
     pub alert_rows: Option<AlertRule>,
     /// For a restore of tables, the SQL condition that selects their rows. Empty for all.
@@ -117,6 +119,7 @@ pub(crate) enum StoredOption {
     Condition(String),
     Undo(Box<Undo>),
     FirstTables(Vec<String>),
+    Compare,
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -152,6 +155,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             (!options.condition.is_empty()).then_some(StoredOption::Condition(options.condition)),
             options.undo.map(StoredOption::Undo),
             patterns(options.first_tables, StoredOption::FirstTables),
+            options.compare.then_some(StoredOption::Compare),
         ];
         all.into_iter().flatten().collect()
     }
@@ -179,6 +183,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::PointBudget(share) => options.point_budget = Some(share),
                 StoredOption::Fallback(fallback) => options.fallback = Some(fallback),
                 StoredOption::Publication => options.publication = true,
+                StoredOption::Compare => options.compare = true,
                 StoredOption::AlertRows(rule) => options.alert_rows = Some(rule),
                 StoredOption::Condition(condition) => options.condition = condition,
                 StoredOption::Undo(undo) => options.undo = Some(undo),
@@ -207,6 +212,12 @@ impl JobOptions {
             || !self.condition.is_empty()
             || self.undo.is_some()
             || !self.first_tables.is_empty()
+    }
+
+    /// Whether coordinators of release 0.3.0 cannot decode these options.
+    #[must_use]
+    pub fn needs_level_3(&self) -> bool {
+        self.compare
     }
 
     /// Parses [`Self::first_tables`].
@@ -367,6 +378,7 @@ mod tests {
             shortfalls: vec!["a layer".into()],
             point_budget: Some(20),
             publication: true,
+            compare: true,
             alert_rows: Some(AlertRule::Percent(20)),
             condition: "note = 'x'".into(),
             undo: None,
@@ -390,7 +402,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), new_name_if_exists"
         );
     }
 

@@ -153,6 +153,16 @@ impl JobOption {
             field: Field::Switch(|options| &mut options.publication),
         },
         Self {
+            name: "compare",
+            flag: "compare",
+            short: None,
+            jobs: &[Backup],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: compare the whole chain with the server, in an incremental",
+            field: Field::Switch(|options| &mut options.compare),
+        },
+        Self {
             name: "alert_rows",
             flag: "alert-rows",
             short: None,

@@ -28,9 +28,12 @@ impl Sources {
         directory: String,
         tools: Option<String>,
     ) -> Self {
+        // Tests lower the size, so that their tables are treated like large ones.
+        let small = std::env::var("HOLDFAST_SMALL_TABLE_BYTES").ok();
+        let postgres = PostgresFactory::new(env.clone(), key.tag(), directory, tools);
         Self {
             mvcc: MvccFactory::new(members),
-            postgres: PostgresFactory::new(env.clone(), key.tag(), directory, tools),
+            postgres: postgres.with_small_relations(small.and_then(|it| it.parse().ok())),
             key,
         }
     }

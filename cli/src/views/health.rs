@@ -73,6 +73,47 @@ impl ProtectionView {
     }
 }
 
+/// When a database's backups were last found equal to its server.
+#[derive(Debug, Serialize)]
+struct ComparisonView {
+    source: String,
+    member: String,
+    database: String,
+    /// `null` until all its tables were compared.
+    equal_at: Option<String>,
+    differed_at: Option<String>,
+}
+
+impl ComparisonView {
+    fn of(sources: &[v1::Source]) -> Vec<Self> {
+        let mut all = Vec::new();
+        for source in sources {
+            let comparisons = source.protection.iter().flat_map(|part| &part.comparisons);
+            all.extend(comparisons.cloned().map(|compared| Self {
+                source: source.name.clone(),
+                member: compared.member,
+                database: compared.database,
+                equal_at: some(compared.equal_at),
+                differed_at: some(compared.differed_at),
+            }));
+        }
+        all
+    }
+
+    fn table(all: &[Self]) -> Table {
+        let mut table = Table::new(&["source", "member", "database", "found equal to the server"]);
+        for one in all {
+            table.row([
+                one.source.clone(),
+                one.member.clone(),
+                one.database.clone(),
+                one.equal_at.clone().unwrap_or_else(|| "not yet".to_owned()),
+            ]);
+        }
+        table
+    }
+}
+
 /// A problem that needs attention.
 #[derive(Debug, Serialize)]
 pub(super) struct ProblemView {
@@ -113,6 +154,8 @@ impl ProblemView {
 pub(crate) struct HealthView {
     healthy: bool,
     sources: Vec<ProtectionView>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    comparisons: Vec<ComparisonView>,
     problems: Vec<ProblemView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     acknowledged: Vec<AcknowledgedView>,
@@ -129,6 +172,7 @@ impl HealthView {
     pub(crate) fn new(sources: &[v1::Source], problems: Vec<Problem>, now: Timestamp) -> Self {
         Self {
             healthy: problems.is_empty(),
+            comparisons: ComparisonView::of(sources),
             sources: ProtectionView::of(sources, now),
             problems: problems.into_iter().map(ProblemView::from).collect(),
             acknowledged: Vec::new(),
@@ -161,6 +205,9 @@ impl HealthView {
         } else {
             format!("{table}\n\n")
         };
+        if !self.comparisons.is_empty() {
+            sources = format!("{sources}{}\n\n", ComparisonView::table(&self.comparisons));
+        }
         let acknowledged = self
             .acknowledged
             .iter()

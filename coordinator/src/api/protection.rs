@@ -1,7 +1,7 @@
 //! The latest time to which each source can be restored from this cluster's backups, and any known
 //! gaps or damage.
 
-use holdfast_ledger::{Job, LayerRecord, Ledger};
+use holdfast_ledger::{ComparedDatabase, Job, LayerRecord, Ledger};
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
 use holdfast_types::{Hlc, JobId, JobSpec, JobState, SourceName, Timestamp};
@@ -53,6 +53,7 @@ pub(super) fn sources(
             damaged_job: damaged.get(&chain).map_or(0, |job| job.0),
             log: (followers.get(&(&layer.source, layer.target.normal())))
                 .and_then(|job| collected_log(job, layer, now)),
+            comparisons: layer.comparisons.iter().map(view_comparison).collect(),
         }
     };
     let sources = ledger.sources().map(|source| {
@@ -71,6 +72,16 @@ pub(super) fn sources(
     v1::ListSourcesResponse {
         sources: sources.collect(),
         tells_protection: true,
+    }
+}
+
+fn view_comparison(compared: &ComparedDatabase) -> v1::DatabaseComparison {
+    let show = |time: Option<Timestamp>| time.map_or_else(String::new, |it| it.to_string());
+    v1::DatabaseComparison {
+        member: compared.member.to_string(),
+        database: compared.database.clone(),
+        equal_at: show(compared.equal_at),
+        differed_at: show(compared.differed_at),
     }
 }
 

@@ -100,6 +100,22 @@ pub(crate) async fn submit_scheduled(
     request: v1::SubmitBackupRequest,
     former: Vec<KeyRing>,
 ) -> Result<AcceptedBackup, Fault> {
+    let mut has_grown = false;
+    let first = submit_once(core, request.clone(), former.clone(), &mut has_grown);
+    match Box::pin(first).await {
+        Err(_) if has_grown => Box::pin(submit_once(core, request, former, &mut has_grown)).await,
+        submitted => submitted,
+    }
+}
+
+/// Sets `has_grown` if the backup is refused because its chain got a layer meanwhile, as from a follow
+/// job.
+async fn submit_once(
+    core: &Core,
+    request: v1::SubmitBackupRequest,
+    former: Vec<KeyRing>,
+    has_grown: &mut bool,
+) -> Result<AcceptedBackup, Fault> {
     let key = request_key(&request.request_key)?;
     catch_up(core).await?;
     if let Some(response) = earlier_job(core, key.as_ref()) {
@@ -161,7 +177,15 @@ pub(crate) async fn submit_scheduled(
         encryption: layer.key,
         job_options: parsed.job_options,
     };
-    let submitted = propose(core, JobSpec::Backup(spec), parsed.request, now).await?;
+    let (collection, full) = (spec.collection.clone(), spec.path.full.clone());
+    let parent_end = spec.parent.as_ref().map(|parent| parent.end);
+    let submitted = propose(core, JobSpec::Backup(spec), parsed.request, now).await;
+    let submitted = submitted.inspect_err(|fault| {
+        let newest = |ledger: &Ledger| Some(ledger.catalogue().newest(&collection, &full)?.end);
+        *has_grown = fault.code == ErrorCode::ChainRule
+            && parent_end.is_some()
+            && core.replica.read(newest) > parent_end;
+    })?;
     Ok(AcceptedBackup {
         response: v1::SubmitJobResponse {
             notes: note.into_iter().chain(layer.note).collect(),

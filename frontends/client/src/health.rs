@@ -179,6 +179,18 @@ impl Health {
                     );
                     found.alert_damage(name, part);
                 }
+                for compared in part
+                    .comparisons
+                    .iter()
+                    .filter(|it| !it.differed_at.is_empty())
+                {
+                    found.add(
+                        Level::Warning,
+                        format!("the backups of database {} of {name} differed from the server", compared.database.escape_debug()),
+                        &compared.differed_at,
+                        "the backup of that time has mended it, and names the tables; a restore to an earlier time says if it is affected".to_owned(),
+                    );
+                }
                 if part.incomplete_job != 0 {
                     found.warning(
                         format!("the newest backup of {part_name} is incomplete"),

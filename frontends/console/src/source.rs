@@ -149,5 +149,34 @@ fn figures(cx: &Context, source: &v1::Source, own: &SourceStatus) -> Markup {
         ("Restore test", status::restore_test(cx, own)),
         ("Next backup", cx.due(own.next_run)),
     ]);
-    html! { div.card.figures data-newest=(newest.join(" ")) { (facts) } }
+    html! {
+        div.card.figures data-newest=(newest.join(" ")) { (facts) }
+        (comparisons(cx, source))
+    }
+}
+
+/// Shows when each database's backups were last found equal to its server.
+fn comparisons(cx: &Context, source: &v1::Source) -> Markup {
+    let all = Vec::from_iter(source.protection.iter().flat_map(|part| &part.comparisons));
+    let show = |time: &str| match time.parse() {
+        Ok(time) => cx.time(Some(time)),
+        Err(_) => html! { "not yet" },
+    };
+    html! {
+        @if let Some(oldest) = all.iter().map(|it| it.equal_at.as_str()).min_by_key(|it| it.parse::<holdfast_types::Timestamp>().ok()) {
+            details {
+                summary { "Found equal to the server: " (show(oldest)) }
+                ul {
+                    @for compared in &all {
+                        li {
+                            (compared.database)
+                            @if source.members.len() > 1 { " on " (compared.member) }
+                            ": " (show(&compared.equal_at))
+                            @if !compared.differed_at.is_empty() { "; a difference was mended " (show(&compared.differed_at)) }
+                        }
+                    }
+                }
+            }
+        }
+    }
 }

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, JobId, JobSpec};
+use holdfast_types::{ByteCount, DatabaseSummary, Digest, ErrorCode, Fault, JobId, JobSpec};
 
 use super::Apply;
-use crate::catalogue::LayerRecord;
+use crate::catalogue::{ComparedDatabase, LayerRecord};
 use crate::command::PartRef;
 use crate::job::Job;
 use crate::outcome::Outcome;
 use crate::settings::Setting;
+
+/// The command level from which all coordinators record comparisons.
+const COMPARISONS_LEVEL: u32 = 3;
 
 impl Apply<'_> {
     pub(super) fn part_written(
@@ -62,8 +65,12 @@ impl Apply<'_> {
         length: ByteCount,
     ) -> Result<Outcome, Fault> {
         let at = self.at;
+        let records_comparisons = self.ledger.command_level() >= COMPARISONS_LEVEL;
         let job = self.job_mut(id)?;
-        let layer = layer(job, manifest, length, at);
+        let mut layer = layer(job, manifest, length, at);
+        if let Some(layer) = layer.as_mut().filter(|_| records_comparisons) {
+            layer.comparisons = list_comparisons(job);
+        }
         let backup = job.backup_mut().filter(|backup| backup.committing);
         let (Some(layer), Some(backup)) = (layer, backup) else {
             return Err(Fault::precondition(format!(
@@ -128,5 +135,38 @@ fn layer(
         stored: job.counters.stored,
         objects: job.counters.objects,
         committed_at,
+        comparisons: Vec::new(),
     })
+}
+
+/// Returns what a backup has reported of its databases. A compaction compares nothing.
+fn list_comparisons(job: &Job) -> Vec<ComparedDatabase> {
+    let JobSpec::Backup(spec) = job.spec.as_ref() else {
+        return Vec::new();
+    };
+    let mut all = Vec::new();
+    for (index, member) in (0u32..)
+        .zip(&spec.members)
+        .filter(|_| !spec.is_compaction())
+    {
+        for relation in job
+            .held_relations(index)
+            .iter()
+            .filter(|it| it.name.is_database())
+        {
+            let Some(DatabaseSummary { comparison, .. }) =
+                DatabaseSummary::of_definition(&relation.definition)
+            else {
+                continue;
+            };
+            let mismatches = comparison.mismatches.iter().filter(|it| !it.is_of_carried);
+            all.push(ComparedDatabase {
+                member: member.member.name.clone(),
+                database: relation.name.database.clone(),
+                equal_at: comparison.equal_at,
+                differed_at: mismatches.map(|it| it.mended.time).max(),
+            });
+        }
+    }
+    all
 }

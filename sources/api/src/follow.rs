@@ -61,6 +61,9 @@ pub struct LogRound {
     /// The objects that were dropped in this round, each with the last time that still restores it.
     /// Other new gaps begin where the previous round ended.
     pub dropped: Vec<(String, Timestamp)>,
+    /// The complete points up to this time may rely on a change that cannot be used. Those that no
+    /// segment names yet are discarded.
+    pub spoilt_until: Option<Timestamp>,
     /// Whether a new layer would close a gap.
     pub needs_layer: bool,
     /// Whether the chain lacks a new database. No complete point makes up for that.

@@ -15,8 +15,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use holdfast_types::{
-    ByteCount, DatabaseName, Fault, HoldId, JobId, JobOptions, KeyRange, Position, Relation,
-    RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase, TableName, Target, Timestamp,
+    ByteCount, DatabaseName, Fault, HoldId, JobId, JobOptions, KeyRange, Mismatch, Position,
+    Relation, RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase, TableName, Target,
+    Timestamp,
 };
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
@@ -51,8 +52,8 @@ pub struct LoggedBackup {
     /// This member's catalog files from the parent layer. Empty for a full backup, or if the member
     /// had none of the target.
     pub parent: Vec<Bytes>,
-    /// Reads this member's objects in the parent layer, which is its layer 0. `None` for a full
-    /// backup.
+    /// Reads this member's objects in the parent layer, which is its last layer. `None` for a
+    /// full backup.
     pub parent_layer: Option<Arc<dyn LayerReader>>,
     /// The chain's collected log, if it has one. The hold may have released these changes, and a
     /// follower may be advancing it during the backup.
@@ -224,6 +225,18 @@ pub trait LayerReader: Send + Sync {
     /// Returns the chain's whole collected log, which may be empty.
     fn whole_log(&self) -> Option<Arc<dyn LogReader>> {
         None
+    }
+
+    /// Returns a reader of the layers that restore the newest one, if this one has only that.
+    async fn whole_chain(&self) -> Result<Arc<dyn LayerReader>, Fault> {
+        Err(Fault::unsupported("the earlier layers are not available"))
+    }
+
+    /// Returns the differences from the server that any layer of the chain has found in a database.
+    /// That includes the layers after those of this reader.
+    async fn mismatches(&self, database: RelationId) -> Result<Vec<Mismatch>, Fault> {
+        let _ = database;
+        Ok(Vec::new())
     }
 
     /// Reads an object in the source's own format.

@@ -93,6 +93,11 @@ impl Notes {
         Ok(())
     }
 
+    /// Records a problem that the job has already dealt with, so even a strict one goes on.
+    pub fn warn(&self, text: impl Into<String>) {
+        self.push(text.into(), true);
+    }
+
     /// Adds a note.
     pub fn add(&self, text: impl Into<String>) {
         self.push(text.into(), false);

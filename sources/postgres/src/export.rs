@@ -12,6 +12,7 @@ mod rows;
 mod scratch;
 mod table_data;
 mod toc;
+mod unrecorded_shapes;
 
 pub use contents::Contents;
 pub use scratch::{QueryColumn, QueryResult, ScratchDatabase, ScratchProgress};

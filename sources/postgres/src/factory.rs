@@ -149,6 +149,13 @@ impl PostgresFactory {
     }
 
     /// Returns the default limits, overridden by the member's own.
+    /// Sets [`Limits::small_relation`], if `bytes` is given.
+    #[must_use]
+    pub fn with_small_relations(mut self, bytes: Option<u64>) -> Self {
+        self.limits.small_relation = bytes.unwrap_or(self.limits.small_relation);
+        self
+    }
+
     fn limits_of(&self, own: &MemberLimits) -> Limits {
         let usual = self.limits.clone();
         let streams = own

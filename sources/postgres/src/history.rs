@@ -27,8 +27,8 @@ use std::sync::Arc;
 use self::undo::PreparedUndo;
 use self::windows::DatabaseHistory;
 use crate::log::scratch_dirs::ScratchDirs;
-use crate::restore::select::table_states::ChainReader;
 use crate::server::dsn::Dsn;
+use crate::state::moment::ChainReader;
 
 /// Reads the changes of one server from a chain.
 #[derive(Debug)]

@@ -5,7 +5,7 @@
 //! since the hold was placed make them exact (fuzzy base, exact finish).
 //!
 //! Each part of the crate uses only those before it: [`server`]; [`schema`], [`log`] and
-//! [`layer`]; [`restore`]; [`history`] and [`export`]; [`backup`].
+//! [`layer`]; `state`; [`restore`]; [`history`] and [`export`]; [`backup`].
 
 #![warn(missing_debug_implementations)]
 
@@ -18,3 +18,4 @@ pub mod log;
 pub mod restore;
 pub mod schema;
 pub mod server;
+mod state;

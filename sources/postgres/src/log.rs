@@ -8,6 +8,7 @@ pub mod hold;
 pub mod key;
 pub(crate) mod multiset;
 pub mod pages;
+pub(crate) mod row_identity;
 pub(crate) mod scratch_dirs;
 pub mod snapshot;
 pub mod summary;

@@ -36,30 +36,33 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use crate::layer::fingerprint::TableSum;
 use crate::log::scratch_dirs::ScratchDirs;
 use crate::server::dsn::Dsn;
 use crate::server::layout::{Layout, Oid};
 use crate::server::session::Session;
+use crate::state::TableReader;
 use reporter::RestoreReporter;
-use select::relation_changes::RelationChanges;
 use select::{SelectedDatabase, SelectedRelation, Selection, Stage, TargetDatabase, broken};
 
 pub use finish::indexes::IndexLimits;
 
+pub use crate::state::RowBlock;
 pub use destination::Target;
 pub use destination::database::DatabaseRestore;
 pub(crate) use destination::fallbacks::is_rejection;
 pub use destination::marks::Marks;
 pub(crate) use destination::search_paths::set_path;
 pub(crate) use finish::publish::REPLACED;
-pub use load::copy::{LoadOutcome, LoadTarget, RowBlock, load_noted};
+pub use load::copy::{LoadOutcome, LoadTarget, load_noted};
 pub(crate) use load::copy::{copy, prefer_fast_compression, verify_noted, without_values};
 pub(crate) use load::group_copy::{TableRows, load_together};
 pub use load::large_object_writer::load_large_objects;
 pub(crate) use load::large_objects::read_chunks;
+pub(crate) use load::loadable_values::Detour;
+pub use load::loadable_values::LoadableValues;
 pub(crate) use load::postponed_rows::find_reading_tables;
 pub(crate) use load::rejected_rows::{RowDifferences, is_check_violation};
-pub(crate) use load::text_values::{BinaryFormat, TextValues};
 pub(crate) use plan::definitions::select_definitions;
 pub use plan::{
     Finding, Level, RestoredDatabase, TablePlan, TargetFacts, keep_rights, limit_rights,
@@ -89,8 +92,8 @@ const INDEX_MEMORY_MIB: u64 = 1024;
 /// A job, the index of a database in it, and a relation.
 type RelationKey = (JobId, u32, Oid);
 
-/// A relation's changes, read once.
-type CachedChanges = Arc<tokio::sync::OnceCell<Arc<RelationChanges>>>;
+/// A relation with its changes, which are read once.
+type CachedChanges = Arc<tokio::sync::OnceCell<Arc<TableReader>>>;
 
 /// Restores layers onto one server.
 #[derive(Debug)]
@@ -296,17 +299,25 @@ impl Restorer {
         })
     }
 
-    /// Returns a relation's changed rows, which are read once for all its spans. Returns `None` if
-    /// nothing can have changed.
-    async fn changed(
+    /// Returns the reader of a relation. Its changed rows are read once for all its spans.
+    async fn open_table(
         &self,
         job: JobId,
         selected: &SelectedDatabase,
         relation: &SelectedRelation,
         layer_reader: &dyn LayerReader,
-    ) -> Result<Option<Arc<RelationChanges>>, Fault> {
-        if !selected.has_changes(relation) {
-            return Ok(None);
+    ) -> Result<Arc<TableReader>, Fault> {
+        let open = || {
+            TableReader::open(
+                &selected.state,
+                relation,
+                None,
+                &self.scratch_dirs,
+                layer_reader,
+            )
+        };
+        if !selected.state.has_changes(relation) {
+            return open().await;
         }
         let key = (job, selected.number, relation.layout.oid);
         let cell = {
@@ -317,12 +328,7 @@ impl Restorer {
             kept.push((key, Arc::clone(&cell)));
             cell
         };
-        let changed = cell.get_or_try_init(|| async {
-            let scratch = self.scratch_dirs.take().await?;
-            let changed = RelationChanges::read(&scratch, selected, relation, layer_reader).await?;
-            Ok::<_, Fault>(Arc::new(changed))
-        });
-        changed.await.map(|changed| Some(Arc::clone(changed)))
+        cell.get_or_try_init(open).await.cloned()
     }
 
     /// Drops a job's cached data.
@@ -343,12 +349,12 @@ fn forget_idle(kept: &mut Vec<(RelationKey, CachedChanges)>) {
 
 /// Whether a span is reading or building this entry.
 fn is_used(kept: &CachedChanges) -> bool {
-    let is_read = |changed: &Arc<RelationChanges>| Arc::strong_count(changed) > 1;
+    let is_read = |changed: &Arc<TableReader>| Arc::strong_count(changed) > 1;
     Arc::strong_count(kept) > 1 || kept.get().is_some_and(is_read)
 }
 
 /// The row sums of each relation, from the notes of its parts.
-type Sums = BTreeMap<Oid, holdfast_types::RowSum>;
+type Sums = BTreeMap<Oid, TableSum>;
 
 #[cfg(test)]
 mod tests {

@@ -18,3 +18,4 @@ pub(crate) mod text_form;
 pub(crate) mod text_row;
 pub(crate) mod throttle;
 pub mod tuple;
+pub(crate) mod value_shape;

@@ -168,6 +168,17 @@ impl Chain {
         }
     }
 
+    /// Returns the fewest layers that restore one of the chain's, oldest first.
+    #[must_use]
+    pub fn layers_to(&self, path: &LayerPath) -> Option<Vec<&Layer>> {
+        let last = self
+            .links
+            .iter()
+            .position(|link| link.layer.manifest.path == *path)?;
+        let way = self.way(last, |link| link.shortest).into_iter();
+        way.map(|at| Some(&self.links.get(at)?.layer)).collect()
+    }
+
     fn find_parent(&self, child: &Manifest) -> Result<usize, Fault> {
         let broken = |why: String| {
             Fault::corrupted(format!(

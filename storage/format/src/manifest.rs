@@ -3,9 +3,9 @@
 pub(crate) mod codec;
 
 use holdfast_types::{
-    ByteCount, ClusterId, DatabaseName, Digest, Hlc, JobId, LayerPath, Locality, MemberName,
-    MissingObjects, ParentLayer, Relation, RelationId, RowCount, SourceKind, SourceName, TableName,
-    Target, Tier, Window,
+    ByteCount, ClusterId, DatabaseName, DatabaseSummary, Digest, Hlc, JobId, LayerPath, Locality,
+    MemberName, MissingObjects, ParentLayer, Relation, RelationId, RowCount, SourceKind,
+    SourceName, TableName, Target, Tier, Timestamp, Window,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -237,6 +237,16 @@ impl Manifest {
             (Some(_), None) => self.history_until(),
             _ => self.end,
         }
+    }
+
+    /// Returns whether a database's final snapshot was not yet ready at a time. The layer may then have
+    /// later commits, although the time follows its end.
+    #[must_use]
+    pub fn was_unfinished(&self, member: &MemberName, database: RelationId, at: Timestamp) -> bool {
+        let own = self.members.iter().find(|held| held.name == *member);
+        let held = own.and_then(|own| own.relation(database));
+        let summary = held.and_then(|it| DatabaseSummary::of_definition(&it.relation.definition));
+        summary.and_then(|it| it.taken_at).is_some_and(|it| at < it)
     }
 
     /// Narrows a target without patterns to the databases or tables that a member holds.

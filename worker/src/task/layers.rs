@@ -13,7 +13,7 @@ use holdfast_types::{
 };
 use std::collections::VecDeque;
 use std::sync::Arc;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 
 use super::context::TaskContext;
 use super::halt::Halt;
@@ -36,6 +36,8 @@ pub(crate) struct JobLayers {
 
     /// For a source that is read by versions, the rows already read from that log.
     pub(super) changed_rows: ChangedRowCache,
+    /// All layers of the chain, once they were needed.
+    chain: OnceCell<Chain>,
 }
 
 /// One relation's objects, grouped by layer with the newest first, and sorted by key within each
@@ -212,19 +214,29 @@ impl JobLayers {
             plan,
             listings: Listings::default(),
             changed_rows: ChangedRowCache::default(),
+            chain: OnceCell::new(),
             log_point: restore.and_then(|spec| spec.job_options.log_point.clone()),
             fallback: restore.and_then(|spec| spec.job_options.fallback.clone()),
         })
     }
 
-    /// Wraps a single layer.
-    pub(super) fn of_layer(store: CollectionStore, layer: Layer) -> Self {
+    /// Returns the chain to which the layers belong, with those that the job does not name.
+    pub(super) async fn load_chain(&self) -> Result<&Chain, Fault> {
+        let first = self.layers.first();
+        let first = first.ok_or_else(|| Fault::internal("the job has no layers"))?;
+        let load = || self.store.load_chain(&first.manifest.path.full);
+        self.chain.get_or_try_init(load).await
+    }
+
+    /// Wraps consecutive layers.
+    pub(super) fn of_layers(store: CollectionStore, layers: Vec<Layer>) -> Self {
         Self {
             store,
-            layers: vec![layer],
+            layers,
             plan: None,
             listings: Listings::default(),
             changed_rows: ChangedRowCache::default(),
+            chain: OnceCell::new(),
             log_point: None,
             fallback: None,
         }

@@ -9,8 +9,10 @@ use holdfast_format::{
     Chain, ChosenPoint, DatabaseRun, PointRequest, RestorePlan, describe_log_end,
 };
 use holdfast_types::{
-    AsOf, ChainKey, ErrorCode, Fault, Hlc, LogPoint, Millis, PointName, Position, Target, Timestamp,
+    AsOf, ChainKey, ErrorCode, Fault, Hlc, LogPoint, Millis, PointName, Position, RelationId,
+    Target, Timestamp,
 };
+use std::collections::BTreeSet;
 
 use super::RestoreRequest;
 use super::from_log::{after_layer, list_for, log_point};
@@ -365,21 +367,34 @@ impl RestoreChain {
         Box::pin(found.try_older_log(parsed)).await
     }
 
-    /// Leaves out a layer that only some databases had ended by the requested time, if only the log
-    /// after the layer before it reaches that time. A follower may have stopped between those ends.
+    /// Leaves out a layer that some database had not finished at the requested time, if the log after
+    /// the layer before it gives more. A follower may have stopped between the databases' ends, or a
+    /// table may have been dropped while the layer waited for its snapshot.
     async fn try_older_log(self, parsed: &RestoreRequest) -> Result<Self, Fault> {
         let (&PointRequest::Time(time), Some(base)) =
             (&self.request, self.chain.log_base(&self.request))
         else {
             return Ok(self);
         };
-        if base.is_full() || base.ended_by() <= time || self.choose_point().is_ok() {
+        let mut runs = self.runs.iter();
+        let was_unfinished =
+            runs.any(|run| base.was_unfinished(&run.member, run.database, time.wall));
+        let may_lack_log = time < base.ended_by() && self.choose_point().is_err();
+        if base.is_full() || !(was_unfinished || may_lack_log) {
             return Ok(self);
         }
         let older = (self.chain.all_layers()).filter(|layer| layer.manifest.end < base.end);
         let chain = Chain::assemble(older.cloned().collect())?;
         let runs = list_for(&self.store, &chain, parsed, &self.request).await?;
-        if chain.choose_point(&self.request, &runs).is_err() {
+        let Ok(point) = chain.choose_point(&self.request, &runs) else {
+            return Ok(self);
+        };
+        let is_better = match (self.plan(parsed), chain.plan_point(&point, &parsed.target)) {
+            (Ok((own, _)), Ok(older)) => !list_relations(&older).is_subset(&list_relations(&own)),
+            (Err(_), Ok(_)) => true,
+            (_, Err(_)) => may_lack_log,
+        };
+        if !is_better {
             return Ok(self);
         }
         Ok(Self {
@@ -518,4 +533,17 @@ fn ends_after(chain: &ChainSummary, position: Position) -> bool {
         Position::Hlc(at) => chain.end.wall >= at.wall,
         _ => true,
     }
+}
+
+fn list_relations(plan: &RestorePlan) -> BTreeSet<(u16, RelationId)> {
+    let mut all = BTreeSet::new();
+    for member in &plan.members {
+        all.extend(
+            member
+                .relations
+                .iter()
+                .map(|it| (member.index, it.relation.id)),
+        );
+    }
+    all
 }

@@ -4,35 +4,27 @@
 //! layer's changes. If one of the layers has a full copy of a relation, its final state is written
 //! in full. Everything else, including the schema, comes from the last layer.
 
-mod final_rows;
-
 use bytes::Bytes;
-use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
-use holdfast_env::Env;
-use holdfast_source::{LayerReader, LayerWriter, LoggedCompaction, Row, TupleBlock};
+use futures::{StreamExt, TryStreamExt, future, stream};
+use holdfast_source::{LayerReader, LayerWriter, LoggedCompaction, Row};
 use holdfast_types::{ByteCount, Fault, Hlc, KeyRange, MemberEnd, Relation, SettledDatabase};
-use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use self::final_rows::{BaseFilter, ChangedRows};
 use super::PostgresMember;
 use super::read::RowWriter;
-use crate::layer::catalog::{Content, DatabaseCatalog, no_catalog, split_relation_id};
-use crate::layer::entry_writer::{EntryForm, EntryWriter};
-use crate::layer::large_object_chunks::{self, ChunkWriter};
-use crate::layer::lineage::{
-    Base, LayerCatalog, Lineage, StoredLayout, added_values, broken, read_part,
+use crate::layer::catalog::{
+    Content, DatabaseCatalog, RelationEntry, no_catalog, split_relation_id,
 };
-use crate::layer::row_balance::{CountedChanges, RowBalance, check_surplus, sum_net_rows};
-use crate::layer::rows::relation_of;
+use crate::layer::entry_writer::{EntryForm, EntryWriter};
+use crate::layer::fingerprint::RowForms;
+use crate::layer::large_object_chunks::{self, ChunkWriter};
+use crate::layer::lineage::{Base, added_values, broken, read_part};
+use crate::layer::row_balance::sum_net_rows;
 use crate::layer::shared_rows::{SharedWriter, block_of};
-use crate::log::fold::{Fold, KeepVersions, NetChanges, RelationRange};
-use crate::log::multiset;
-use crate::log::scratch_dirs::{ScratchDir, ScratchDirs};
-
-use crate::server::layout::{Layout, Oid};
+use crate::log::scratch_dirs::ScratchDirs;
+use crate::server::layout::Layout;
+use crate::state::{DatabaseState, SelectedRelation, StoredChanges, TableItem, TableReader};
 
 /// See [`holdfast_source::LoggedSource::compact`].
 pub(super) async fn compact(
@@ -54,46 +46,31 @@ pub(super) async fn compact(
         });
     }
     let (oid, _) = split_relation_id(database.id);
-    let layers = read_part(layer_reader, oid).await?;
-    let mut merging = LayerMerge {
-        env: &member.env,
+    let mut state = DatabaseState::new(read_part(layer_reader, oid).await?);
+    // A relation that the last layer has in full has no changes to merge.
+    let entries = state.newest()?.catalog.relations.iter();
+    let merged = entries.filter(|it| it.content == Content::Base || it.content.continues());
+    state.resolve_part(&merged.map(|it| it.layout.oid).collect())?;
+    (compaction.steps).begin("reading the rows that changed", 0, 0);
+    let scratch = member.scratch_dirs.take().await?;
+    let merging = LayerMerge {
         scratch_dirs: &member.scratch_dirs,
-        ranges: BTreeMap::new(),
-        lineages: lineages(&layers)?,
-        layers: &layers,
+        changes: StoredChanges::read(scratch, &state, layer_reader).await?,
+        state: &state,
         layer_reader,
         part_size: compaction.part_size.0,
         small_bytes: member.limits.small_relation,
     };
-    (compaction.steps).begin("reading the rows that changed", 0, 0);
-    let scratch = member.scratch_dirs.take().await?;
-    let memory = member.limits.fold_memory;
-    let folded = merging.fold(&scratch, memory, false).await?;
-    let first = merging.fold(&scratch, memory, true).await?;
-    let index = move || {
-        let balance = RowBalance {
-            first: Some(CountedChanges::of(&first)?),
-            all: CountedChanges::of(&folded)?,
-        };
-        let base_filter = BaseFilter {
-            touched: folded.touched()?,
-            balance: Some(balance),
-            surplus: 0,
-        };
-        Ok::<_, Fault>((base_filter, folded.relations()?, folded))
-    };
-    let (touched, ranges, folded) = member.env.blocking(index).await?;
-    merging.ranges = ranges;
     (compaction.steps).begin("writing the merged layer", 0, 0);
     let mut catalog = merging.catalog()?;
-    let mut read = merging
-        .rewrite(&folded, touched, &mut catalog, layer_writer)
-        .await?;
-    let rebuilt = merging.lineages.iter();
-    let rebuilt: BTreeSet<Oid> = rebuilt
-        .filter_map(|(oid, made)| made.is_rebuilt.then_some(*oid))
-        .collect();
-    let writer = EntryWriter::new(folded.rows(), EntryForm::Final, Arc::new(rebuilt));
+    let mut read = merging.rewrite(&mut catalog, layer_writer).await?;
+    let rebuilt = state.relations.iter().filter(|it| merging.is_rebuilt(it));
+    let rebuilt = BTreeSet::from_iter(rebuilt.map(|it| it.layout.oid));
+    let writer = EntryWriter::new(
+        merging.changes.rows().rows(),
+        EntryForm::Final,
+        Arc::new(rebuilt),
+    );
     let changes = writer.write(&member.env, merging.part_size, layer_writer);
     let changes = changes.await?;
     catalog.rows = changes.names;
@@ -108,58 +85,12 @@ pub(super) async fn compact(
     )
 }
 
-/// A relation whose changes must be merged.
-struct MergedRelation {
-    layout: Arc<Layout>,
-    lineage: Lineage,
-    /// The rows that the changes add to the base, if they were counted.
-    net_rows: Option<i64>,
-    /// Whether all rows are written, and not only the changed ones, because one of the layers has
-    /// the relation's base.
-    is_rebuilt: bool,
-}
-
-/// Returns the relations with changes to merge. Those that the last layer has in full have none.
-fn lineages(layers: &[LayerCatalog]) -> Result<BTreeMap<Oid, MergedRelation>, Fault> {
-    let newest = newest(layers)?;
-    let mut made = BTreeMap::new();
-    for entry in &newest.catalog.relations {
-        if entry.content != Content::Base && !entry.content.continues() {
-            continue;
-        }
-        let lineage = Lineage::of(layers, &entry.layout, |_, entry| entry.truncated)?;
-        let oldest = lineage.changes.first().and_then(|place| layers.get(*place));
-        let oldest = oldest.and_then(|layer| layer.relation(entry.layout.oid));
-        let is_continued = match lineage.base {
-            Base::Before => true,
-            // The relation was truncated. It continues if the truncating layer continues an earlier
-            // one.
-            Base::Nothing => oldest.is_some_and(|entry| entry.content == Content::Continued),
-            Base::Spans(_) | Base::Named(..) | Base::Shared(..) => false,
-        };
-        let relation = MergedRelation {
-            layout: Arc::new(entry.layout.clone()),
-            net_rows: sum_net_rows(layers, entry.layout.oid, &lineage.base, &lineage.changes),
-            lineage,
-            is_rebuilt: !is_continued,
-        };
-        made.insert(entry.layout.oid, relation);
-    }
-    Ok(made)
-}
-
-fn newest(layers: &[LayerCatalog]) -> Result<&LayerCatalog, Fault> {
-    layers.last().ok_or_else(|| broken("there are no layers"))
-}
-
 /// The inputs and limits of one compaction.
 struct LayerMerge<'a> {
-    env: &'a Env,
     scratch_dirs: &'a Arc<ScratchDirs>,
-    /// Where each relation is in the fold.
-    ranges: BTreeMap<Oid, RelationRange>,
-    layers: &'a [LayerCatalog],
-    lineages: BTreeMap<Oid, MergedRelation>,
+    /// The end of the last layer, with the relations whose changes are merged.
+    state: &'a DatabaseState,
+    changes: Arc<StoredChanges>,
     layer_reader: &'a dyn LayerReader,
     part_size: u64,
     /// The maximum size of a relation that shares an object with others, in bytes.
@@ -167,73 +98,46 @@ struct LayerMerge<'a> {
 }
 
 impl LayerMerge<'_> {
-    /// Folds the layers' changed rows, including deletions, or only those that make page ranges exact.
-    async fn fold(
-        &self,
-        scratch: &ScratchDir,
-        memory: usize,
-        is_of_ranges: bool,
-    ) -> Result<NetChanges, Fault> {
-        let own = scratch.clone();
-        let new = move || {
-            let disk = Arc::clone(&own.env().disk);
-            Ok::<_, Fault>(Fold::new(
-                KeepVersions::Last,
-                disk,
-                &own.part(if is_of_ranges { "ranges" } else { "merged" })?,
-                memory,
-            ))
-        };
-        let mut fold = self.env.blocking(new).await?;
-        for (place, layer) in self.layers.iter().enumerate() {
-            let layouts = self.lineages.iter();
-            let layouts = layouts.filter(|(_, made)| {
-                made.lineage.changes.contains(&place)
-                    && (!is_of_ranges || made.lineage.base == Base::Spans(place))
-            });
-            let layouts: BTreeMap<Oid, StoredLayout> = layouts
-                .map(|(oid, made)| (*oid, StoredLayout::at(self.layers, place, &made.layout)))
-                .collect();
-            let layouts = Arc::new(layouts);
-            if layouts.is_empty() || layer.catalog.rows.is_empty() {
-                continue;
-            }
-            let names = &layer.catalog.rows;
-            let mut batches = self.layer_reader.rows(layer.layer, names, KeyRange::all());
-            while let Some(batch) = batches.try_next().await? {
-                let layouts = Arc::clone(&layouts);
-                let work = move || {
-                    for row in &batch {
-                        if let Some(layout) = layouts.get(&relation_of(row)?) {
-                            fold.put(layout.read_change(row)?)?;
-                        }
-                    }
-                    Ok::<_, Fault>(fold)
-                };
-                fold = self.env.blocking(work).await?;
-            }
+    /// Whether all of a relation's rows are written, and not only the changed ones, because one of
+    /// the layers has its base.
+    fn is_rebuilt(&self, relation: &SelectedRelation) -> bool {
+        let oldest = relation
+            .changes
+            .first()
+            .and_then(|place| self.state.layers.get(*place));
+        let oldest = oldest.and_then(|layer| layer.relation(relation.layout.oid));
+        match relation.base {
+            Base::Before => false,
+            // The relation was truncated. It continues if the truncating layer continues an earlier
+            // one.
+            Base::Nothing => oldest.is_none_or(|entry| entry.content != Content::Continued),
+            Base::Spans(_) | Base::Named(..) | Base::Shared(..) => true,
         }
-        self.env.blocking(move || fold.finish()).await
     }
 
     /// Builds the merged catalog from the last layer's, with the first layer's start. So far it
     /// names only the objects of relations that will be copied.
     fn catalog(&self) -> Result<DatabaseCatalog, Fault> {
-        let newest = &newest(self.layers)?.catalog;
-        let oldest = self.layers.first().map_or(newest, |layer| &layer.catalog);
+        let layers = &self.state.layers;
+        let newest = &self.state.newest()?.catalog;
+        let oldest = layers.first().map_or(newest, |layer| &layer.catalog);
         let mut relations = newest.relations.clone();
         for entry in &mut relations {
-            if let Some(made) = self.lineages.get(&entry.layout.oid) {
-                entry.truncated = made.lineage.truncated.filter(|_| !made.is_rebuilt);
-                entry.net_rows = made.net_rows.filter(|_| !made.is_rebuilt);
-                entry.content = match added_values(self.layers, entry.layout.oid) {
-                    _ if made.is_rebuilt => Content::Whole {
-                        objects: Vec::new(),
-                    },
-                    Some(added) if entry.truncated.is_none() => Content::Carried { added },
-                    _ => Content::Continued,
-                };
-            }
+            let oid = entry.layout.oid;
+            let Some(relation) = self.state.relation(oid) else {
+                continue;
+            };
+            let is_rebuilt = self.is_rebuilt(relation);
+            let net_rows = sum_net_rows(layers, oid, &relation.base, &relation.changes);
+            entry.truncated = relation.truncated.filter(|_| !is_rebuilt);
+            entry.net_rows = net_rows.filter(|_| !is_rebuilt);
+            entry.content = match added_values(layers, oid) {
+                _ if is_rebuilt => Content::Whole {
+                    objects: Vec::new(),
+                },
+                Some(added) if entry.truncated.is_none() => Content::Carried { added },
+                _ => Content::Continued,
+            };
         }
         Ok(DatabaseCatalog {
             start: oldest.start,
@@ -246,6 +150,10 @@ impl LayerMerge<'_> {
             commit_times: Vec::new(),
             transactions: Vec::new(),
             unplanned: Vec::new(),
+            mismatches: layers
+                .iter()
+                .flat_map(|it| it.catalog.mismatches.clone())
+                .collect(),
             ..newest.clone()
         })
     }
@@ -253,135 +161,95 @@ impl LayerMerge<'_> {
     /// Writes the final state of each relation that is stored in full. Returns the bytes written.
     async fn rewrite(
         &self,
-        folded: &NetChanges,
-        touched: BaseFilter,
         catalog: &mut DatabaseCatalog,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<u64, Fault> {
-        let last = newest(self.layers)?.layer;
+        let last = self.state.newest()?.layer;
         let mut bytes = self.copy_shared(last, catalog, layer_writer).await?;
         let names = std::mem::take(&mut catalog.shared);
         let mut shared = SharedWriter::new(catalog.end, self.part_size, names);
-        let touched = Arc::new(Mutex::new(touched));
-        let changed = ChangedRows::share(folded);
         let mut entries: Vec<_> = catalog.relations.iter_mut().collect();
-        // Follow the order of the changed rows, which are read only once.
+        // A shared object is sorted.
         entries.sort_by_key(|entry| entry.layout.oid);
         for entry in entries {
             let Content::Whole { objects } = &mut entry.content else {
                 continue;
             };
-            let Some(made) = self.lineages.get(&entry.layout.oid) else {
-                let columns = columns_of(&entry.layout)?;
-                let copied = self.copy(last, objects, columns, layer_writer).await?;
-                (*objects, bytes) = (copied.0, bytes + copied.1);
+            if let Some(relation) = self.state.relation(entry.layout.oid) {
+                bytes += self
+                    .rebuild(relation, entry, &mut shared, layer_writer)
+                    .await?;
                 continue;
-            };
-            // The scratch directory outlives the files in it.
-            let (_scratch, touched, changed) = if made.layout.is_multiset() {
-                let scratch = self.scratch_dirs.take().await?;
-                let range = self
-                    .ranges
-                    .get(&made.layout.oid)
-                    .copied()
-                    .unwrap_or_default();
-                let merging = multiset::merge(
-                    &scratch,
-                    &made.layout,
-                    (folded, range),
-                    self.read_base(made).await?,
-                );
-                let merged = Box::pin(merging).await?;
-                check_surplus(&made.layout, merged.surplus)?;
-                let own = BaseFilter {
-                    touched: merged.replaced,
-                    balance: None,
-                    surplus: 0,
-                };
-                (
-                    Some(scratch),
-                    Arc::new(Mutex::new(own)),
-                    ChangedRows::share(&merged.rows),
-                )
-            } else {
-                (None, Arc::clone(&touched), Arc::clone(&changed))
-            };
-            let mut rows = self.final_rows(made, &touched, &changed).await?;
-            let mut small = Vec::new();
-            let mut small_bytes = 0;
-            while small_bytes <= self.small_bytes
-                && let Some(block) = rows.try_next().await?
-            {
-                small_bytes += block.len() as u64;
-                small.push(block);
             }
-            if small_bytes <= self.small_bytes {
-                bytes += small_bytes;
-                if small_bytes > 0 {
-                    let columns = made.layout.columns.len();
-                    let rows = small.into_iter().map(|bytes| block_of(bytes, columns));
-                    let rows = rows.collect::<Result<_, Fault>>()?;
-                    let object = shared.relation(made.layout.oid, rows, layer_writer).await?;
-                    entry.content = Content::Shared { object };
-                }
-            } else {
-                let mut writer = RowWriter::begin(layer_writer, &made.layout).await?;
-                let mut rows = stream::iter(small.into_iter().map(Ok)).chain(rows);
-                while let Some(block) = rows.try_next().await? {
-                    writer.push(block).await?;
-                    if writer.bytes() >= self.part_size {
-                        writer = writer.next(&made.layout, objects, &mut bytes).await?;
-                    }
-                }
-                let (name, more) = writer.end_named().await?;
-                objects.extend(name);
-                bytes += more;
-            }
-            touched.lock().end_relation(made)?;
-            // Any existing counts refer to an earlier state.
-            (entry.rows, entry.sum) = (None, None);
+            let columns = columns_of(&entry.layout)?;
+            let copied = self.copy(last, objects, columns, layer_writer).await?;
+            (*objects, bytes) = (copied.0, bytes + copied.1);
         }
         catalog.shared = shared.finish(layer_writer).await?;
         Ok(bytes)
     }
 
-    async fn read_base(
+    /// Writes all rows of a relation, and records their objects in its entry. Returns their bytes.
+    async fn rebuild(
         &self,
-        made: &MergedRelation,
-    ) -> Result<BoxStream<'_, Result<TupleBlock, Fault>>, Fault> {
-        let (oid, base) = (made.layout.oid, &made.lineage.base);
-        let (layer, objects) = base.objects(self.layers, oid, self.layer_reader).await?;
-        let blocks = stream::iter(objects)
-            .flat_map(move |object| object.blocks(self.layer_reader, layer, oid));
-        Ok(blocks.boxed())
-    }
-
-    /// Streams a relation's final rows: the unchanged base rows, then the changed rows.
-    async fn final_rows(
-        &self,
-        made: &MergedRelation,
-        touched: &Arc<Mutex<BaseFilter>>,
-        changed: &Arc<Mutex<ChangedRows>>,
-    ) -> Result<BoxStream<'_, Result<Bytes, Fault>>, Fault> {
-        let oid = made.layout.oid;
-        let (base, blocks) = (&made.lineage.base, self.read_base(made).await?);
-        let (layout, touched) = (Arc::clone(&made.layout), Arc::clone(touched));
-        let stored = Arc::new(StoredLayout::of_base(self.layers, base, &layout));
-        let base = blocks.and_then(move |block| {
-            let (layout, touched) = (Arc::clone(&layout), Arc::clone(&touched));
-            let stored = Arc::clone(&stored);
-            self.env.blocking(move || {
-                touched
-                    .lock()
-                    .keep_untouched(&stored.read_block(block)?, &layout)
+        relation: &SelectedRelation,
+        entry: &mut RelationEntry,
+        shared: &mut SharedWriter,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<u64, Fault> {
+        let layout = &relation.layout;
+        let changes = Some(&self.changes);
+        let table = TableReader::open(
+            self.state,
+            relation,
+            changes,
+            self.scratch_dirs,
+            self.layer_reader,
+        )
+        .await?;
+        let items = table.read(RowForms::counting(), self.layer_reader, |block| {
+            Ok(block.bytes)
+        });
+        let mut rows = items.try_filter_map(|item| {
+            future::ready(match item {
+                TableItem::Rows(bytes, _) => Ok(Some(bytes).filter(|it| !it.is_empty())),
+                // A new copy would hide a difference.
+                TableItem::End(checked) => checked.map(|_| None),
             })
         });
-        let changed = stream::try_unfold(Arc::clone(changed), move |changed| async move {
-            let own = Arc::clone(&changed);
-            let next = self.env.blocking(move || own.lock().next_of(oid)).await?;
-            Ok::<_, Fault>((!next.is_empty()).then_some((next, changed)))
-        });
-        Ok(base.chain(changed).boxed())
+        let mut small: Vec<Bytes> = Vec::new();
+        let mut bytes = 0;
+        while bytes <= self.small_bytes
+            && let Some(block) = rows.try_next().await?
+        {
+            bytes += block.len() as u64;
+            small.push(block);
+        }
+        if bytes <= self.small_bytes {
+            if bytes > 0 {
+                let blocks = small
+                    .into_iter()
+                    .map(|it| block_of(it, layout.columns.len()));
+                let blocks = blocks.collect::<Result<_, Fault>>()?;
+                let object = shared.relation(layout.oid, blocks, layer_writer).await?;
+                entry.content = Content::Shared { object };
+            }
+            return Ok(bytes);
+        }
+        let mut objects = Vec::new();
+        let mut bytes = 0;
+        let mut writer = RowWriter::begin(layer_writer, layout).await?;
+        let mut rows = stream::iter(small.into_iter().map(Ok)).chain(rows);
+        while let Some(block) = rows.try_next().await? {
+            writer.push(block).await?;
+            if writer.bytes() >= self.part_size {
+                writer = writer.next(layout, &mut objects, &mut bytes).await?;
+            }
+        }
+        let (name, more) = writer.end_named().await?;
+        objects.extend(name);
+        entry.content = Content::Whole { objects };
+        Ok(bytes + more)
     }
 
     /// Copies the last layer's shared objects, which do not depend on other layers. Returns the
@@ -434,7 +302,7 @@ impl LayerMerge<'_> {
         catalog: &mut DatabaseCatalog,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<u64, Fault> {
-        let last = newest(self.layers)?.layer;
+        let last = self.state.newest()?.layer;
         for name in [
             &mut catalog.schema,
             &mut catalog.globals,
@@ -448,7 +316,8 @@ impl LayerMerge<'_> {
             let blob = self.layer_reader.blob(last, name).await?;
             *name = layer_writer.catalog(blob).await?;
         }
-        let (chunks, changed) = large_object_chunks::merge(self.layers, self.layer_reader).await?;
+        let (chunks, changed) =
+            large_object_chunks::merge(&self.state.layers, self.layer_reader).await?;
         parts.changed = large_object_chunks::write_changed(changed, layer_writer).await?;
         let mut writer = ChunkWriter::begin(layer_writer, self.part_size).await?;
         writer.take(chunks).await?;

@@ -19,7 +19,8 @@ mod window_writer;
 use async_trait::async_trait;
 use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow, PointMaker};
 use holdfast_types::{CompletePoint, Fault, RelationId, Timestamp};
-use std::collections::BTreeSet;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,11 +28,13 @@ use self::rest::rest;
 use super::PostgresMember;
 use super::point::{DatabasePoints, FollowedServer, read_start_time};
 use crate::layer::catalog::{DatabaseCatalog, split_relation_id, to_json};
+use crate::layer::description::Description;
 use crate::layer::gaps::{BaseState, GapReport};
 use crate::log::changes::wait_until_flushed;
 use crate::log::hold;
 use crate::log::snapshot::{clock, log_end};
 use crate::server::layout::{Oid, WalPosition};
+use crate::server::plugin::Plugin;
 use crate::server::session::Session;
 use feed::Feed;
 use kept_tables::KeptTables;
@@ -43,6 +46,9 @@ use window_writer::RoundSummary;
 /// The number of times that one round reads the log at most. It reads again after it finds a table
 /// gone, because that table's last changes may follow the end that it chose before.
 const MAX_READS: u32 = 3;
+
+/// The tables of [`Description::unusable`], which a follower shares with its maker of points.
+pub(super) type UnusableTables = Arc<Mutex<BTreeMap<Oid, WalPosition>>>;
 
 /// Follows one database over a control session and a feed.
 struct Follower {
@@ -61,6 +67,9 @@ struct Follower {
     gaps: Option<GapReport>,
     /// Whether a table may have lost its replica identity, and still be published.
     must_unpublish: bool,
+    unusable: UnusableTables,
+    /// See [`LogRound::spoilt_until`].
+    spoilt_until: Option<Timestamp>,
 }
 
 /// See [`holdfast_source::LoggedSource::timeline`].
@@ -85,6 +94,7 @@ pub(crate) async fn start(
     let session = member.control(&base.catalog.facts.name).await?;
     check_database(&session, database).await?;
     let position = WalPosition(request.start);
+    let unusable = Box::pin(read_unusable(&base.catalog, layer_reader)).await;
     let opening = Feed::open(member, &session, &base.catalog, names.clone(), position);
     let feed = Box::pin(opening).await?;
     Ok(Box::new(Follower {
@@ -106,7 +116,39 @@ pub(crate) async fn start(
         position,
         gaps: None,
         must_unpublish: false,
+        unusable: Arc::new(Mutex::new(unusable)),
+        spoilt_until: None,
     }))
+}
+
+/// Reads what an earlier follower has found unusable since the newest layer.
+async fn read_unusable(
+    base: &DatabaseCatalog,
+    layer_reader: &dyn LayerReader,
+) -> BTreeMap<Oid, WalPosition> {
+    let reading = async {
+        let database = base.relation_id(Oid(0));
+        let Some(log) = layer_reader
+            .whole_log()
+            .filter(|_| base.plugin() == Plugin::TestDecoding)
+        else {
+            return Ok(BTreeMap::new());
+        };
+        let Some(last) = log
+            .segments(database, base.timeline, base.end.0)
+            .await?
+            .pop()
+        else {
+            return Ok(BTreeMap::new());
+        };
+        let (description, _) = log.description(database, last).await?;
+        Ok(Description::decode(&description)?.unusable)
+    };
+    // A restore finds such a change itself. An unreachable store must not stop the follower.
+    reading.await.unwrap_or_else(|fault: Fault| {
+        tracing::warn!(%fault, "cannot read the last segment's description");
+        BTreeMap::new()
+    })
 }
 
 /// Checks that the session is in the chain's database, on a primary.
@@ -179,6 +221,19 @@ impl Follower {
         let reading = (self.feed).read(session, self.position..server_end, &open, sink, read);
         let end = Box::pin(reading).await?;
         self.position = end;
+        let decoder = self.feed.decoder.as_mut();
+        let unusable = decoder
+            .map(|it| std::mem::take(&mut it.unusable))
+            .unwrap_or_default();
+        let mut is_new = false;
+        for table in unusable {
+            let earlier = self.unusable.lock().insert(table, end);
+            is_new |= earlier.is_none_or(|it| it <= self.base.catalog.end);
+        }
+        if is_new {
+            self.spoilt_until = Some(clock(session).await?);
+        }
+        self.observer.set_unusable(&self.unusable.lock());
         let waiting = Box::pin(wait_for_logged(session, open, &read.open_committed));
         let remaining = self.feed.keep_alive_during(waiting).await??;
         Ok(ReadEnd {
@@ -198,6 +253,14 @@ impl LogFollower for Follower {
             let message = "the chain continues on a promoted standby";
             return Err(Fault::unavailable(message));
         }
+        let mut entries = base.catalog.relations.iter();
+        if entries.any(|entry| entry.standing.lag.is_some()) {
+            // A new WAL sender has no old names in its caches.
+            let member = &self.server.member;
+            let names = member.hold_names(self.request.hold, base.catalog.database)?;
+            let opening = Feed::open(member, &self.session, &base.catalog, names, self.position);
+            self.feed = Box::pin(opening).await?;
+        }
         self.base = base;
         self.kept.forget_digest();
         self.gaps = None;
@@ -208,7 +271,11 @@ impl LogFollower for Follower {
         let (server, request) = (self.server.clone(), self.request.clone());
         let changes = Arc::clone(&self.summaries.of_points);
         Some(Box::new(DatabasePoints::new(
-            server, request, previous, changes,
+            server,
+            request,
+            previous,
+            changes,
+            Arc::clone(&self.unusable),
         )))
     }
 
@@ -277,6 +344,7 @@ impl LogFollower for Follower {
             details: to_json(&details)?,
             gaps: gaps.objects.clone(),
             dropped: self.observer.dropped(),
+            spoilt_until: self.spoilt_until,
             needs_layer: gaps.needs_layer,
             lacks_database: gaps.lacks_database,
             large_changes: Box::pin(read.alerts.judge(session, until)).await?,

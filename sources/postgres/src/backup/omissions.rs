@@ -302,7 +302,9 @@ pub(super) fn report_unknown_sequences(
         let sequence = qualified(schema, name);
         let remedy = match why {
             None => format!("GRANT SELECT ON SEQUENCE {sequence} TO {};", quote(role)),
-            Some(_) => format!("DROP SEQUENCE {sequence}; -- and recreate it"),
+            Some(_) => format!(
+                "find the last value that {sequence} gave out, and create it again from there"
+            ),
         };
         notes.problem(what, Some(&remedy))?;
     }

@@ -37,6 +37,7 @@ use self::sample::Sampler;
 use self::scan::Scanner;
 use self::unlogged_changes::UnloggedChanges;
 use super::PostgresMember;
+use super::follow::UnusableTables;
 use super::follow::summaries::PointChanges;
 use super::late_ddl::check_names;
 use super::unreadable_objects::UnreadRelation;
@@ -111,6 +112,7 @@ pub(super) struct DatabasePoints {
     previous: Option<(PointDetails, PointContents)>,
     unlogged: UnloggedChanges,
     changes: PointChanges,
+    unusable: UnusableTables,
 }
 
 impl DatabasePoints {
@@ -119,6 +121,7 @@ impl DatabasePoints {
         request: LoggedFollow,
         inherited: Option<CompletePoint>,
         changes: PointChanges,
+        unusable: UnusableTables,
     ) -> Self {
         server.dsn.application_name = yielding::application_name(&server.dsn);
         Self {
@@ -139,6 +142,7 @@ impl DatabasePoints {
             previous: None,
             unlogged: UnloggedChanges::default(),
             changes,
+            unusable,
         }
     }
 
@@ -197,6 +201,12 @@ impl DatabasePoints {
         let exported: String = control.query_one(exported, &[]).await?.get(0);
         prepare(control).await?;
 
+        // The follower discards a point whose time is before it shares a new one of these.
+        let base = self.base.as_mut().ok_or_else(out_of_order)?;
+        if base.give_up(&self.unusable.lock()) {
+            self.definitions = None;
+            self.previous = None;
+        }
         // Nothing but sequences can differ under an equal snapshot.
         let same = (self.previous.take()).filter(|(details, _)| details.snapshot == snapshot);
         if same.is_none() {
@@ -283,6 +293,7 @@ impl DatabasePoints {
             catalog,
             contents: String::new(),
             sums,
+            doubted: self.base.as_ref().ok_or_else(out_of_order)?.doubted.clone(),
         };
         Ok((details, contents))
     }

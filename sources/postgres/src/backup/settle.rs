@@ -8,16 +8,21 @@ mod attempt;
 mod changes;
 mod checks;
 mod collected_log;
+mod comparison;
+mod doubts;
+mod evidence;
 mod final_snapshot;
 pub mod fixup;
 mod hidden_objects;
-
-mod names;
 mod objects;
 mod publishing;
+mod range_reads;
+mod scan;
+mod scan_merge;
 mod schema;
 mod slot_log;
 mod small_tables;
+mod turns;
 mod unreadable;
 mod whole_tables;
 mod window;
@@ -34,7 +39,9 @@ use super::omissions::OmittedObjects;
 use super::plan::{DatabasePlan, LogPlan, database_plan};
 use super::unreadable_objects::UnreadRelation;
 use super::{PostgresMember, any_database, unreadable_objects};
-use crate::layer::catalog::{Content, DatabaseCatalog, HoldState, RelationEntry, table_name};
+use crate::layer::catalog::{
+    Content, DatabaseCatalog, HoldState, RelationEntry, RelationStamp, table_name,
+};
 use crate::layer::omissions::Omissions;
 use crate::log::hold;
 use crate::log::scratch_dirs::ScratchDir;
@@ -49,7 +56,10 @@ use crate::server::throttle;
 use attempt::settle_once;
 use changes::{ChangeCollector, WindowChanges};
 use collected_log::Reach;
+use comparison::{Difference, ParentChain};
+use doubts::Surroundings;
 use final_snapshot::DatabaseSnapshot;
+use tokio::sync::OnceCell;
 
 use small_tables::SmallRelation;
 use window::Window;
@@ -80,6 +90,12 @@ struct SettleContext<'a> {
     unread: Mutex<BTreeMap<Oid, UnreadRelation>>,
     /// The approximate page at which reading each relation failed before. Reading starts there.
     bad_pages: Mutex<BTreeMap<Oid, u32>>,
+    /// The earlier layers, once a comparison has needed them.
+    chain: OnceCell<ParentChain>,
+    /// The relations that an attempt has found to need a copy.
+    must_copy: Mutex<BTreeSet<Oid>>,
+    /// The relations in which the chain has differed from the server.
+    differences: Mutex<BTreeMap<Oid, Difference>>,
 }
 
 /// See [`holdfast_source::LoggedSource::settle`].
@@ -136,6 +152,9 @@ async fn settle_database(
         given_up: OnceLock::new(),
         changing: Mutex::default(),
         unread: Mutex::default(),
+        chain: OnceCell::new(),
+        must_copy: Mutex::default(),
+        differences: Mutex::default(),
     };
     settling.check().await?;
     if let Some(log) = plan.log.as_ref().filter(|log| !log.continues)
@@ -149,7 +168,13 @@ async fn settle_database(
     loop {
         tries += 1;
         let fault = match Box::pin(settle_once(&settling, layer_writer)).await {
-            Ok(settled) => {
+            Ok(None) => {
+                // Each such attempt leaves fewer relations to compare.
+                tries -= 1;
+                settling.unread().clear();
+                continue;
+            }
+            Ok(Some(settled)) => {
                 backup.steps.clear();
                 // The hold is released next, over a session in this database.
                 if plan.is_exact && plan.name == member.dsn.database {
@@ -310,6 +335,7 @@ impl SettleContext<'_> {
         view: &DatabaseSnapshot,
         schema: String,
         changes: Option<&WindowChanges>,
+        before: &Surroundings,
     ) -> DatabaseCatalog {
         let log = self.plan.log.as_ref();
         let target = TargetIndex::of(&self.backup.target);
@@ -326,10 +352,7 @@ impl SettleContext<'_> {
                 content: match (layout.handling.has_rows(), is_kept) {
                     (false, _) => Content::Definition,
                     (true, true) if log.is_some_and(|log| log.continues) => {
-                        let added = changes.and_then(|changes| changes.carried.get(&layout.oid));
-                        added
-                            .cloned()
-                            .map_or(Content::Continued, |added| Content::Carried { added })
+                        changes.map_or(Content::Continued, |it| it.content_of(layout.oid))
                     }
                     (true, true) => Content::Base,
                     (true, false) => Content::Whole {
@@ -337,7 +360,11 @@ impl SettleContext<'_> {
                     },
                 },
                 truncated: truncated.filter(|_| is_kept).map(|it| it.position),
-                standing: seen.map(|seen| seen.standing.clone()).unwrap_or_default(),
+                standing: seen.map_or_else(RelationStamp::default, |seen| RelationStamp {
+                    lag: self.find_lag(layout.oid, &seen.standing, before, view.server_version),
+                    ..seen.standing.clone()
+                }),
+                equal: self.window.parent_table(layout.oid).and_then(|it| it.equal),
                 rows: None,
                 sum: None,
                 changes: None,
@@ -385,6 +412,9 @@ impl SettleContext<'_> {
             expressions: Some(view.expressions.clone()),
             left_out: Omissions::default(),
             definitions: None,
+            allowance: 0,
+            mismatches: Vec::new(),
+            shapes: Some(view.shapes.clone()),
         }
     }
 

@@ -141,6 +141,7 @@ pub(crate) async fn read(
                 labels: from_json(row.get::<_, &str>(3).as_bytes())?,
                 types: from_json(row.get::<_, &str>(6).as_bytes())?,
                 key: row.get(7),
+                lag: None,
                 named: row.get::<_, Option<i64>>(8).map(|name_xid| NameStamp {
                     name_xid: xid_of(name_xid),
                     schema_xid: row.get::<_, Option<i64>>(9).map_or(0, xid_of),

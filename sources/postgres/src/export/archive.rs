@@ -262,7 +262,8 @@ impl<'a> Writer<'a> {
     }
 
     fn write_rows(self, id: EntryId, table: &'a Table) -> Steps<'a> {
-        let (method, data) = (self.method, Arc::new(TableData::of(table, self.contents)));
+        let method = self.method;
+        let data = Arc::new(TableData::of(table, self.contents));
         let blocks = rows::read(
             self.exporter,
             self.database,

@@ -16,6 +16,7 @@ use crate::schema::globals::{DatabaseFacts, Globals};
 use crate::schema::large_objects::LargeObject;
 use crate::schema::{Archive, Entry, Kind, MaterializedView, PG_CLASS, PlanOptions, is_kept};
 use crate::server::layout::{FIRST_USER_OID, Handling, Layout, Oid, WholeReason};
+use crate::server::value_shape::ValueShape;
 
 /// The definitions of an exported database, and the list of its tables.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct Contents {
     pub(super) lacks_public_comment: bool,
     /// The names of the server's roles.
     pub(super) roles: Vec<String>,
+    /// See [`DatabaseCatalog::shapes`](crate::layer::catalog::DatabaseCatalog::shapes).
+    #[serde(default)]
+    pub(super) shapes: Option<BTreeMap<Oid, ValueShape>>,
 }
 
 /// A table with rows.
@@ -153,9 +157,9 @@ impl Contents {
         let relations = archive.relations();
         let parents: BTreeMap<Oid, Oid> = catalog.partitions.iter().copied().collect();
         let mut tables = Vec::new();
-        for relation in &database.relations {
+        for relation in &database.state.relations {
             let layout = relation.layout.clone();
-            let (_, objects) = database.base_objects(relation, layer_reader).await?;
+            let (_, objects) = database.state.base_objects(relation, layer_reader).await?;
             let root = find_unsafe_root(&layout, &parents, &relations);
             tables.push(Table {
                 weight: objects.len() as u64 + 1,
@@ -190,7 +194,9 @@ impl Contents {
             tables,
             facts: catalog.facts.clone(),
             expressions: catalog.expressions.clone(),
+            shapes: catalog.shapes.clone(),
             time: database
+                .state
                 .point()
                 .map_or(catalog.ended_at, |point| point.time),
             matviews: catalog.matviews.clone(),

@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::table_rows::{RowSink, TableRows, update_row};
+use super::table_rows::{FilledSink, RowSink, fill, read_all};
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{
     Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
@@ -17,9 +17,10 @@ use crate::log::fold::{
 use crate::log::key::Key;
 use crate::log::multiset::content_key;
 use crate::log::scratch_dirs::ScratchDir;
-use crate::restore::select::relation_changes::{RelationChanges, new_fold};
 use crate::server::layout::Oid;
 use crate::server::tuple::{Field, Tuple};
+use crate::state::moment::ChainReader;
+use crate::state::{TableReader, new_fold};
 
 /// One of the two states.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,41 +97,50 @@ pub(super) struct TableDifference {
 
 impl TableDifference {
     /// Compares two states. Without `after`, the table became empty. `only_deleted` ignores the rows
-    /// that the later state has gained.
+    /// that the later state has gained. The inner error says why a state's rows are not exact.
     pub(super) async fn find(
-        scratch: ScratchDir,
-        (before, after): (&TableRows<'_>, Option<&TableRows<'_>>),
+        chain: ChainReader<'_>,
+        before: &Arc<TableReader>,
+        after: Option<&Arc<TableReader>>,
         projection: &Projection,
         only_deleted: bool,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Result<Self, Fault>, Fault> {
+        let scratch = chain.scratch_dirs.take().await?;
         let (env, own) = (scratch.env().clone(), scratch.clone());
         let fold = env
             .blocking(move || new_fold(&own, KeepVersions::Last, "candidates"))
             .await?;
-        let mut candidates = Candidates {
+        let candidates = Candidates {
             fold,
             projection: projection.clone(),
             side: Side::Before,
             count: 0,
         };
-        let is_alike = |after: &&TableRows<'_>| {
-            before.base == after.base
+        let is_alike = |after: &&Arc<TableReader>| {
+            before.has_base_of(after)
                 && before.layout.is_tracked()
                 && after.layout.is_tracked()
-                && before.layout.same_form(after.layout)
+                && before.layout.same_form(&after.layout)
                 && !projection.key.is_empty()
         };
         let has_new_base =
-            after.is_none_or(|after| before.base != after.base || after.base.1.is_empty());
-        if let Some(after) = after.filter(is_alike) {
-            candidates = Box::pin(find_changed(&scratch, [before, after], candidates)).await?;
-        } else {
-            candidates = before.read_all(candidates).await?;
-            candidates.side = Side::After;
-            if let Some(after) = after {
-                candidates = after.read_all(candidates).await?;
+            after.is_none_or(|after| !before.has_base_of(after) || after.base_objects() == 0);
+        let filled = match after.filter(is_alike) {
+            Some(after) => {
+                Box::pin(find_changed(chain, &scratch, [before, after], candidates)).await?
             }
-        }
+            None => match (read_all(chain, before, candidates).await?, after) {
+                (FilledSink::Exact(mut candidates), Some(after)) => {
+                    candidates.side = Side::After;
+                    read_all(chain, after, candidates).await?
+                }
+                (filled, _) => filled,
+            },
+        };
+        let candidates = match filled {
+            FilledSink::Exact(candidates) => candidates,
+            FilledSink::Inexact(mismatch) => return Ok(Err(mismatch)),
+        };
         let pairing = move || {
             let mut pairs = Pairs {
                 fold: new_fold(&scratch, KeepVersions::Last, "pairs")?,
@@ -151,7 +161,7 @@ impl TableDifference {
                 _scratch: scratch,
             })
         };
-        env.blocking(pairing).await
+        env.blocking(pairing).await.map(Ok)
     }
 
     /// Returns a reader that starts at one side's rows, and their number.
@@ -193,7 +203,7 @@ impl RowSink for Candidates {
     fn take(&mut self, row: Tuple) -> Result<(), Fault> {
         let row = self.projection.apply(self.side, &row)?;
         let identity = match self.projection.key.as_slice() {
-            [] => content_key(&row)?,
+            [] => content_key(row.bytes())?,
             key => Key::of(&row, key)?,
         };
         self.count += 1;
@@ -209,28 +219,28 @@ impl RowSink for Candidates {
 
 /// Finds the candidates of two states with one base.
 async fn find_changed(
+    chain: ChainReader<'_>,
     scratch: &ScratchDir,
-    states: [&TableRows<'_>; 2],
+    states: [&Arc<TableReader>; 2],
     mut candidates: Candidates,
-) -> Result<Candidates, Fault> {
-    let (changes, own) = (states.map(|it| it.changes.clone()), scratch.clone());
-    let entries = changes
-        .each_ref()
-        .map(|it| it.as_deref().map(RelationChanges::entries));
+) -> Result<FilledSink<Candidates>, Fault> {
+    let own = scratch.clone();
+    let entries = states.map(|it| it.entries());
     let comparing = move || {
         let mut needed = new_fold(&own, KeepVersions::Last, "needed")?;
         compare_changes(entries, &mut candidates, &mut needed)?;
         Ok::<_, Fault>((candidates, needed.finish()?.touched()?))
     };
     let (candidates, needed) = scratch.env().blocking(comparing).await?;
-    if needed.is_empty() {
-        return Ok(candidates);
-    }
-    let base = NeededBaseRows {
-        changes,
-        candidates,
+    let items = TableReader::read_shared_base(states.map(Arc::clone), needed, chain.layer_reader);
+    let take = |candidates: &mut Candidates, sides: [Vec<Tuple>; 2]| {
+        for (side, rows) in Side::BOTH.into_iter().zip(sides) {
+            candidates.side = side;
+            rows.into_iter().try_for_each(|row| candidates.take(row))?;
+        }
+        Ok(())
     };
-    Ok(states[0].read_base(Some(needed), base).await?.candidates)
+    fill(scratch.env(), items, candidates, take).await
 }
 
 /// Passes on the changed rows that differ, and notes the keys of the base rows that the comparison
@@ -278,24 +288,6 @@ fn compare_changes(
                 Op::Delete => {}
             }
         }
-    }
-}
-
-/// Passes on what each state has made of the needed base rows.
-struct NeededBaseRows {
-    changes: [Option<Arc<RelationChanges>>; 2],
-    candidates: Candidates,
-}
-
-impl RowSink for NeededBaseRows {
-    fn take(&mut self, row: Tuple) -> Result<(), Fault> {
-        for (side, changes) in Side::BOTH.into_iter().zip(&self.changes) {
-            if let Some(row) = update_row(changes.as_deref(), row.clone())? {
-                self.candidates.side = side;
-                self.candidates.take(row)?;
-            }
-        }
-        Ok(())
     }
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::patterns::TablePatterns;
 use super::states::Cut;
-use super::table_rows::{RowSink, TableRows};
+use super::table_rows::{FilledSink, RowSink, read_all};
 use super::values::ValueConverter;
 use super::windows::{CLOCK_SLACK, DatabaseHistory, Window};
 use crate::layer::catalog::{CommitTimes, Content};
@@ -24,11 +24,13 @@ use crate::layer::rows::{read_version_row, row_key};
 use crate::log::changes::{ChangePosition, ChangeStream, Event, Transaction};
 use crate::log::fold::Op;
 use crate::log::key::Key;
+use crate::log::row_identity::RowIdentity;
 use crate::schema::PG_CLASS;
 use crate::schema::definition_marks::ObjectKey;
 use crate::server::dsn::Dsn;
 use crate::server::layout::{Layout, WalPosition};
 use crate::server::tuple::{Field, Tuple};
+use crate::state::TableReader;
 
 /// Stands for a value that the log lacks, in a row whose earlier version is unknown.
 const UNCHANGED: &str = "(unchanged)";
@@ -321,13 +323,13 @@ async fn compare(
 /// Looks for the row with a key.
 struct RowFinder {
     key: Key,
-    columns: Vec<usize>,
+    identity: RowIdentity,
     row: Option<Tuple>,
 }
 
 impl RowSink for RowFinder {
     fn take(&mut self, row: Tuple) -> Result<(), Fault> {
-        if Key::of(&row, &self.columns)? == self.key {
+        if self.identity.key_of(row.bytes())? == self.key {
             self.row = Some(row);
         }
         Ok(())
@@ -357,19 +359,30 @@ impl DatabaseHistory<'_> {
             return Ok(None);
         };
         let Some(relation) = states
-            .selected
+            .state
             .relation(layout.oid)
             .filter(|it| it.layout.same_form(layout))
         else {
             return Ok(None);
         };
-        let rows = TableRows::open(self.chain, &states.selected, relation).await?;
+        let chain = self.chain;
+        let opening = TableReader::open(
+            &states.state,
+            relation,
+            None,
+            chain.scratch_dirs,
+            chain.layer_reader,
+        );
+        let table = opening.await?;
         let finder = RowFinder {
             key: key.clone(),
-            columns: layout.key.clone(),
+            identity: table.identity.clone(),
             row: None,
         };
-        Ok(Some(rows.read_all(finder).await?.row))
+        Ok(match read_all(chain, &table, finder).await? {
+            FilledSink::Exact(finder) => Some(finder.row),
+            FilledSink::Inexact(_) => None,
+        })
     }
 
     /// Adds the versions in a window of the log. Returns whether that has all of them.

@@ -7,8 +7,8 @@ use super::windows::{DatabaseHistory, Window};
 use crate::layer::catalog::DatabaseCatalog;
 use crate::layer::point::PointDetails;
 use crate::log::visibility::Visibility;
-use crate::restore::select::table_states::{Moment, TableStates, TableTest};
 use crate::server::layout::WalPosition;
+use crate::state::moment::{Moment, TableStates, TableTest};
 
 /// A place among a database's commits.
 #[derive(Debug, Clone, Copy)]

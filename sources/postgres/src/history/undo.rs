@@ -25,7 +25,6 @@ use self::columns::ColumnMatch;
 use self::live_tables::{ForeignKey, LiveTable, is_same_database, read_foreign_keys};
 use self::state_pairs::{TablePair, UndoneChanges};
 use super::difference::TableDifference;
-use super::table_rows::TableRows;
 use super::windows::DatabaseHistory;
 use crate::restore::{Target, set_path, without_values};
 use crate::schema::application_path;
@@ -33,6 +32,7 @@ use crate::schema::expressions::join_paths;
 use crate::server::dsn::Dsn;
 use crate::server::session::{LockBackoff, Session, name_holders, sql_state};
 use crate::server::text_row::run;
+use crate::state::TableReader;
 
 const CONTEXT: &str = "cannot undo the changes";
 
@@ -272,20 +272,32 @@ async fn compare_table(
         Err(why) => return Ok(Err(why)),
     };
     let chain = changes.history.chain;
-    let before = TableRows::open(chain, earlier, before).await?;
+    let open = |state, relation| {
+        TableReader::open(
+            state,
+            relation,
+            None,
+            chain.scratch_dirs,
+            chain.layer_reader,
+        )
+    };
+    let before = open(earlier, before).await?;
     let after = if pair.is_emptied {
         None
     } else {
-        Some(TableRows::open(chain, later, after).await?)
+        Some(open(later, after).await?)
     };
-    let scratch = chain.scratch_dirs.take().await?;
-    let difference = Box::pin(TableDifference::find(
-        scratch,
-        (&before, after.as_ref()),
+    let finding = TableDifference::find(
+        chain,
+        &before,
+        after.as_ref(),
         &columns.projection,
         pair.only_deleted,
-    ))
-    .await?;
+    );
+    let difference = match Box::pin(finding).await? {
+        Ok(difference) => difference,
+        Err(mismatch) => return Ok(Err(mismatch.message)),
+    };
     if let Some(why) = pair.check_counts(difference.counts) {
         return Ok(Err(why));
     }

@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use crate::layer::catalog::DatabaseCatalog;
 use crate::layer::lineage::{LayerCatalog, read_all};
-use crate::restore::select::table_states::ChainReader;
 use crate::server::layout::{Oid, WalPosition};
+use crate::state::moment::ChainReader;
 
 /// How long before a scope the log is listed. The complete point before it may be that old.
 const LOOK_BACK: Millis = Millis(15 * 60_000);

@@ -4,15 +4,17 @@
 //! A catalog file is one JSON object. Its version only increases, and every version ever written
 //! stays readable.
 
+mod comparisons;
 mod json;
+mod partitions;
 mod stamp;
 
 use crate::log::carry::AddedValue;
 use crate::server::plugin::Plugin;
 use bytes::Bytes;
 use holdfast_types::{
-    Fault, HeldRows, Hlc, MemberEnd, MissingObjects, Position, Relation, RelationId, RowSum,
-    SettledDatabase, TableName, Timestamp,
+    Fault, HeldRows, Hlc, LayerEnd, MemberEnd, Mismatch, MissingObjects, Position, Relation,
+    RelationId, RowSum, SettledDatabase, TableName, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,14 +23,17 @@ use crate::layer::omissions::Omissions;
 use crate::layer::transactions::TransactionPart;
 use crate::log::changes::{ChangePosition, UnplannedRelation};
 use crate::log::hold::HoldNames;
+use crate::log::row_identity::RowIdentity;
 use crate::schema::MaterializedView;
 use crate::schema::definition_marks::DefinitionState;
 use crate::schema::expressions::{Expression, join_paths};
 use crate::schema::globals::DatabaseFacts;
 use crate::schema::{PG_CLASS, application_path};
 use crate::server::layout::{DefinitionReason, Handling, Layout, Oid, WalPosition, WholeReason};
+use crate::server::value_shape::ValueShape;
 pub(crate) use json::{field, from_json, to_json};
-pub use stamp::{NameStamp, RelationStamp};
+pub use partitions::Partitions;
+pub use stamp::{NameLag, NameStamp, RelationStamp};
 
 /// The newest version, in which a hold may have no publication, and a layer only the large objects that changed.
 pub const VERSION: u32 = 4;
@@ -132,6 +137,16 @@ pub struct DatabaseCatalog {
     /// snapshot mode and in layers from older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub definitions: Option<DefinitionState>,
+    /// The shapes of the columns' types that are neither built in nor plain. `None` in layers from
+    /// releases that did not record this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shapes: Option<BTreeMap<Oid, ValueShape>>,
+    /// The bytes of tables that comparisons may read, and have not yet.
+    #[serde(default)]
+    pub allowance: u64,
+    /// The differences from the server that this layer has found and mended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mismatches: Vec<Mismatch>,
 }
 
 /// The hold through which a chain retains a database's WAL.
@@ -178,6 +193,10 @@ pub struct RelationEntry {
     /// a log without a publication needs this. See [`super::row_balance`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub net_rows: Option<i64>,
+    /// The last layer that copied all its rows under its final snapshot, or found them equal to the
+    /// server's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub equal: Option<LayerEnd>,
     /// Whether the relation is only covered as a partition of a covered table. If so, it leaves the
     /// chain when it is detached. All other relations stay, even if they are renamed.
     #[serde(rename = "comes_along")]
@@ -378,6 +397,11 @@ impl DatabaseCatalog {
         })
     }
 
+    /// Returns how the chain's log identifies the rows of one of its tables.
+    pub(crate) fn identity_of(&self, layout: &Layout) -> RowIdentity {
+        RowIdentity::new(layout, self.plugin(), self.shapes.as_ref())
+    }
+
     /// The entry of a relation.
     #[must_use]
     pub fn relation(&self, oid: Oid) -> Option<&RelationEntry> {
@@ -441,9 +465,14 @@ impl DatabaseCatalog {
             let name = table_name(name, layout);
             relation(layout.oid, name, created_at, entry.held())
         });
-        let missing = MissingObjects(self.left_out.unread.clone());
+        let mut definition = MissingObjects(self.left_out.unread.clone()).definition();
+        let summary = holdfast_types::DatabaseSummary {
+            taken_at: self.definitions.as_ref().map(|it| it.taken_at),
+            comparison: self.summarize_comparisons(),
+        };
+        summary.append_to(&mut definition);
         let database = Relation {
-            definition: missing.definition(),
+            definition,
             ..relation(Oid(0), TableName::of_database(name), start, None)
         };
         SettledDatabase {
@@ -451,63 +480,6 @@ impl DatabaseCatalog {
             relations: std::iter::once(database).chain(tables).collect(),
             keeps_history: self.hold.is_some(),
         }
-    }
-}
-
-/// A database's partitions, grouped by parent.
-#[derive(Debug)]
-pub struct Partitions<'a> {
-    attached: BTreeMap<Oid, Vec<Oid>>,
-    entries: BTreeMap<Oid, &'a RelationEntry>,
-    /// The names of the tables that could not be read.
-    unread: BTreeMap<Oid, &'a str>,
-}
-
-impl<'a> Partitions<'a> {
-    /// Indexes all partitions in a layer.
-    #[must_use]
-    pub fn new(catalog: &'a DatabaseCatalog) -> Self {
-        let mut attached: BTreeMap<Oid, Vec<Oid>> = BTreeMap::new();
-        for (partition, parent) in &catalog.partitions {
-            attached.entry(*parent).or_default().push(*partition);
-        }
-        let entries = catalog.relations.iter();
-        let unread = catalog.left_out.unread_ids.iter();
-        Self {
-            attached,
-            entries: entries.map(|entry| (entry.layout.oid, entry)).collect(),
-            unread: unread.map(|(oid, name)| (*oid, name.as_str())).collect(),
-        }
-    }
-
-    /// Returns a relation's partitions at all levels.
-    #[must_use]
-    pub fn of(&self, relation: Oid) -> Vec<&'a RelationEntry> {
-        let partitions = self.ids(relation).into_iter();
-        partitions
-            .filter_map(|oid| self.entries.get(&oid).copied())
-            .collect()
-    }
-
-    /// Returns the names of a relation's partitions that the layer omits because they could not be
-    /// read.
-    #[must_use]
-    pub fn unread(&self, relation: Oid) -> Vec<&'a str> {
-        let partitions = self.ids(relation).into_iter();
-        partitions
-            .filter_map(|oid| self.unread.get(&oid).copied())
-            .collect()
-    }
-
-    fn ids(&self, relation: Oid) -> Vec<Oid> {
-        let mut found = vec![relation];
-        let mut next = 0;
-        while let Some(parent) = found.get(next) {
-            let attached = self.attached.get(parent);
-            found.extend(attached.into_iter().flatten());
-            next += 1;
-        }
-        found.split_off(1)
     }
 }
 

@@ -31,6 +31,10 @@ pub(crate) struct Description {
     pub(crate) globals: Globals,
     /// The values of the sequences when the description was made.
     pub(crate) sequences: BTreeMap<Oid, SequenceState>,
+    /// The tables that may have had a change that cannot be used, each with the end of the last
+    /// round that saw one. Only a layer that reaches it covers the table again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) unusable: BTreeMap<Oid, WalPosition>,
 }
 
 /// The part of a description that only DDL changes.

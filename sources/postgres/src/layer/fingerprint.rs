@@ -5,9 +5,11 @@
 //! The sum excludes them ([`RowForms`]).
 
 mod forms;
-mod shape;
 
 pub use forms::RowForms;
+pub(crate) use forms::SumBuffers;
+
+use serde::{Deserialize, Serialize};
 
 use crate::log::pages::copy_statement;
 use crate::server::copy::CopyRows;
@@ -16,6 +18,41 @@ use crate::server::layout::{Layout, Oid};
 use crate::server::search_path::{AS_PLANNED, set_path};
 use crate::server::session::{Purpose, Session};
 use holdfast_types::{Fault, RowSum};
+
+/// What some rows of a table add up to.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct TableSum {
+    /// The sum of the rows as they are stored.
+    #[serde(flatten)]
+    pub(crate) stored: RowSum,
+    /// The sum of their canonical forms, if any of those differs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    canonical: Option<RowSum>,
+    /// See [`super::row_balance`].
+    #[serde(default)]
+    pub(crate) surplus: i64,
+}
+
+impl TableSum {
+    /// Returns the sum that is equal for equal rows, whatever their binary forms.
+    pub(crate) fn canonical(&self) -> RowSum {
+        self.canonical.unwrap_or(self.stored)
+    }
+
+    /// Whether a sum is of the same rows, in either form.
+    pub(crate) fn has(&self, sum: &RowSum) -> bool {
+        self.stored == *sum || self.canonical() == *sum
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        if self.canonical.or(other.canonical).is_some() {
+            let canonical = self.canonical.get_or_insert(self.stored);
+            canonical.merge(&other.canonical());
+        }
+        self.stored.merge(&other.stored);
+        self.surplus += other.surplus;
+    }
+}
 
 /// Reads a table and sums its rows. The table's name and column order may differ from the layout.
 /// Columns are read by name, in the layout's formats.
@@ -29,6 +66,16 @@ pub async fn fingerprint(
     schema: &str,
     table: &str,
 ) -> Result<RowSum, Fault> {
+    Ok(sum_table(session, layout, schema, table).await?.stored)
+}
+
+/// Like [`fingerprint`], but also sums the canonical forms.
+pub(crate) async fn sum_table(
+    session: &Session,
+    layout: &Layout,
+    schema: &str,
+    table: &str,
+) -> Result<TableSum, Fault> {
     let info = session.info();
     if info.client_encoding != info.server_encoding {
         return Err(Fault::invalid(format!(
@@ -53,9 +100,10 @@ pub async fn fingerprint(
         set_path(session, Oid(oid)).await?;
     }
     let mut rows = CopyRows::new(session.copy_out(&sql).await?, layout.columns.len());
-    let mut sum = RowSum::default();
+    let mut sum = TableSum::default();
+    let mut buffers = SumBuffers::default();
     while let Some(row) = rows.next().await? {
-        forms.add(&mut sum, &row)?;
+        forms.add_row(&mut sum, row.bytes(), &mut buffers)?;
     }
     if is_planned {
         session.execute("COMMIT").await?;

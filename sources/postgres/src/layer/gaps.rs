@@ -15,7 +15,7 @@ use crate::layer::lineage::broken;
 use crate::schema::PG_CLASS;
 use crate::schema::definition_marks::{DefinitionState, ObjectKey};
 use crate::schema::globals::Globals;
-use crate::server::layout::Oid;
+use crate::server::layout::{Oid, WalPosition};
 
 pub(crate) const NEW: &str = "created since the last backup";
 pub(crate) const ALTERED: &str = "altered since the last backup";
@@ -23,6 +23,8 @@ const DROPPED: &str = "dropped since the last backup";
 const RENAMED: &str = "renamed since the last backup";
 const UNPUBLISHED: &str = "not in the publication all the time";
 const REWRITTEN: &str = "rewritten, or in a schema that was altered, since the last backup";
+const LAGGING: &str = "its schema or a type was altered just before the last backup";
+const UNUSABLE: &str = "the log has a change that cannot be read";
 const MOVED: &str = "attached or detached since the last backup";
 pub(crate) const NOT_LOGGED: &str = "not in the change log";
 
@@ -80,7 +82,7 @@ pub(crate) fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec
         let layout = &entry.layout;
         let key = ObjectKey::new(PG_CLASS, layout.oid);
         let is_altered = changed.remove(&key);
-        let (reason, is_lasting) = match table_gap(entry, now, is_altered, is_published) {
+        let (reason, is_lasting) = match table_gap(entry, now, base.end, is_altered, is_published) {
             Some(reason) => (reason.to_owned(), false),
             None if layout.handling.has_rows() && !entry.is_followed() => {
                 (layout.handling.to_string(), true)
@@ -161,6 +163,7 @@ pub(crate) fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec
 fn table_gap(
     entry: &RelationEntry,
     now: &Description,
+    base_end: WalPosition,
     is_altered: bool,
     is_published: bool,
 ) -> Option<&'static str> {
@@ -179,7 +182,15 @@ fn table_gap(
     }
     let then = &entry.standing;
     match &relation.stamp {
-        Some(stamp) if !stamp.has_form_of(then) => Some(ALTERED),
+        Some(stamp) if !stamp.has_definition_of(then) => Some(ALTERED),
+        _ if then.lag.is_some() => Some(LAGGING),
+        _ if now
+            .unusable
+            .get(&layout.oid)
+            .is_some_and(|it| *it > base_end) =>
+        {
+            Some(UNUSABLE)
+        }
         Some(stamp) if is_published && stamp.continues(then, layout) => None,
         _ if then.named.is_some() => Some(REWRITTEN),
         _ => Some(UNPUBLISHED),

@@ -3,7 +3,7 @@
 
 use holdfast_types::{Fault, RowSum};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::catalog::{LargeObjectParts, RelationStamp, from_json};
@@ -30,6 +30,10 @@ pub(crate) struct PointDetails {
     pub(crate) contents: String,
     /// The sums of a few tables, each read in full under the snapshot.
     pub(crate) sums: BTreeMap<Oid, RowSum>,
+    /// The tables that the log continues by rule, although DDL has touched them. The next layer
+    /// confirms that.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) doubted: BTreeSet<Oid>,
 }
 
 /// The data that the log lacks.

@@ -8,7 +8,7 @@ use holdfast_types::{ErrorCode, Fault, RowSum};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::layer::fingerprint::RowForms;
+use crate::layer::fingerprint::{RowForms, SumBuffers};
 use crate::layer::shared_rows::block_of;
 use crate::log::pages::{composite_row, copy_together, copy_unplanned};
 use crate::server::copy::{CopyBlocks, rows_of};
@@ -202,7 +202,6 @@ fn split_by_relation(answer: &GroupBlocks, group: &ReadGroup) -> Result<Vec<Rela
         .iter()
         .map(|_| RelationRows::default())
         .collect();
-    let mut key = Vec::new();
     let known = group.relations.iter().zip(&group.forms).zip(&mut relations);
     match answer {
         GroupBlocks::Together(blocks) => {
@@ -211,13 +210,13 @@ fn split_by_relation(answer: &GroupBlocks, group: &ReadGroup) -> Result<Vec<Rela
                 divide(block, group, &mut buffers)?;
             }
             for (buffer, ((layout, forms), relation)) in buffers.into_iter().zip(known) {
-                relation.push(buffer.freeze(), layout, forms, &mut key)?;
+                relation.push(buffer.freeze(), layout, forms)?;
             }
         }
         GroupBlocks::Apart(all) => {
             for (blocks, ((layout, forms), relation)) in all.iter().zip(known) {
                 for block in blocks {
-                    relation.push(block.clone(), layout, forms, &mut key)?;
+                    relation.push(block.clone(), layout, forms)?;
                 }
             }
         }
@@ -226,17 +225,12 @@ fn split_by_relation(answer: &GroupBlocks, group: &ReadGroup) -> Result<Vec<Rela
 }
 
 impl RelationRows {
-    /// Adds a block of rows. `key` is a reusable buffer.
-    fn push(
-        &mut self,
-        bytes: Bytes,
-        layout: &Layout,
-        forms: &RowForms,
-        key: &mut Vec<u8>,
-    ) -> Result<(), Fault> {
+    /// Adds a block of rows.
+    fn push(&mut self, bytes: Bytes, layout: &Layout, forms: &RowForms) -> Result<(), Fault> {
         let block = block_of(bytes, layout.columns.len())?;
+        let mut buffers = SumBuffers::default();
         for range in &block.rows {
-            forms.add_checked(&mut self.sum, &block.bytes[range.clone()], key)?;
+            forms.add_stored(&mut self.sum, &block.bytes[range.clone()], &mut buffers)?;
         }
         if !block.rows.is_empty() {
             self.blocks.push(block);

@@ -34,7 +34,7 @@ impl CountedChanges {
 #[derive(Debug)]
 pub(crate) struct RowBalance {
     /// The changes that make page ranges exact.
-    pub(crate) first: Option<CountedChanges>,
+    pub(crate) first: CountedChanges,
     /// Those and all later ones.
     pub(crate) all: CountedChanges,
 }
@@ -43,7 +43,7 @@ impl RowBalance {
     /// Begins to weigh a block of base rows.
     pub(crate) fn scale(&self) -> BaseRowScale<'_> {
         BaseRowScale {
-            first: self.first.as_ref().map(|it| it.keys.cursor()),
+            first: self.first.keys.cursor(),
             all: self.all.keys.cursor(),
         }
     }
@@ -51,13 +51,13 @@ impl RowBalance {
     /// Returns the surplus of the changes, which should add `net_rows`.
     pub(crate) fn weigh_changes(&self, table: Oid, net_rows: i64) -> i64 {
         let rows = |changes: &CountedChanges| changes.rows.get(&table).copied().unwrap_or_default();
-        rows(&self.all) - self.first.as_ref().map_or(0, rows) - net_rows
+        rows(&self.all) - rows(&self.first) - net_rows
     }
 }
 
 /// Weighs base rows, fastest in the order of their keys.
 pub(crate) struct BaseRowScale<'a> {
-    first: Option<KeyCursor<'a>>,
+    first: KeyCursor<'a>,
     all: KeyCursor<'a>,
 }
 
@@ -65,7 +65,7 @@ impl BaseRowScale<'_> {
     /// Returns the surplus of a base row that the changes replace. Others have none. Blocking.
     pub(crate) fn weigh(&mut self, table: Oid, key: &[u8]) -> Result<i64, Fault> {
         let has = |keys: &mut KeyCursor<'_>| keys.contains(table, key).map(i64::from);
-        Ok(self.first.as_mut().map_or(Ok(0), has)? - has(&mut self.all)?)
+        Ok(has(&mut self.first)? - has(&mut self.all)?)
     }
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn check_surplus(layout: &Layout, surplus: i64) -> Result<(), Fault> 
     let what = match surplus {
         0 => return Ok(()),
         1.. if layout.is_multiset() => {
-            "more rows than it had: they were updated or deleted, but the log has them in another binary form"
+            "more rows than it had: the log deletes rows that the backup does not have"
         }
         1.. => {
             "more rows than it had: keys were updated while it had no replica identity, and those rows are there under their old keys too"
@@ -100,5 +100,5 @@ pub(crate) fn check_surplus(layout: &Layout, surplus: i64) -> Result<(), Fault> 
         table.escape_debug(),
         surplus.abs()
     );
-    Err(Fault::precondition(message).hint("take a full backup: it starts a new chain"))
+    Err(Fault::precondition(message).hint("take an incremental with --compare, and use that"))
 }

@@ -94,7 +94,6 @@ impl Fold {
                 }
             }
             Event::Row(change) => {
-                self.truncations.note_change(&change);
                 let version = |key| Version {
                     relation: change.relation,
                     key,

@@ -3,13 +3,13 @@
 //! Two keys that PostgreSQL considers equal may have different bytes, such as `1.0` and `1.00`, or
 //! text under a nondeterministic collation. This is harmless. PostgreSQL itself compares bytes to
 //! decide whether an update changed the key, and a deletion logs the bytes of the deleted row.
-//! Every row version is therefore found under exactly the bytes that it was written with.
+//! Every row version is therefore found under exactly the bytes that it was written with, or under
+//! their [canonical form](super::row_identity) if the log has only their text.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_types::Fault;
 use std::fmt;
 
-use crate::server::layout::Layout;
 use crate::server::tuple::{Field, Tuple, fields_of, take};
 
 /// The key of a row. Each key column is encoded in key order as its length (u32 BE) and its bytes.
@@ -33,15 +33,6 @@ impl Key {
         let mut bytes = Vec::new();
         key_into(row.bytes(), columns, &mut bytes)?;
         Ok(Self(bytes.into()))
-    }
-
-    /// Returns the key under which changes replace a row of the base.
-    pub(crate) fn of_base_row(row: &Tuple, layout: &Layout) -> Result<Self, Fault> {
-        if layout.is_multiset() {
-            super::multiset::content_key(row)
-        } else {
-            Self::of(row, &layout.key)
-        }
     }
 
     /// Builds a key from its parts, in key order.

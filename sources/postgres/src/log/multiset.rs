@@ -13,8 +13,9 @@ use holdfast_types::{Fault, fail_point};
 use std::sync::Arc;
 
 use super::changes::ChangePosition;
-use super::fold::{ChangedKeys, Entry, Fold, KeepVersions, NetChanges, Op, RelationRange, Version};
+use super::fold::{ChangedKeys, Entry, Fold, KeepVersions, NetChanges, Op, Version};
 use super::key::Key;
+use super::row_identity::RowIdentity;
 use crate::log::scratch_dirs::ScratchDir;
 use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::tuple::Tuple;
@@ -26,18 +27,18 @@ pub(crate) const KEY_PARTS: usize = 2;
 const SORT_MEMORY: usize = 16 << 20;
 
 /// Returns the key of a change. Those of equal rows are adjacent, with the removals first.
-pub(crate) fn change_key(row: &Tuple, adds: bool, position: ChangePosition) -> Result<Key, Fault> {
+pub(crate) fn change_key(row: &[u8], adds: bool, position: ChangePosition) -> Result<Key, Fault> {
     let (commit, ordinal) = (
         position.commit.0.to_be_bytes(),
         position.ordinal.to_be_bytes(),
     );
     let own = [&[u8::from(adds)][..], &commit, &ordinal].concat();
-    Key::join(&[Some(digest(&SHA256, row.bytes()).as_ref()), Some(&own)])
+    Key::join(&[Some(digest(&SHA256, row).as_ref()), Some(&own)])
 }
 
 /// Returns the key under which [`MergedMultiset::replaced`] has a row.
-pub(crate) fn content_key(row: &Tuple) -> Result<Key, Fault> {
-    Key::join(&[Some(digest(&SHA256, row.bytes()).as_ref())])
+pub(crate) fn content_key(row: &[u8]) -> Result<Key, Fault> {
+    Key::join(&[Some(digest(&SHA256, row).as_ref())])
 }
 
 fn content_of(change: &Key) -> Result<Key, Fault> {
@@ -54,24 +55,22 @@ pub(crate) struct MergedMultiset {
     pub(crate) surplus: i64,
 }
 
-/// Merges a table's range of `changes` with its base, which it reads only if they remove rows.
+/// Merges a table's `changes` with its base, which it reads only if they remove rows.
 ///
 /// # Errors
 /// A failing disk, or an error from `base`.
 pub(crate) async fn merge(
     scratch: &ScratchDir,
     layout: &Layout,
-    (changes, range): (&NetChanges, RelationRange),
+    identity: &RowIdentity,
+    changes: &NetChanges,
     mut base: BoxStream<'_, Result<TupleBlock, Fault>>,
 ) -> Result<MergedMultiset, Fault> {
     let (env, relation, columns) = (scratch.env(), layout.oid, layout.columns.len());
-    let (own, mut entries) = (scratch.clone(), changes.rows_from(range));
+    let (own, mut entries) = (scratch.clone(), changes.rows());
     let splitting = move || {
         let (mut all, mut removed) = (new_fold(&own, "all")?, new_fold(&own, "removed")?);
-        for _ in 0..range.rows {
-            let Some(entry) = entries.next_entry()? else {
-                break;
-            };
+        while let Some(entry) = entries.next_entry()? {
             if entry.op == Op::Delete && !fail_point::is_active("keeps-removed-rows") {
                 removed.put(make_entry(
                     relation,
@@ -87,18 +86,21 @@ pub(crate) async fn merge(
     let (mut all, mut replaced, has_removals) = env.blocking(splitting).await?;
     let mut count = 0;
     while has_removals && let Some(block) = base.try_next().await? {
+        let identity = identity.clone();
         let adding = move || {
+            let mut buffer = Vec::new();
             for range in &block.rows {
                 let row = Tuple::parse(block.bytes.slice(range.clone()), columns)?;
-                if replaced.contains(relation, &content_key(&row)?)? {
+                let logged = identity.convert(row.bytes(), &mut buffer);
+                if replaced.contains(relation, &content_key(logged)?)? {
                     count += 1;
                     // No change has this commit. A copy of the row does not keep its block in memory.
                     let position = ChangePosition {
                         commit: WalPosition::ZERO,
                         ordinal: count,
                     };
+                    let key = change_key(logged, true, position)?;
                     let row = Tuple::parse(row.bytes().to_vec().into(), columns)?;
-                    let key = change_key(&row, true, position)?;
                     all.put(make_entry(relation, key, Op::Put { row, origin: None }))?;
                 }
             }

@@ -25,6 +25,10 @@ pub struct ScratchDirs {
 }
 
 impl ScratchDirs {
+    pub(crate) fn env(&self) -> &Env {
+        &self.env
+    }
+
     /// Creates scratch directories under `directory`, which nothing else may use.
     #[must_use]
     pub fn new(env: Env, directory: impl Into<String>) -> Arc<Self> {
@@ -117,6 +121,15 @@ impl ScratchDir {
     /// Returns the process's environment, including its disk.
     pub(crate) fn env(&self) -> &Env {
         &self.key.scratch_dirs.env
+    }
+
+    /// Runs blocking work on files in this directory.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(Self) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let own = self.clone();
+        self.env().blocking(move || work(own)).await
     }
 
     /// Returns a subdirectory, creating it if necessary. Blocking.

@@ -50,6 +50,17 @@ pub(crate) fn low_bits(xid: u64) -> u32 {
     u32::try_from(xid & u64::from(u32::MAX)).unwrap_or_default()
 }
 
+/// Returns the SQL condition for the rows that a transaction from `xmin` on may have written. A
+/// snapshot's list of running transactions would miss subtransactions.
+pub(crate) fn is_recent_condition(xmin: u64) -> String {
+    // A frozen row keeps its id, which may now seem to lie in the future. The first test fails for most
+    // rows, and its limit is computed only once.
+    format!(
+        "pg_catalog.age(xmin) <= (SELECT pg_catalog.age('{}'::pg_catalog.xid)) AND pg_catalog.age(xmin) >= 0",
+        low_bits(xmin)
+    )
+}
+
 impl FromStr for Visibility {
     type Err = Fault;
 

@@ -168,7 +168,7 @@ impl Restorer {
             return Ok(());
         }
         let session = new.session().await?;
-        for relation in &database.relations {
+        for relation in &database.state.relations {
             if absent_tables::is_of_extension(relation)
                 && absent_tables::is_present(&session, &relation.layout).await?
             {
@@ -249,14 +249,21 @@ pub(super) async fn cut_all(
         .flat_map(|group| &group.relations)
         .map(|relation| relation.layout.oid)
         .collect();
-    let apart = database.relations.iter().filter(|relation| {
+    let apart = database.state.relations.iter().filter(|relation| {
         let oid = &relation.layout.oid;
         !together.contains(oid) && !skipped.contains(oid)
     });
     let apart: Vec<&SelectedRelation> = apart.collect();
     let mut objects = Vec::with_capacity(apart.len());
     for relation in &apart {
-        objects.push(database.base_objects(relation, layer_reader).await?.1.len());
+        objects.push(
+            database
+                .state
+                .base_objects(relation, layer_reader)
+                .await?
+                .1
+                .len(),
+        );
     }
     let per_span = objects_per_span(objects.iter().sum());
     let relations = apart.into_iter().zip(objects);
@@ -294,7 +301,7 @@ fn cut(
             (bound(0, first), each * count as u64)
         })
         .collect();
-    if database.has_changes(relation) {
+    if database.state.has_changes(relation) {
         bounds.push((bound(1, 0), part_size.0.max(1)));
     }
     let mut spans = Vec::with_capacity(bounds.len());

@@ -9,14 +9,12 @@ pub(super) mod publish;
 mod related_objects;
 mod statistics;
 
-use super::select::relation_changes::PartSum;
-use crate::layer::row_balance::check_surplus;
 use futures::FutureExt;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, KeyRange, RowSum};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use self::comparison::{compare, compare_with_point, sum_kept};
+use self::comparison::sum_kept;
 use self::related_objects::RelatedObjects;
 use super::load::absent_tables::{absent, is_of_extension, is_present};
 use super::load::postponed_rows;
@@ -28,7 +26,7 @@ use super::select::sequence_values::sequence_values;
 use super::select::{SelectedDatabase, Stage, TargetDatabase};
 use super::{Destination, RestoreReporter, Restorer, Sums};
 use crate::layer::catalog::from_json;
-use crate::layer::fingerprint::fingerprint;
+use crate::layer::fingerprint::{TableSum, fingerprint};
 use crate::restore::{DatabaseRestore, RestoreProgress, TableRestore, TargetFacts, exists};
 use crate::schema::Kind;
 use crate::schema::sequences;
@@ -37,6 +35,7 @@ use crate::server::identifier::qualified;
 use crate::server::layout::Oid;
 use crate::server::session::{Purpose, Session};
 use crate::server::text_row::run;
+use crate::state::TableCheck;
 
 /// The mark that the target's contents were verified. The objects that follow the rows are only
 /// created after it.
@@ -47,8 +46,8 @@ impl Restorer {
     /// other, and then publishes them all, unless the job is a restore test.
     ///
     /// # Errors
-    /// `Corrupted` if the loaded rows differ from the backup's counts, or any error from the server
-    /// or the layer reader.
+    /// `Corrupted` if the rows of a restore test differ from what the backup knows of them, or any
+    /// error from the server or the layer reader.
     pub async fn finish(
         &self,
         restore: &LoggedRestore,
@@ -273,7 +272,7 @@ impl Restorer {
         let done = marks.with_prefix(session, "part/").await?;
         let absent = absent(marks, session).await?;
         let relations = || {
-            let relations = database.relations.iter();
+            let relations = database.state.relations.iter();
             relations.filter(|relation| !absent.contains(&relation.layout.oid))
         };
         let mut is_compared = !marks.with_prefix(session, COMPARED).await?.is_empty();
@@ -314,34 +313,26 @@ impl Restorer {
                 .await?;
             }
         }
-        let (mut sums, mut surpluses) = (Sums::new(), BTreeMap::<Oid, i64>::new());
+        let mut sums = Sums::new();
         for (part, note) in marks.part_notes(session).await? {
             let oid = table_of(&part).ok_or_else(|| {
                 super::select::broken("the records of the loaded parts are damaged")
             })?;
-            let sum: PartSum = from_json(note.as_bytes())?;
-            sums.entry(oid).or_default().merge(&sum.rows);
-            *surpluses.entry(oid).or_default() += sum.surplus;
+            let sum: TableSum = from_json(note.as_bytes())?;
+            sums.entry(oid).or_default().merge(&sum);
         }
         let reporter = RestoreReporter::of(restore, &database.name);
+        // Outside a test, a table that differs is kept, and does not stop the others.
+        let report = |mismatch: Fault| match restore.job_options.scratch {
+            Some(_) => Err(mismatch),
+            None => reporter.problem(&mismatch.message, mismatch.hint.as_deref()),
+        };
         let mut total = RowSum::default();
         for relation in relations() {
             let loaded = sums.get(&relation.layout.oid).copied().unwrap_or_default();
-            compare(database, relation, &loaded)?;
-            let surplus = surpluses
-                .get(&relation.layout.oid)
-                .copied()
-                .unwrap_or_default();
-            match check_surplus(&relation.layout, surplus)
-                .and_then(|()| compare_with_point(database, relation, &loaded))
-            {
-                // Outside a test, one table does not stop the others.
-                Err(fault) if restore.job_options.scratch.is_none() => {
-                    reporter.problem(&fault.message, fault.hint.as_deref())?;
-                }
-                compared => compared?,
-            }
-            total.merge(&loaded);
+            let check = TableCheck::of(&database.state, relation)?;
+            check.check(&loaded, true).or_else(report)?;
+            total.merge(&loaded.stored);
         }
         let differing = postponed_rows::report(database, destination, session, &reporter).await?;
         total.rows.0 = total.rows.0.saturating_sub(differing.missing_rows);
@@ -352,17 +343,16 @@ impl Restorer {
         if !is_compared && !restore.options.schema_only {
             let exact =
                 relations().filter(|relation| !differing.tables.contains(&relation.layout.oid));
-            let tables = database.relations.len();
+            let tables = database.state.relations.len();
             reporter.phase("comparing the rows", tables, total.bytes.0);
             let compared =
                 self.compare_held(database, exact.collect(), destination, &sums, &reporter);
-            if let Err(fault) = compared.await {
-                // The mismatch may come from a server crash just before, which empties unlogged
-                // tables but damages nothing. In that case this session, which predates the
-                // comparison's, is broken. Its error causes a retry that reloads them.
-                marks.exist(session).await?;
-                return Err(fault);
-            }
+            let compared = compared.await;
+            // A server crash just before empties unlogged tables, but damages nothing. In that case
+            // this session, which predates the comparison's, is broken. Its error causes a retry that
+            // reloads them.
+            marks.exist(session).await?;
+            compared?.into_iter().try_for_each(report)?;
             let phase = COMPARED.trim_start_matches("phase/");
             marks.flush(session, phase).await?;
         }
@@ -397,7 +387,7 @@ impl Restorer {
             return Ok(total);
         }
         let session = self.target.connect(place, Purpose::Data).await?;
-        for relation in &database.relations {
+        for relation in &database.state.relations {
             let layout = &relation.layout;
             let may_be_absent = is_of_extension(relation) || database.chosen().is_none();
             if may_be_absent && !is_present(&session, layout).await? {

@@ -5,31 +5,28 @@ pub(super) mod copy;
 pub(super) mod group_copy;
 pub(super) mod large_object_writer;
 pub(super) mod large_objects;
+pub(super) mod loadable_values;
 pub(super) mod postponed_rows;
 pub(super) mod rejected_rows;
 mod small_tables;
-pub(super) mod text_values;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt, stream};
-use holdfast_source::{LayerReader, LoadProgress, LoggedRestore, TupleBlock};
+use futures::{StreamExt, stream};
+use holdfast_source::{LayerReader, LoadProgress, LoggedRestore};
 use holdfast_types::{ByteCount, Fault, KeyRange, Relation, RowCount, RowSum};
 use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use self::postponed_rows::{postpone, postponed};
 use super::begin::bound;
 use super::plan::condition::check_condition;
-use super::select::relation_changes::{ChangedParts, PartSum, RelationChanges, unchanged};
-use super::select::{BaseObject, SelectedDatabase, SelectedRelation, Selection};
+use super::select::{SelectedDatabase, SelectedRelation, Selection};
 use super::{Destination, Restorer, lock};
 use crate::layer::catalog::{split_relation_id, to_json};
-use crate::layer::fingerprint::RowForms;
-use crate::layer::lineage::StoredLayout;
+use crate::layer::fingerprint::{RowForms, TableSum};
 use crate::restore::{
     LoadOutcome, LoadTarget, RowBlock, is_check_violation, load_noted, prefer_fast_compression,
     verify_noted,
@@ -37,9 +34,7 @@ use crate::restore::{
 use crate::server::layout::Oid;
 use crate::server::session::Session;
 use crate::server::tuple::take;
-
-/// The number of blocks that are prepared while one is sent.
-const AHEAD: usize = 2;
+use crate::state::{ChangedParts, TableReader};
 
 /// The base and the changes that a range of a relation covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,8 +132,7 @@ struct PartLoader<'a> {
     destination: Destination,
     target: LoadTarget,
     forms: Arc<RowForms>,
-    /// The layout of the base.
-    stored: Arc<StoredLayout>,
+    table: Arc<TableReader>,
     oid: Oid,
     /// Whether rows are written. Otherwise they are only read and summed.
     writes: bool,
@@ -191,6 +185,7 @@ impl Restorer {
             return loading.await;
         }
         let relation = database
+            .state
             .relation(split_relation_id(relation.id).1)
             .ok_or_else(|| super::select::broken("a span has no table"))?;
         let range = (&range, OnRejection::Postpone);
@@ -260,15 +255,16 @@ impl Restorer {
     ) -> Result<(), Fault> {
         let covered = RangeContents::of(range)?;
         let layout = &relation.layout;
-        let changed = self
-            .changed(restore.job, database, relation, layer_reader)
+        let table = self
+            .open_table(restore.job, database, relation, layer_reader)
             .await?;
         let destination = self.destination(restore, database).await?;
         let mut target = destination.load_target(database, layout)?;
         target.is_lenient = on_rejection == OnRejection::LeaveOut;
-        let (layer, objects) = database.base_objects(relation, layer_reader).await?;
+        let changed = table.changed_parts(restore.part_size.0);
+        let objects = table.base_objects();
         target.freezes =
-            objects.len() == 1 && changed.is_none() && matches!(destination, Destination::New(_));
+            objects == 1 && changed.is_none() && matches!(destination, Destination::New(_));
         let session = destination.session().await?;
         check_condition(&session, &target, &layout.display_name()).await?;
         prefer_fast_compression(&session).await?;
@@ -279,32 +275,22 @@ impl Restorer {
             destination,
             target,
             forms: Arc::new(forms),
-            stored: Arc::new(StoredLayout::of_base(
-                &database.layers,
-                &relation.base,
-                layout,
-            )),
+            table,
             oid: layout.oid,
             writes: !restore.options.schema_only,
             layer_reader,
         };
-        for (number, object) in objects.iter().enumerate() {
-            let number = u32::try_from(number).unwrap_or(u32::MAX);
-            if number < covered.base.0 || number >= covered.base.1 {
-                continue;
-            }
-            let done = loader.base(number, layer, object, changed.as_ref()).await?;
+        let objects = u32::try_from(objects).unwrap_or(u32::MAX);
+        for number in covered.base.0..covered.base.1.min(objects) {
+            let done = loader.base(number).await?;
             loader
                 .report_progress(progress, bound(0, number + 1), done)
                 .await?;
         }
-        if let Some(changed) = changed
+        if let Some(parts) = changed
             && covered.changed.0 < covered.changed.1
         {
-            let parts = changed.parts(restore.part_size.0);
-            loader
-                .changed(parts, changed.surplus, covered.changed, progress)
-                .await?;
+            loader.changed(parts, covered.changed, progress).await?;
         }
         let nothing = (ByteCount(0), ByteCount(0), RowCount(0));
         progress
@@ -322,7 +308,7 @@ fn find<'a>(selection: &'a Selection, relation: &Relation) -> Result<&'a Selecte
             let newest = selected.newest();
             newest.is_ok_and(|newest| newest.catalog.database == database)
         })
-        .find(|selected| selected.relation(oid).is_some())
+        .find(|selected| selected.state.relation(oid).is_some())
         .ok_or_else(|| {
             Fault::not_found(format!(
                 "relation {} is not part of the restore",
@@ -338,11 +324,11 @@ pub(super) async fn parts_of(
     layer_reader: &dyn LayerReader,
 ) -> Result<Vec<String>, Fault> {
     let oid = relation.layout.oid;
-    let (_, objects) = database.base_objects(relation, layer_reader).await?;
+    let (_, objects) = database.state.base_objects(relation, layer_reader).await?;
     let mut parts: Vec<String> = (0..objects.len())
         .map(|number| base_part(oid, u32::try_from(number).unwrap_or(u32::MAX)))
         .collect();
-    if database.has_changes(relation) {
+    if database.state.has_changes(relation) {
         parts.push(last_part(oid));
     }
     Ok(parts)
@@ -370,7 +356,7 @@ impl PartLoader<'_> {
         &self,
         part: &str,
         rows: BoxStream<'_, Result<RowBlock, Fault>>,
-        sum: &Mutex<PartSum>,
+        sum: &Mutex<TableSum>,
     ) -> Result<Option<LoadOutcome>, Fault> {
         // Prepare the first rows before taking a stream.
         let mut rows = rows.peekable();
@@ -400,47 +386,19 @@ impl PartLoader<'_> {
     }
 
     /// Loads the rows of a base object that are still valid.
-    async fn base(
-        &self,
-        number: u32,
-        layer: usize,
-        object: &BaseObject,
-        changed: Option<&Arc<RelationChanges>>,
-    ) -> Result<PartTotals, Fault> {
-        let sum = Arc::new(Mutex::new(PartSum::default()));
-        let read = Arc::new(AtomicU64::new(0));
-        let columns = self.target.columns.len();
-        let blocks = object.blocks(self.layer_reader, layer, self.oid);
-        let rows = blocks.map_ok(|block| {
-            let (changed, forms) = (changed.cloned(), Arc::clone(&self.forms));
-            let (sum, env) = (Arc::clone(&sum), self.restorer.env().clone());
-            read.fetch_add(block.bytes.len() as u64, Ordering::Relaxed);
-            let stored = Arc::clone(&self.stored);
-            async move {
-                let work = move || {
-                    let mut own = PartSum::default();
-                    let TupleBlock { bytes, rows } = &stored.read_block(block)?;
-                    let kept = match changed {
-                        Some(changed) => changed.filter(bytes, rows, &forms, &mut own)?,
-                        None => unchanged(bytes, rows, columns, &forms, &mut own.rows)?,
-                    };
-                    lock(&sum).merge(&own);
-                    Ok::<_, Fault>(kept)
-                };
-                env.blocking(work).await
-            }
-        });
-        let rows = rows.try_buffered(AHEAD);
-        let part = base_part(self.oid, number);
-        let outcome = self.part(&part, rows.boxed(), &sum).await?;
-        Ok(loaded(outcome, read.load(Ordering::Relaxed), &sum))
+    async fn base(&self, number: u32) -> Result<PartTotals, Fault> {
+        let sum = Arc::default();
+        let rows =
+            self.table
+                .read_base_object(number as usize, &self.forms, &sum, self.layer_reader);
+        let outcome = self.part(&base_part(self.oid, number), rows, &sum).await?;
+        Ok(loaded(outcome, &sum))
     }
 
     /// Loads the rows that changed, part by part.
     async fn changed(
         &self,
         parts: ChangedParts,
-        surplus: i64,
         covered: (u32, u32),
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
@@ -450,7 +408,7 @@ impl PartLoader<'_> {
             if number >= covered.1 {
                 return Ok(());
             }
-            let sum = Arc::new(Mutex::new(PartSum::default()));
+            let sum = Arc::new(Mutex::new(TableSum::default()));
             if number >= covered.0 {
                 let rows = stream::try_unfold((), |()| async {
                     let batch = self.batch(&parts, &sum).await?;
@@ -458,8 +416,7 @@ impl PartLoader<'_> {
                 });
                 let part = changed_part(self.oid, number);
                 let outcome = self.part(&part, rows.boxed(), &sum).await?;
-                let read = lock(&sum).rows.bytes.0;
-                let done = loaded(outcome, read, &sum);
+                let done = loaded(outcome, &sum);
                 self.report_progress(progress, bound(1, number + 1), done)
                     .await?;
             }
@@ -472,10 +429,7 @@ impl PartLoader<'_> {
         if postponed.contains(&self.oid) && !self.target.is_lenient {
             return Ok(());
         }
-        let none = Mutex::new(PartSum {
-            surplus,
-            ..PartSum::default()
-        });
+        let none = Mutex::new(self.table.start_sum());
         let part = last_part(self.oid);
         self.part(&part, stream::empty().boxed(), &none).await?;
         Ok(())
@@ -484,13 +438,13 @@ impl PartLoader<'_> {
     async fn batch(
         &self,
         parts: &Arc<Mutex<ChangedParts>>,
-        sum: &Arc<Mutex<PartSum>>,
+        sum: &Arc<Mutex<TableSum>>,
     ) -> Result<RowBlock, Fault> {
         let (parts, sum) = (Arc::clone(parts), Arc::clone(sum));
         let forms = Arc::clone(&self.forms);
         let work = move || {
-            let mut own = PartSum::default();
-            let batch = lock(&parts).next_rows(&forms, &mut own.rows)?;
+            let mut own = TableSum::default();
+            let batch = lock(&parts).next_rows(&forms, &mut own)?;
             lock(&sum).merge(&own);
             Ok(batch)
         };
@@ -498,14 +452,15 @@ impl PartLoader<'_> {
     }
 }
 
-fn loaded(outcome: Option<LoadOutcome>, read: u64, sum: &Mutex<PartSum>) -> PartTotals {
+fn loaded(outcome: Option<LoadOutcome>, sum: &Mutex<TableSum>) -> PartTotals {
+    let sent = lock(sum).stored;
     match outcome {
         // A condition keeps fewer rows than are sent.
         Some(LoadOutcome::Loaded { rows }) => PartTotals {
-            read,
+            read: sent.bytes.0,
             sum: RowSum {
                 rows: RowCount(rows),
-                ..lock(sum).rows
+                ..sent
             },
         },
         Some(LoadOutcome::AlreadyLoaded) | None => PartTotals::default(),

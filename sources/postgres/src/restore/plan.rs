@@ -431,7 +431,7 @@ async fn globals(
         && restore.job_options.scratch.is_none();
     // The databases may have different times, and the latest one needs the most roles.
     let databases = selection.databases.iter().rev();
-    let latest = databases.max_by_key(|database| database.point().map(|point| point.time));
+    let latest = databases.max_by_key(|database| database.state.point().map(|point| point.time));
     let Some(database) = latest.filter(|_| is_wanted) else {
         return Ok(None);
     };
@@ -458,7 +458,7 @@ pub(super) fn is_bare(
     }
     restore.target == Target::Source
         && OWN_DATABASES.contains(&database.name.as_str())
-        && database.relations.is_empty()
+        && database.state.relations.is_empty()
         && archive.entries.iter().all(|entry| match entry.kind() {
             Kind::Session | Kind::Database | Kind::Rights | Kind::Remark => true,
             // Before version 15, `public` had a different owner than in a new database of later

@@ -253,6 +253,10 @@ impl LayerReader for Chain {
         self.0.len()
     }
 
+    async fn whole_chain(&self) -> Result<Arc<dyn LayerReader>, Fault> {
+        Ok(Arc::new(Self(self.0.clone())))
+    }
+
     async fn catalogs(&self, layer: usize) -> Result<Vec<Bytes>, Fault> {
         Ok(self.0[layer].catalogs())
     }

@@ -57,7 +57,10 @@ impl ChosenPoint<'_> {
     pub fn may_precede_full(&self) -> bool {
         match (self.at, self.base.layers.first()) {
             (Position::Hlc(at), Some(full)) => {
-                at != full.manifest.end && at < full.manifest.ended_by()
+                let full = &full.manifest;
+                let mut databases = self.segments.iter();
+                at != full.end && at < full.ended_by()
+                    || databases.any(|(member, id, _)| full.was_unfinished(member, *id, at.wall))
             }
             _ => false,
         }

@@ -8,8 +8,8 @@ use crate::tree::{TextFile, Tree};
 const SOURCES: &str = "sources/postgres/src/";
 
 /// Each part may refer to those before it.
-const PARTS: [&str; 8] = [
-    "server", "schema", "log", "layer", "restore", "history", "export", "backup",
+const PARTS: [&str; 9] = [
+    "server", "schema", "log", "layer", "state", "restore", "history", "export", "backup",
 ];
 
 pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {

@@ -235,7 +235,7 @@ impl MemberFollower<'_> {
             .filter(|relation| !manifest.kind.is_logged() && relation.dropped_at.is_none());
         let relations = relations.cloned().collect();
         let (end, until) = (manifest.end, own.complete_until.unwrap_or(manifest.end));
-        let layers = JobLayers::of_layer(self.store.clone(), layer);
+        let layers = JobLayers::of_layers(self.store.clone(), vec![layer]);
         Ok(BaseLayer {
             reader: JobLayerReader::without_task(&self.context.shared, layers, name),
             path: path.clone(),

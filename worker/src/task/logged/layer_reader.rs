@@ -11,8 +11,9 @@ use holdfast_source::{
     TupleBlock,
 };
 use holdfast_types::{
-    BackupSpec, ByteCount, DatabaseName, Fault, HoldUse, JobId, JobOptions, KeyRange, LayerPath,
-    MemberName, ObjectRef, Position, RelationId, RestoreSpec, SegmentId, Timestamp,
+    BackupSpec, ByteCount, DatabaseName, DatabaseSummary, Fault, HoldUse, JobId, JobOptions,
+    KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position, RelationId, RestoreSpec,
+    SegmentId, Timestamp,
 };
 use std::sync::Arc;
 
@@ -188,6 +189,31 @@ impl LayerReader for JobLayerReader {
 
     fn whole_log(&self) -> Option<Arc<dyn LogReader>> {
         Some(Arc::new(self.member_log()?))
+    }
+
+    async fn whole_chain(&self) -> Result<Arc<dyn LayerReader>, Fault> {
+        self.gate.check()?;
+        let newest = self.path(self.layers().saturating_sub(1));
+        let layers = self.layers.load_chain().await?.layers_to(&newest);
+        let layers = layers.ok_or_else(|| {
+            Fault::corrupted(format!("the chain is broken before layer {newest}"))
+        })?;
+        let layers = layers.into_iter().cloned().collect();
+        Ok(Arc::new(Self {
+            layers: Arc::new(JobLayers::of_layers(self.layers.store.clone(), layers)),
+            ..self.clone()
+        }))
+    }
+
+    async fn mismatches(&self, database: RelationId) -> Result<Vec<Mismatch>, Fault> {
+        self.gate.check()?;
+        let layers = self.layers.load_chain().await?.all_layers();
+        let members = layers.flat_map(|layer| &layer.manifest.members);
+        let own = members.filter(|member| member.name == self.member);
+        let definitions =
+            own.filter_map(|member| Some(&member.relation(database)?.relation.definition));
+        let summaries = definitions.filter_map(|it| DatabaseSummary::of_definition(it));
+        Ok(summaries.flat_map(|it| it.comparison.mismatches).collect())
     }
 
     async fn blob(&self, layer: usize, name: &str) -> Result<Bytes, Fault> {

@@ -8,8 +8,8 @@ use holdfast_format::{CatalogFile, SpanFileOptions, SpanFileWriter};
 use holdfast_proto::SpanWork;
 use holdfast_source::{Change, LayerWriter, Notes, NumberedRows, Row, RowBatch, TupleWriter};
 use holdfast_types::{
-    BackupSpec, ByteCount, Fault, HeldRows, KeyRange, MissingObjects, ObjectKind, ObjectRef,
-    Relation, RowCount, SettledDatabase,
+    BackupSpec, ByteCount, DatabaseSummary, Fault, HeldRows, KeyRange, MissingObjects, ObjectKind,
+    ObjectRef, Relation, RowCount, SettledDatabase,
 };
 use std::sync::Arc;
 use tokio::sync::RwLock;
@@ -90,13 +90,8 @@ impl SpanWriter {
         if last != Some(ObjectKind::Catalog) {
             return Err(misused("finished a database without a final catalog"));
         }
-        // The catalog has the definitions. The ledger should store only row counts and missing
-        // objects.
         let relations = found.relations.into_iter().map(|relation| Relation {
-            definition: match HeldRows::of_definition(&relation.definition) {
-                Some(held) => held.definition(),
-                None => MissingObjects::of_definition(&relation.definition).definition(),
-            },
+            definition: shorten_definition(&relation.definition),
             ..relation
         });
         let mut batch = Vec::new();
@@ -283,4 +278,17 @@ impl LayerWriter for SpanWriter {
         let outcome = self.commit(upto, read).await;
         self.checkpoints.leave(outcome)
     }
+}
+
+/// Keeps what the ledger stores of a relation's definition: counts of rows, missing objects and
+/// summaries. The catalog has the rest.
+fn shorten_definition(definition: &[u8]) -> Vec<u8> {
+    if let Some(held) = HeldRows::of_definition(definition) {
+        return held.definition();
+    }
+    let mut short = MissingObjects::of_definition(definition).definition();
+    if let Some(summary) = DatabaseSummary::of_definition(definition) {
+        summary.append_to(&mut short);
+    }
+    short
 }

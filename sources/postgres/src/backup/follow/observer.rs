@@ -23,7 +23,7 @@ use crate::schema::globals::Globals;
 use crate::schema::sequences;
 use crate::schema::system_catalog;
 use crate::server::identifier::qualified;
-use crate::server::layout::Oid;
+use crate::server::layout::{Oid, WalPosition};
 use crate::server::session::{LOCK_TIMEOUT, Session};
 use crate::server::text_row::query_rows;
 
@@ -109,6 +109,11 @@ impl Observer {
 
     pub(crate) fn description(&self) -> &Description {
         &self.description
+    }
+
+    /// Records the tables with unusable changes.
+    pub(super) fn set_unusable(&mut self, tables: &BTreeMap<Oid, WalPosition>) {
+        self.is_new |= replace(&mut self.description.unusable, tables.clone());
     }
 
     /// Returns the tables that the last round lost, each with its last restorable time.

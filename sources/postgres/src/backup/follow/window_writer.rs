@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use holdfast_source::LogSink;
 use holdfast_types::changes::TransactionSummary;
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, Timestamp, fail_point};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -168,7 +168,16 @@ impl WindowWriter<'_> {
             self.is_in_transaction = false;
         }
         for passed in self.filter.pass(message.clone())?.into_iter().flatten() {
+            if passed.first() == Some(&b'D') && fail_point::is_active("drops-deletions") {
+                continue;
+            }
             frame(&passed, &mut self.batch);
+            if passed.first() == Some(&b'U')
+                && fail_point::is_active("alters-updates")
+                && let Some(last) = self.batch.last_mut()
+            {
+                *last ^= 1;
+            }
         }
         Ok(true)
     }

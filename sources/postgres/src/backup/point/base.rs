@@ -15,7 +15,7 @@ use crate::log::changes::CarriedColumns;
 use crate::log::visibility::{Visibility, low_bits};
 use crate::schema::definition_marks::{DefinitionState, ObjectKey};
 use crate::schema::{PG_CLASS, system_catalog};
-use crate::server::layout::{Layout, Oid};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::session::Session;
 
 /// The tables whose primary key may be younger than the transaction `$1`.
@@ -27,6 +27,10 @@ const WRITTEN_COLUMNS: &str =
     "SELECT ARRAY(SELECT attnum FROM pg_catalog.pg_attribute WHERE attrelid = $1 AND attnum > 0
     AND pg_catalog.age(xmin) BETWEEN 0 AND pg_catalog.age($2::pg_catalog.text::pg_catalog.xid))";
 
+/// The size up to which a table is scanned because its definition was changed and changed back, in
+/// bytes. A repeated `GRANT` looks the same.
+const MAX_UNEXPLAINED_BYTES: u64 = 256 << 20;
+
 /// The chain's newest layer, and what has happened to its tables since.
 pub(super) struct PointBase {
     /// The time that names the layer.
@@ -37,6 +41,8 @@ pub(super) struct PointBase {
     small_bytes: u64,
     /// The tables that the log did not cover at some point. It never does again.
     uncovered: BTreeSet<Oid>,
+    /// The others that DDL has touched. They are too large to scan, so the log carries them by rule.
+    pub(super) doubted: BTreeSet<Oid>,
     /// The last stamps of the others. They have the types that the layer does not know.
     stamps: BTreeMap<Oid, RelationStamp>,
     /// The tables that a point could not read.
@@ -67,6 +73,7 @@ impl PointBase {
             layer: LayerCatalog::new(0, base.catalog),
             small_bytes: server.member.limits.small_relation,
             uncovered: BTreeSet::new(),
+            doubted: BTreeSet::new(),
             stamps: BTreeMap::new(),
             unreadable: Vec::new(),
         })
@@ -108,8 +115,10 @@ impl PointBase {
         let since = low_bits(self.snapshot.xmin).to_string();
         let new_keys = session.query(NEW_KEYS, &[&since]).await?;
         let new_keys = BTreeSet::from_iter(new_keys.iter().map(|row| Oid(row.get(0))));
-        let doubtful = self.find_doubtful(session, stamps).await?;
-        self.uncovered.extend(doubtful);
+        let limits = self.find_doubts(stamps);
+        self.doubted.extend(limits.keys());
+        self.uncovered
+            .extend(system_catalog::keep_smaller(session, limits).await?);
         let mut logged = BTreeMap::new();
         for layout in layouts.iter().filter(|layout| layout.handling.has_rows()) {
             let oid = layout.oid;
@@ -135,21 +144,37 @@ impl PointBase {
         Ok(logged)
     }
 
-    /// Returns the tables up to a size in which an update may have changed a key unnoticed. For the others, and
-    /// for truncated ones, a restore checks the [balance of rows](crate::layer::row_balance).
-    async fn find_doubtful(
-        &self,
-        session: &Session,
-        stamps: &DatabaseStamps,
-    ) -> Result<Vec<Oid>, Fault> {
-        let doubtful = stamps.relations.iter().filter_map(|(oid, now)| {
-            let (then, now) = (self.layer.relation(*oid)?, &now.standing);
-            let is_doubtful = now.named?.file == then.layout.file_node
-                && now.may_hide_key_updates(&then.standing)
-                && !self.uncovered.contains(oid);
-            is_doubtful.then(|| (*oid, now.doubt_limit(&then.standing, self.small_bytes)))
+    /// Returns the tables whose lines may mean something else than they did, each with the size up to
+    /// which it is scanned. A truncated one only has the [balance of rows](crate::layer::row_balance).
+    fn find_doubts(&self, stamps: &DatabaseStamps) -> BTreeMap<Oid, u64> {
+        let doubts = stamps.relations.iter().filter_map(|(oid, now)| {
+            let entry = self
+                .layer
+                .relation(*oid)
+                .filter(|_| !self.uncovered.contains(oid))?;
+            let then = &entry.standing;
+            let now = &now.standing;
+            let names = now.named.zip(then.named);
+            let may_hide_keys = now.may_hide_key_updates(then)
+                && names.is_some_and(|(now, then)| now.file == then.file);
+            // Nearly all DDL writes a table's row in `pg_class`, but little leaves that as it was.
+            if may_hide_keys && names.is_some_and(|(now, then)| now.class == then.class) {
+                return Some((*oid, MAX_UNEXPLAINED_BYTES));
+            }
+            (may_hide_keys || !now.has_definition_of(then)).then_some((*oid, self.small_bytes))
         });
-        system_catalog::keep_smaller(session, doubtful.collect()).await
+        doubts.collect()
+    }
+
+    /// Stops continuing the tables that have had an unusable change since the layer. Returns whether
+    /// there are new ones.
+    pub(super) fn give_up(&mut self, unusable: &BTreeMap<Oid, WalPosition>) -> bool {
+        let known = self.uncovered.len();
+        let recent = unusable
+            .iter()
+            .filter(|(_, end)| **end > self.layer.catalog.end);
+        self.uncovered.extend(recent.map(|(oid, _)| *oid));
+        self.uncovered.len() > known
     }
 }
 

@@ -30,6 +30,7 @@ use crate::schema::{DumpExclusions, DumpOptions, MaterializedView, expressions};
 use crate::server::layout::{Handling, Layout, Oid};
 
 use crate::server::session::{LockBackoff, Session};
+use crate::server::value_shape::read_recorded_shapes;
 
 /// Hashes what a schema prints of roles and tablespaces, and what decides the role's rights.
 const SHARED_DIGEST: &str = "SELECT sum(pg_catalog.hashtextextended(x, 0))::text FROM (
@@ -219,6 +220,7 @@ fn entry_of(layout: &Layout, logged: &BTreeMap<Oid, Content>) -> RelationEntry {
         sum: None,
         changes: None,
         net_rows: None,
+        equal: None,
         is_only_a_partition: false,
     }
 }
@@ -229,7 +231,11 @@ async fn read_catalog(
     relations: Vec<RelationEntry>,
     left_out: Omissions,
 ) -> Result<DatabaseCatalog, Fault> {
+    let shapes = read_recorded_shapes(session, relations.iter().map(|it| &it.layout)).await?;
     Ok(DatabaseCatalog {
+        shapes: Some(shapes),
+        allowance: 0,
+        mismatches: Vec::new(),
         version: 0,
         system_id: base.system_id,
         timeline: base.timeline,

@@ -5,7 +5,7 @@ use holdfast_types::{Fault, RowSum};
 use std::collections::BTreeMap;
 
 use super::UNLOCK;
-use crate::layer::fingerprint::fingerprint;
+use crate::layer::fingerprint::sum_table;
 use crate::log::pages::lock_unchanged;
 use crate::schema::system_catalog;
 use crate::server::layout::{Layout, Oid};
@@ -64,7 +64,7 @@ impl Sampler {
         };
         self.allowance = left;
         lock_unchanged(session, layout).await?;
-        let sum = fingerprint(session, layout, &layout.schema, &layout.name);
-        sum.await.map(Some)
+        let sum = sum_table(session, layout, &layout.schema, &layout.name).await?;
+        Ok(Some(sum.canonical()))
     }
 }

@@ -14,7 +14,7 @@ use crate::layer::scanned_rows::{Address, CopyEncoder, RANGE_PAGES};
 use crate::log::pages::{
     PageRange, composite_row, copy_statement, lock_unchanged, moved, select_list,
 };
-use crate::log::visibility::low_bits;
+use crate::log::visibility::is_recent_condition;
 use crate::server::copy::CopyRows;
 use crate::server::layout::{Layout, Oid};
 use crate::server::search_path::{HAS_EXPRESSIONS, widen_path};
@@ -142,7 +142,7 @@ impl TableToScan {
     }
 
     /// Starts to read the addresses in some ranges, and the rows that a transaction from `xmin` on
-    /// may have written. A snapshot's list of running transactions would miss subtransactions.
+    /// may have written.
     pub(super) async fn read_since(
         &self,
         session: &Session,
@@ -153,11 +153,7 @@ impl TableToScan {
             start: ranges.start * RANGE_PAGES,
             end: ranges.end.checked_mul(RANGE_PAGES),
         };
-        // A frozen row keeps its id, which may now seem to lie in the future.
-        let is_recent = format!(
-            "pg_catalog.age(xmin) BETWEEN 0 AND pg_catalog.age('{}'::pg_catalog.xid)",
-            low_bits(xmin)
-        );
+        let is_recent = is_recent_condition(xmin);
         self.read_addressed(session, &pages.condition(), &is_recent)
             .await
     }

@@ -334,7 +334,7 @@ format!(
                     "do not drop it while `holdfast hold list` shows its number on the cluster that created it; otherwise: {drop}"
                 )
 } else {
-format!("{drop} -- if nobody needs it")
+format!("find out who reads it; only if nobody does: {drop}")
 };
             Finding::new(
                 Severity::Warning,

@@ -7,22 +7,25 @@ use std::sync::Arc;
 
 use super::changes::{self, ChangeCollector, WindowChanges};
 use super::collected_log::Reach;
+use super::doubts::Surroundings;
 use super::final_snapshot::DatabaseSnapshot;
 use super::schema::SnapshotSchema;
 use super::small_tables::SmallCopies;
 use super::{SettleContext, objects, whole_tables};
 use crate::backup::omissions::{OmittedObjects, report_unknown_sequences};
-use crate::backup::{late_ddl, notes};
+use crate::backup::{late_ddl, notes, stamps};
 use crate::layer::catalog::DatabaseCatalog;
 use crate::log::changes::wait_until_flushed;
 use crate::log::hold::{HoldWait, WaitReporter};
 use crate::log::snapshot::{HeldSnapshot, clock};
 
-/// Settles a database. An error may ask for another attempt, under a newer snapshot.
+/// Settles a database. Returns `None` if more relations must be copied, which needs another attempt
+/// under a newer snapshot. An error may ask for one too.
 pub(super) async fn settle_once(
     settling: &SettleContext<'_>,
     writer: &mut dyn LayerWriter,
-) -> Result<SettledDatabase, Fault> {
+) -> Result<Option<SettledDatabase>, Fault> {
+    let copied = settling.must_copy.lock().len();
     let mut collector = match &settling.plan.log {
         Some(log) => Some(settling.collect_changes_so_far(log, writer).await?),
         None => None,
@@ -30,7 +33,7 @@ pub(super) async fn settle_once(
     let mut attempt = Attempt::begin(settling, writer).await?;
     let (mut view, dump) = Box::pin(attempt.read_snapshot(collector.as_mut(), writer)).await?;
     let schema = attempt.write_schema(dump.archive, writer).await?;
-    let changes = attempt.resolve_changes(collector, &view, writer).await?;
+    let changes = Box::pin(attempt.resolve_changes(collector, &mut view, writer)).await?;
     attempt.report_omissions(&view).await?;
     if let Some(changes) = &changes {
         attempt
@@ -45,18 +48,34 @@ pub(super) async fn settle_once(
     read += attempt
         .write_last_objects(&view, &mut catalog, writer)
         .await?;
-    if let Some(changes) = changes {
+    if let Some(mut changes) = changes {
+        let gathering =
+            settling.gather_evidence(&mut attempt.held, &mut view, &mut catalog, &changes.touched);
+        let mut evidence = Box::pin(gathering).await?;
+        drop(attempt);
+        Box::pin(settling.apply_scans(&view, &mut changes, &mut catalog)).await?;
+        evidence.retain(|oid, _| !settling.must_copy.lock().contains(oid));
+        Box::pin(settling.compare(&view, evidence, &changes.folded, &mut catalog)).await?;
+        if settling.must_copy.lock().len() > copied {
+            return Ok(None);
+        }
+        settling.record_differences(&mut catalog);
         read += write_changed_rows(settling, &view, changes, &mut catalog, writer).await?;
+    } else {
+        drop(attempt);
     }
     writer.catalog(catalog.encode()?).await?;
     writer.advance(None, ByteCount(read)).await?;
-    Ok(settling.settled(&catalog))
+    Ok(Some(settling.settled(&catalog)))
 }
 
 /// The state of an attempt while it holds its final snapshot.
 struct Attempt<'a> {
     settling: &'a SettleContext<'a>,
     held: HeldSnapshot,
+    /// The schemas and types before the snapshot was requested. No transaction that is open in it had
+    /// begun then.
+    before: Surroundings,
     /// The server's time before the snapshot was requested.
     asked_at: Timestamp,
     /// The server's time once the snapshot was ready.
@@ -78,6 +97,11 @@ impl<'a> Attempt<'a> {
         settling: &'a SettleContext<'a>,
         writer: &mut dyn LayerWriter,
     ) -> Result<Self, Fault> {
+        let mut before = Surroundings::default();
+        if settling.plan.log.is_some() {
+            let (publication, slot) = settling.hold_names();
+            before = Surroundings::of(&stamps::read(&settling.session, publication, slot).await?);
+        }
         let asked_at = clock(&settling.session).await?;
         let held = take_snapshot(settling).await?;
         let taken_at = clock(&settling.session).await?;
@@ -92,6 +116,7 @@ impl<'a> Attempt<'a> {
             omitted: settling.find_omitted().await?,
             settling,
             held,
+            before,
             asked_at,
             taken_at,
             small,
@@ -167,14 +192,14 @@ impl<'a> Attempt<'a> {
     async fn resolve_changes(
         &mut self,
         collector: Option<ChangeCollector>,
-        view: &DatabaseSnapshot,
+        view: &mut DatabaseSnapshot,
         writer: &mut dyn LayerWriter,
     ) -> Result<Option<WindowChanges>, Fault> {
         let settling = self.settling;
         let mut resolved = None;
         if let (Some(log), Some(collector)) = (&settling.plan.log, collector) {
             let folded = changes::end(&settling.member.env, collector, writer).await?;
-            resolved = Some(settling.resolve(log, folded, view, &self.held).await?);
+            resolved = Some(settling.resolve(log, folded, view, &mut self.held).await?);
         }
         self.keep_snapshot().await?;
         Ok(resolved)
@@ -218,12 +243,20 @@ impl<'a> Attempt<'a> {
         schema: String,
         changes: Option<&WindowChanges>,
     ) -> DatabaseCatalog {
-        let mut catalog = self
-            .settling
-            .draft_catalog(&self.held, view, schema, changes);
+        let mut catalog =
+            self.settling
+                .draft_catalog(&self.held, view, schema, changes, &self.before);
         catalog.left_out.clone_from(&self.omitted.left_out);
         let latest = changes.map(|changes| changes.rest.latest);
         catalog.ended_at = latest.unwrap_or_default().max(self.asked_at);
+        let end = catalog.layer_end();
+        for entry in catalog
+            .relations
+            .iter_mut()
+            .filter(|it| it.content.is_whole())
+        {
+            entry.equal = Some(end);
+        }
         catalog.definitions = view.definitions.take();
         if let Some(definitions) = &mut catalog.definitions {
             definitions.taken_at = self.taken_at;
@@ -251,10 +284,9 @@ impl<'a> Attempt<'a> {
         Ok(read)
     }
 
-    /// Writes the globals, sequences and large objects, and releases the snapshot. Returns the bytes
-    /// that were read.
+    /// Writes the globals, sequences and large objects. Returns the bytes that were read.
     async fn write_last_objects(
-        mut self,
+        &mut self,
         view: &DatabaseSnapshot,
         catalog: &mut DatabaseCatalog,
         writer: &mut dyn LayerWriter,

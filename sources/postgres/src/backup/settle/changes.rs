@@ -1,6 +1,5 @@
 //! Reads, folds and writes the changes of a window.
 
-use super::names::ChangedNames;
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_env::Env;
 use holdfast_source::{LayerWriter, Steps};
@@ -10,14 +9,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::SettleContext;
+use super::doubts::Trust;
 use super::final_snapshot::DatabaseSnapshot;
+use super::scan::TableScan;
 use crate::backup::late_ddl::ColumnTypes;
 use crate::backup::plan::LogPlan;
-use crate::backup::settle::fixup::{SnapshotRelation, fix_up, replaced};
-use crate::layer::catalog::{COMMIT_TIME_BYTES, CommitTimes, DatabaseCatalog};
+use crate::backup::settle::fixup::fix_up;
+use crate::layer::catalog::{COMMIT_TIME_BYTES, CommitTimes, Content, DatabaseCatalog};
 use crate::layer::entry_writer::{EntryForm, EntryWriter};
 use crate::layer::transactions::{TransactionPart, TransactionWriter};
-use crate::log::carry::{AddedValue, can_carry, read_added_values};
+use crate::log::carry::AddedValue;
 use crate::log::changes::{
     ChangePosition, ChangeStream, Event, RowTally, Transaction, UnplannedRelation,
 };
@@ -27,7 +28,7 @@ use crate::log::scratch_dirs::ScratchDir;
 use crate::log::snapshot::{HeldSnapshot, import};
 use crate::schema::system_catalog;
 use crate::server::layout::{Layout, Oid, WalPosition};
-use crate::server::session::Session;
+use crate::server::session::is_permanent_read_error;
 
 /// The maximum number of events in one batch for the fold. `BATCH_BYTES` limits their size.
 const BATCH_EVENTS: usize = 8192;
@@ -77,7 +78,7 @@ pub(super) struct WindowHistory {
     pub(super) unplanned: Vec<UnplannedRelation>,
     pub(super) tallies: BTreeMap<Oid, RowTally>,
     /// The reshaped relations whose changed keys are not all known.
-    keyless: BTreeSet<Oid>,
+    pub(super) keyless: BTreeSet<Oid>,
     /// The latest commit time.
     pub(super) latest: Timestamp,
 }
@@ -96,6 +97,20 @@ pub(super) struct WindowChanges {
     pub(super) replaced: BTreeSet<Oid>,
     /// The relations whose older rows are carried across DDL, with the values that those get.
     pub(super) carried: BTreeMap<Oid, Vec<AddedValue>>,
+    /// The scans, until their changes are in `folded`.
+    pub(super) scans: Vec<TableScan>,
+    /// The changes as the log has them.
+    pub(super) logged: NetChanges,
+    /// See [`super::doubts::Doubts::touched`].
+    pub(super) touched: BTreeSet<Oid>,
+}
+
+impl WindowChanges {
+    /// Returns how an incremental stores a relation that it does not copy.
+    pub(super) fn content_of(&self, relation: Oid) -> Content {
+        let added = self.carried.get(&relation).cloned();
+        added.map_or(Content::Continued, |added| Content::Carried { added })
+    }
 }
 
 impl ChangeCollector {
@@ -313,80 +328,44 @@ impl Times {
 }
 
 impl SettleContext<'_> {
-    /// Decides which relations to copy in full, and completes the changed rows of the others.
+    /// Decides which relations to copy in full, scans those in doubt, and completes the changed rows
+    /// of the others.
     pub(super) async fn resolve(
         &self,
         log: &LogPlan,
-        (folded, mut rest): (NetChanges, WindowHistory),
-        view: &DatabaseSnapshot,
-        held: &HeldSnapshot,
+        (logged, mut rest): (NetChanges, WindowHistory),
+        view: &mut DatabaseSnapshot,
+        held: &mut HeldSnapshot,
     ) -> Result<WindowChanges, Fault> {
-        let layouts: BTreeMap<Oid, Arc<Layout>> = self
-            .window
-            .planned
-            .iter()
-            .map(|(oid, planned)| (*oid, Arc::clone(&planned.layout)))
-            .collect();
-        let in_snapshot: BTreeMap<Oid, SnapshotRelation> = view
-            .relations
-            .iter()
-            .filter_map(|layout| {
-                let seen = view.stamps.relations.get(&layout.oid)?;
-                let in_snapshot = SnapshotRelation {
-                    layout: Arc::clone(layout),
-                    file_node_xid: seen.file_node_xid,
-                };
-                Some((layout.oid, in_snapshot))
-            })
-            .collect();
-        let is_published = view.stamps.publication == log.publication;
-        let standing = |oid: &Oid| view.stamps.relations.get(oid).map(|seen| &seen.standing);
-        // A read may have seen temporary columns that differ from the plan.
-        let changed: BTreeSet<Oid> = self
-            .window
-            .planned
-            .iter()
-            .filter(|(oid, planned)| {
-                standing(oid).is_none_or(|now| !now.has_form_of(&planned.standing))
-            })
-            .map(|(oid, _)| *oid)
-            .collect();
-        let mut replaced = replaced(&layouts, &in_snapshot, &folded, &changed);
-        replaced.extend(
-            self.window
-                .planned
-                .iter()
-                .filter(|(oid, planned)| {
-                    !is_published
-                        || standing(oid)
-                            .is_none_or(|now| !now.continues(&planned.standing, &planned.layout))
-                })
-                .map(|(oid, _)| *oid),
-        );
         view.identify(&mut rest.unplanned);
-        let doubtful = self.find_doubtful(log, &rest, view).await?;
-        let (folded, outweighed) = self.find_outweighed(folded, &rest).await?;
+        let doubts = self.find_doubts(log, &logged, &rest, view).await?;
+        let mut replaced = doubts.replaced;
+        let (logged, outweighed) = self.find_outweighed(logged, &rest).await?;
         replaced.extend(outweighed);
-        let now: BTreeMap<Oid, Arc<Layout>> = in_snapshot
-            .into_iter()
-            .map(|(oid, in_snapshot)| (oid, in_snapshot.layout))
-            .collect();
+        let mut scans = Vec::new();
+        let mut carried = BTreeMap::new();
+        for table in &doubts.scanned {
+            match Box::pin(self.scan(held, view, table)).await {
+                Ok(scan) => {
+                    if table.trust != Trust::Whole {
+                        carried.insert(table.now.oid, scan.added.clone());
+                    }
+                    scans.push(scan);
+                }
+                Err(fault) if table.trust == Trust::Whole => self.tolerate(&fault)?,
+                // The copy says what is wrong with it.
+                Err(fault) if is_permanent_read_error(&fault) => {
+                    replaced.insert(table.now.oid);
+                }
+                Err(fault) => return Err(fault),
+            }
+        }
+
+        let now = BTreeMap::from_iter(view.relations.iter().map(|it| (it.oid, Arc::clone(it))));
         let env = &self.member.env;
         let session = self.member.data(&self.plan.name).await?;
         import(&session, held.id()?).await?;
-        let mut carried = BTreeMap::new();
-        if log.continues && is_published {
-            let mut altered = replaced.clone();
-            altered
-                .retain(|oid| !rest.keyless.contains(oid) && !folded.truncated().contains_key(oid));
-            carried = self.find_carried(&session, view, &rest, &altered).await?;
-            replaced.retain(|oid| !carried.contains_key(oid));
-        }
-        // Their changed keys may be incomplete, so they cannot be carried either.
-        carried.retain(|oid, _| !doubtful.contains(oid));
-        replaced.extend(doubtful);
-        let scratch = self.scratch.clone();
-        let directory = env.blocking(move || scratch.part("fixes")).await?;
+        let directory = self.scratch.blocking(|it| it.part("fixes")).await?;
         self.backup.steps.begin("reading changed rows again", 0, 0);
         let fixes = Sorter::new(
             KeepVersions::Last,
@@ -394,10 +373,22 @@ impl SettleContext<'_> {
             &directory,
             self.member.limits.fold_memory,
         );
-        let kinds = (&replaced, &carried.keys().copied().collect());
-        let fixed = fix_up(env, &session, &now, folded, kinds, fixes, held.lsn());
+        let unused = replaced.iter().chain(carried.keys()).copied().collect();
+        let fixed = fix_up(
+            env,
+            &session,
+            &now,
+            logged.clone(),
+            &unused,
+            fixes,
+            held.lsn(),
+        );
         let (folded, failed) = fixed.await?;
-        let kept = layouts.keys().filter(|oid| !replaced.contains(oid));
+        let kept = self
+            .window
+            .planned
+            .keys()
+            .filter(|oid| !replaced.contains(oid));
         let kept: Vec<&Layout> = kept
             .filter_map(|oid| now.get(oid))
             .map(AsRef::as_ref)
@@ -413,13 +404,16 @@ impl SettleContext<'_> {
                 fault.message
             ));
             replaced.insert(oid);
-            carried.remove(&oid);
         }
+        scans.retain(|scan| !replaced.contains(&scan.table.now.oid));
         Ok(WindowChanges {
             folded,
             rest,
             replaced,
             carried,
+            scans,
+            logged,
+            touched: doubts.touched,
         })
     }
 
@@ -450,40 +444,6 @@ impl SettleContext<'_> {
         };
         self.member.env.blocking(comparing).await
     }
-
-    /// Returns those of the `altered` relations that need no new copy. A small one still gets one.
-    async fn find_carried(
-        &self,
-        session: &Session,
-        view: &DatabaseSnapshot,
-        rest: &WindowHistory,
-        altered: &BTreeSet<Oid>,
-    ) -> Result<BTreeMap<Oid, Vec<AddedValue>>, Fault> {
-        let names = ChangedNames::of(&self.window, view, rest);
-        let layouts = view
-            .relations
-            .iter()
-            .filter(|now| altered.contains(&now.oid));
-        let pairs = layouts.filter_map(|now| {
-            let then = self.window.planned.get(&now.oid)?;
-            let stamp = &view.stamps.relations.get(&now.oid)?.standing;
-            let has_keys = stamp.is_in_log_since(&then.standing) || names.has_keys_of(then, stamp);
-            (has_keys && stamp.can_carry_from(&then.standing) && can_carry(&then.layout, now))
-                .then_some((&then.layout, now))
-        });
-        let pairs: Vec<_> = pairs.collect();
-        let oids: Vec<Oid> = pairs.iter().map(|(_, now)| now.oid).collect();
-        let sizes = system_catalog::sizes(&self.session, &oids).await?;
-        let mut carried = BTreeMap::new();
-        for (then, now) in pairs {
-            // A locked table has no size.
-            let size = sizes.get(&now.oid);
-            if size.is_none_or(|(_, bytes)| *bytes > self.member.limits.small_relation) {
-                carried.insert(now.oid, read_added_values(session, then, now).await?);
-            }
-        }
-        Ok(carried)
-    }
 }
 
 /// Writes the rows of a window. Returns their size in bytes.
@@ -498,6 +458,7 @@ pub(super) async fn write(
         rest,
         replaced,
         carried,
+        ..
     } = changes;
     let without_history: BTreeSet<Oid> = carried
         .into_keys()

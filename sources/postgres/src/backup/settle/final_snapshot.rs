@@ -14,6 +14,7 @@ use crate::backup::omissions::OmittedObjects;
 use crate::backup::stamps;
 use crate::backup::stamps::DatabaseStamps;
 use crate::backup::yielding_dump::dump_yielding;
+use crate::layer::fingerprint::RowForms;
 use crate::log::snapshot::{HeldSnapshot, import, moved_since, oldest_running};
 use crate::schema::DumpOptions;
 use crate::schema::MaterializedView;
@@ -29,6 +30,7 @@ use crate::schema::system_catalog;
 use crate::server::identifier::quote;
 use crate::server::layout::{Layout, Oid};
 use crate::server::session::{LockBackoff, Purpose, Session};
+use crate::server::value_shape::{ValueShape, read_recorded_shapes};
 
 /// A database as the final snapshot shows it.
 pub(super) struct DatabaseSnapshot {
@@ -47,6 +49,7 @@ pub(super) struct DatabaseSnapshot {
     pub(super) sequences: Vec<SequenceValue>,
     pub(super) matviews: Vec<MaterializedView>,
     pub(super) expressions: Vec<Expression>,
+    pub(super) shapes: BTreeMap<Oid, ValueShape>,
     /// Each partition with its parent table.
     pub(super) partitions: Vec<(Oid, Oid)>,
     /// The state that shows whether definitions change, if the backup has a hold. The caller sets
@@ -131,6 +134,7 @@ impl DatabaseSnapshot {
             },
             matviews: MaterializedView::capture(&session).await?,
             expressions: expressions::capture(&session).await?,
+            shapes: read_recorded_shapes(&session, relations.iter().map(Arc::as_ref)).await?,
             partitions: system_catalog::partitions(&session).await?,
             oldest_running: oldest_running(&session).await?,
             // Read these last, because a sequence that was dropped after the snapshot aborts the
@@ -171,6 +175,18 @@ impl DatabaseSnapshot {
             let name = (relation.schema.clone(), relation.name.clone());
             relation.oid = self.oids.get(&name).copied().unwrap_or_default();
         }
+    }
+
+    pub(super) fn forms_of(&self, layout: &Layout) -> RowForms {
+        RowForms::new(layout, |column| {
+            ValueShape::of_column(column, Some(&self.shapes))
+        })
+    }
+
+    /// Whether a schema has any relation.
+    pub(super) fn has_schema(&self, schema: &str) -> bool {
+        let first = self.oids.range((schema.to_owned(), String::new())..).next();
+        first.is_some_and(|((own, _), _)| own == schema)
     }
 
     /// Updates the sizes of relations.

@@ -1,5 +1,5 @@
-//! The fix-up under the final snapshot. It decides which relations to copy in full, and rereads
-//! incomplete rows by key.
+//! The fix-up under the final snapshot. It finds the relations whose changes do not fit them, and
+//! rereads incomplete rows by key.
 
 use futures::{StreamExt, TryStreamExt, pin_mut};
 use holdfast_env::Env;
@@ -27,29 +27,20 @@ const BATCH_KEYS: usize = 128;
 /// The size of the reread rows that are passed to the fold at once, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Whether a planned relation must be copied in full under the final snapshot. Its page ranges and
-/// changes are not exact if it was rewritten, or its columns or key changed. `file_node_xid` is the
-/// `xmin` of its `pg_class` row in that snapshot.
+/// Whether a planned relation's page ranges and changes may not be exact, because it was rewritten,
+/// or its columns or key changed. `file_node_xid` is the `xmin` of its `pg_class` row in the final
+/// snapshot.
 ///
-/// A TRUNCATE explains a new filenode, and the changes after it are then the table's whole content.
-/// This holds only if the truncating transaction was the last to change the `pg_class` row, and did
-/// not rewrite the rows afterwards.
-///
-/// `ALTER … TYPE … USING` rewrites rows and leaves no trace in the change log. But it also rewrites
-/// the columns' catalog rows, and `is_altered` reports that these differ from the planned ones.
-/// `SET UNLOGGED` hides changes from the log and leaves those rows alone. But the server rejects it
-/// for a published table, and a table that was not published throughout is copied in full anyway.
-/// Without a publication, the stamps show it. `CLUSTER` writes the same rows.
+/// A TRUNCATE explains a new filenode and nothing else, and only if its transaction was the last to
+/// write that row.
 #[must_use]
 pub fn must_be_read_whole(
     planned: &Layout,
     in_snapshot: &Layout,
     file_node_xid: u32,
     truncated: Option<&LastTruncation>,
-    is_altered: bool,
 ) -> bool {
-    let is_explained = truncated
-        .is_some_and(|it| it.xid == file_node_xid && (!it.is_followed || !is_altered))
+    let is_explained = truncated.is_some_and(|it| it.xid == file_node_xid)
         || fail_point::is_active("trusts-new-files");
     !planned.same_form(in_snapshot)
         || planned.handling != in_snapshot.handling
@@ -66,8 +57,8 @@ pub struct SnapshotRelation {
 }
 
 /// Returns the planned relations whose page ranges and changes must be discarded, because they were
-/// dropped or must be copied in full. `changed` lists the relations whose columns differed from the
-/// plan, even temporarily, or for which a range read found a mismatch.
+/// dropped or altered. `changed` lists the relations whose definitions were written, even if they are
+/// as planned again.
 #[must_use]
 pub fn replaced(
     planned: &BTreeMap<Oid, Arc<Layout>>,
@@ -78,11 +69,9 @@ pub fn replaced(
     let is_replaced = |(oid, planned): &(&Oid, &Arc<Layout>)| {
         let truncated = folded.truncated().get(oid);
         in_snapshot.get(oid).is_none_or(|now| {
-            let is_altered = changed.contains(oid);
-            must_be_read_whole(planned, &now.layout, now.file_node_xid, truncated, is_altered)
+            changed.contains(oid)
                 || folded.reshaped().contains_key(oid)
-                // Without its page ranges, a relation is only complete if it was truncated.
-                || (is_altered && truncated.is_none())
+                || must_be_read_whole(planned, &now.layout, now.file_node_xid, truncated)
         })
     };
     planned
@@ -92,11 +81,11 @@ pub fn replaced(
         .collect()
 }
 
-/// Rereads the incomplete changed rows, and all those of `carried` relations.
+/// Rereads the incomplete changed rows.
 ///
 /// `session` must be a data session under the final snapshot,
 /// whose LSN is `f`. The rows of the relations in `replaced` are removed from the fold, because
-/// those relations were dropped or are copied in full elsewhere.
+/// those relations were dropped or are read elsewhere.
 ///
 /// `layouts` must come from the final snapshot, because names may have changed since the plan.
 /// `fixes` is an empty sorter with [`crate::log::fold::KeepVersions::Last`].
@@ -114,7 +103,7 @@ pub async fn fix_up(
     session: &Session,
     layouts: &BTreeMap<Oid, Arc<Layout>>,
     folded: NetChanges,
-    (replaced, carried): (&BTreeSet<Oid>, &BTreeSet<Oid>),
+    replaced: &BTreeSet<Oid>,
     fixes: Sorter,
     f: WalPosition,
 ) -> Result<(NetChanges, BTreeMap<Oid, Fault>), Fault> {
@@ -125,7 +114,7 @@ pub async fn fix_up(
     let mut fixes = Some(fixes);
     let mut read = BTreeSet::new();
     loop {
-        let (rows, batch) = next_batch(env, unresolved, replaced.clone(), carried.clone()).await?;
+        let (rows, batch) = next_batch(env, unresolved, replaced.clone()).await?;
         unresolved = rows;
         let Some(relation) = batch.first().map(|entry| entry.version.relation) else {
             break;
@@ -133,11 +122,7 @@ pub async fn fix_up(
         let layout = layouts
             .get(&relation)
             .ok_or_else(|| Fault::internal(format!("relation {relation} was not planned")))?;
-        let keys = Vec::from_iter(
-            batch
-                .into_iter()
-                .map(|entry| (entry.version.key, entry.op != Op::Delete)),
-        );
+        let keys = Vec::from_iter(batch.into_iter().map(|entry| entry.version.key));
         let is_new = read.insert(relation);
         if is_new {
             // An error in one relation must not abort the transaction. The rollback releases the
@@ -186,13 +171,12 @@ async fn next_batch(
     env: &Env,
     mut rows: FoldedRows,
     replaced: BTreeSet<Oid>,
-    carried: BTreeSet<Oid>,
 ) -> Result<(FoldedRows, Vec<Entry>), Fault> {
     env.blocking(move || {
         let mut batch: Vec<Entry> = Vec::new();
         while batch.len() < BATCH_KEYS {
             let relation = batch.first().map(|entry| entry.version.relation);
-            match rows.next_unresolved(&replaced, &carried, relation)? {
+            match rows.next_unresolved(&replaced, relation)? {
                 Some(entry) => batch.push(entry),
                 None => break,
             }
@@ -215,28 +199,22 @@ impl KeyQuery {
     }
 }
 
-/// Rereads the rows with these keys. Each says whether its row must exist or be gone. If that is
-/// wrong, the changes may be those of another table with the same name.
+/// Rereads the rows with these keys. All of them must exist.
 async fn reread(
     env: &Env,
     session: &Session,
     layout: &Layout,
     prepared: &KeyQuery,
-    keys: Vec<(Key, bool)>,
+    keys: Vec<Key>,
     fixes: &mut Option<Sorter>,
     f: WalPosition,
 ) -> Result<(), Fault> {
-    let parts: Vec<_> = keys
-        .iter()
-        .flat_map(|(key, _)| key.parts())
-        .map(BinaryValue)
-        .collect();
+    let parts: Vec<_> = keys.iter().flat_map(Key::parts).map(BinaryValue).collect();
     let query = session.client().query_raw(&prepared.statement, parts);
     let rows = session.within(STATEMENT_DEADLINE, query).await?;
     let rows = rows.map_err(|error| fault(&error));
     pin_mut!(rows);
-    let mut pending_keys: BTreeMap<_, _> =
-        keys.iter().map(|(key, exists)| (key, *exists)).collect();
+    let mut pending_keys = BTreeSet::from_iter(&keys);
     let (mut batch, mut bytes) = (Vec::new(), 0);
     loop {
         let row = rows.next().await.transpose()?;
@@ -245,12 +223,7 @@ async fn reread(
             let row = values(&row, layout)?;
             let key = Key::of(&row, &layout.key)?;
             // A row whose key is equal but has different bytes belongs to another version.
-            if let Some(exists) = pending_keys.remove(&key) {
-                if !exists {
-                    return Err(Fault::internal(
-                        "a row that was deleted before the snapshot is in it",
-                    ));
-                }
+            if pending_keys.remove(&key) {
                 bytes += row.bytes().len();
                 batch.push((key, row));
             }
@@ -269,7 +242,7 @@ async fn reread(
             break;
         }
     }
-    let missing = pending_keys.values().filter(|exists| **exists).count();
+    let missing = pending_keys.len();
     if missing == 0 {
         return Ok(());
     }
@@ -284,12 +257,7 @@ fn store(
     rows: Vec<(Key, Tuple)>,
     f: WalPosition,
 ) -> Result<(), Fault> {
-    // This sorts after every commit before the final snapshot and before all others, so a later
-    // fold can resume from here.
-    let position = ChangePosition {
-        commit: WalPosition(f.0.saturating_sub(1)),
-        ordinal: u64::MAX,
-    };
+    let position = ChangePosition::just_before(f);
     for (key, row) in rows {
         let version = Version {
             relation,

@@ -133,7 +133,8 @@ impl ObjectChanges {
         }
         let mut earlier = VecDeque::new();
         for name in &parts.descriptions {
-            let objects: Vec<LargeObject> = from_json(&reader.blob(0, name).await?)?;
+            let objects: Vec<LargeObject> =
+                from_json(&reader.blob(reader.layers().saturating_sub(1), name).await?)?;
             earlier.extend(objects.iter().map(|object| object.oid));
         }
         Ok(Some(Self {

@@ -97,7 +97,10 @@ impl<'a> SnapshotSchema<'a> {
         omitted: &OmittedObjects,
     ) -> Result<Bytes, Fault> {
         if let (Some(same), Some(layer)) = (self.same, &settling.backup.parent_layer) {
-            match layer.blob(0, &same.object).await {
+            match layer
+                .blob(layer.layers().saturating_sub(1), &same.object)
+                .await
+            {
                 Ok(archive) => return Ok(archive),
                 Err(fault) => tracing::warn!(%fault, "cannot read the parent layer's schema"),
             }

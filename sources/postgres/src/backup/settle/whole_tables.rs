@@ -14,7 +14,7 @@ use super::final_snapshot::DatabaseSnapshot;
 use crate::backup::late_ddl::{ColumnTypes, check_names};
 use crate::backup::read::RowWriter;
 use crate::layer::catalog::{Content, DatabaseCatalog};
-use crate::layer::fingerprint::RowForms;
+use crate::layer::fingerprint::{RowForms, SumBuffers};
 use crate::log::pages;
 use crate::log::pages::{OpenOutcome, PageRange, open_range_within, open_whole};
 use crate::log::snapshot::{HeldSnapshot, import};
@@ -269,9 +269,10 @@ impl CopyPool<'_> {
 }
 
 fn sum_of(forms: &RowForms, rows: &Bytes, columns: usize) -> Result<RowSum, Fault> {
-    let (mut sum, mut key) = (RowSum::default(), Vec::new());
+    let mut sum = RowSum::default();
+    let mut buffers = SumBuffers::default();
     for row in rows_of(rows, columns) {
-        forms.add_checked(&mut sum, row?, &mut key)?;
+        forms.add_stored(&mut sum, row?, &mut buffers)?;
     }
     Ok(sum)
 }

@@ -2,16 +2,16 @@
 //! layer.
 
 use holdfast_source::LoggedBackup;
-use holdfast_types::{Fault, Relation, TargetIndex};
+use holdfast_types::{Fault, LayerEnd, Relation, RowSum, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::doubts::Surroundings;
 use super::schema::ParentSchema;
 use crate::backup::plan::{DatabasePlan, relation_plan};
-use crate::layer::catalog::{
-    DatabaseCatalog, LargeObjectParts, NameStamp, RelationStamp, split_relation_id,
-};
+use crate::layer::catalog::{DatabaseCatalog, LargeObjectParts, RelationStamp, split_relation_id};
 use crate::log::visibility::Visibility;
+use crate::schema::definition_marks::DefinitionState;
 use crate::server::layout::{Layout, Oid};
 
 /// A relation at the start of the window.
@@ -27,8 +27,6 @@ pub(super) struct Window {
     pub(super) planned: BTreeMap<Oid, PlannedRelation>,
     /// All relations in the parent layer or the plan.
     pub(super) known: BTreeSet<Oid>,
-    /// Their stamps, if the log has only names.
-    pub(super) names: BTreeMap<Oid, NameStamp>,
     /// The known relations that are covered by OID. Partitions that are only included through their
     /// parent are not, because they leave when they are detached.
     pub(super) by_number: BTreeSet<Oid>,
@@ -40,6 +38,50 @@ pub(super) struct Window {
     pub(super) parent_schema: Option<ParentSchema>,
     /// The parent layer's large objects, and the snapshot under which it read them.
     pub(super) parent_objects: Option<(LargeObjectParts, Visibility)>,
+    /// The schemas and types of all known relations.
+    pub(super) surroundings: Surroundings,
+    /// What the parent layer knows for comparisons.
+    pub(super) parent: Option<ParentState>,
+}
+
+/// The end of the parent layer.
+pub(super) struct ParentState {
+    pub(super) end: LayerEnd,
+    /// Both are `None` in layers from older releases.
+    pub(super) snapshot: Option<Visibility>,
+    pub(super) definitions: Option<DefinitionState>,
+    /// See [`DatabaseCatalog::allowance`].
+    pub(super) allowance: u64,
+    pub(super) tables: BTreeMap<Oid, ParentTable>,
+}
+
+/// What the parent layer knows of a table's rows.
+#[derive(Clone, Copy)]
+pub(super) struct ParentTable {
+    pub(super) equal: Option<LayerEnd>,
+    pub(super) sum: Option<RowSum>,
+}
+
+impl ParentState {
+    fn of(catalog: &DatabaseCatalog) -> Self {
+        let tables = catalog.relations.iter().map(|entry| {
+            let table = ParentTable {
+                equal: entry.equal,
+                sum: entry.sum,
+            };
+            (entry.layout.oid, table)
+        });
+        Self {
+            end: catalog.layer_end(),
+            snapshot: catalog
+                .definitions
+                .as_ref()
+                .and_then(|it| it.snapshot.parse().ok()),
+            definitions: catalog.definitions.clone(),
+            allowance: catalog.allowance,
+            tables: tables.collect(),
+        }
+    }
 }
 
 impl Window {
@@ -57,10 +99,11 @@ impl Window {
                     plan.name
                 ))
             })?;
-            let snapshot = parent
-                .definitions
-                .as_ref()
-                .and_then(|it| it.snapshot.parse().ok());
+            let snapshot = window
+                .parent
+                .insert(ParentState::of(&parent))
+                .snapshot
+                .clone();
             window.parent_objects =
                 snapshot.map(|it| (std::mem::take(&mut parent.large_objects), it));
             window.parent_schema = ParentSchema::take(&mut parent);
@@ -96,10 +139,13 @@ impl Window {
             .is_some_and(|planned| planned.layout.handling == layout.handling)
     }
 
+    pub(super) fn parent_table(&self, table: Oid) -> Option<ParentTable> {
+        self.parent.as_ref()?.tables.get(&table).copied()
+    }
+
     fn add(&mut self, layout: Layout, standing: RelationStamp) {
         self.known.insert(layout.oid);
-        self.names
-            .extend(standing.named.map(|stamp| (layout.oid, stamp)));
+        self.surroundings.add(&standing);
         if !(layout.is_tracked() || layout.is_multiset() && standing.named.is_some()) {
             return;
         }

@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 use super::{CONTEXT, UndoTable};
 use crate::history::difference::Side;
 use crate::log::fold::{Entry, Op};
-use crate::restore::{LoadTarget, RowBlock, copy};
+use crate::restore::{LoadTarget, LoadableValues, RowBlock, copy};
 use crate::server::identifier::quote;
 use crate::server::layout::{Column, Oid};
 use crate::server::session::Session;
@@ -95,7 +95,7 @@ pub(super) async fn send_rows(
         as_text: false,
     };
     for side in Side::BOTH {
-        let target = LoadTarget {
+        let mut target = LoadTarget {
             schema: "pg_temp".to_owned(),
             table: table.staged_name(side),
             columns: [number("holdfast_row"), number("holdfast_copies")]
@@ -107,6 +107,7 @@ pub(super) async fn send_rows(
             is_lenient: false,
             condition: None,
             freezes: false,
+            values: LoadableValues::default(),
         };
         let blocks = stream::try_unfold(table.difference.rows_of(side), |(mut entries, left)| {
             env.blocking(move || {
@@ -134,6 +135,7 @@ pub(super) async fn send_rows(
         });
         // Its own transaction releases the lock on the live table at once.
         run(session, CONTEXT, &table.create_staged(side)).await?;
+        target.accept_all_values(session).await?;
         run(session, CONTEXT, "BEGIN").await?;
         copy(
             session,

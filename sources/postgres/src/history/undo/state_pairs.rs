@@ -16,9 +16,9 @@ use crate::history::walk::{Part, Visitor};
 use crate::history::windows::DatabaseHistory;
 use crate::layer::lineage::broken;
 use crate::log::summary::OtherTransactions;
-use crate::restore::select::table_states::TableStates;
-use crate::restore::select::{SelectedDatabase, SelectedRelation};
 use crate::server::layout::{Layout, Oid, WalPosition};
+use crate::state::moment::TableStates;
+use crate::state::{DatabaseState, SelectedRelation};
 
 /// By how much whole states may widen a period at either end.
 const MAX_WIDENING: Millis = Millis(5 * 60_000);
@@ -65,7 +65,7 @@ impl TablePair {
 /// The changes to undo in one database.
 pub(super) struct UndoneChanges<'a, 'b> {
     pub(super) history: &'a DatabaseHistory<'b>,
-    states: Vec<[SelectedDatabase; 2]>,
+    states: Vec<[DatabaseState; 2]>,
     pub(super) pairs: Vec<TablePair>,
     /// The tables that cannot be undone, each with the reason.
     pub(super) refused: BTreeMap<String, String>,
@@ -106,7 +106,7 @@ impl<'a, 'b> UndoneChanges<'a, 'b> {
     pub(super) fn relations_of(
         &self,
         pair: &TablePair,
-    ) -> Result<[(&SelectedDatabase, &SelectedRelation); 2], Fault> {
+    ) -> Result<[(&DatabaseState, &SelectedRelation); 2], Fault> {
         let [before, after] = &self.states[pair.states];
         let both = before.relation(pair.oid).zip(after.relation(pair.oid));
         both.map(|(earlier, later)| [(before, earlier), (after, later)])
@@ -144,7 +144,7 @@ impl<'a, 'b> UndoneChanges<'a, 'b> {
         let oids = |states: &TableStates| {
             BTreeMap::from_iter(
                 states
-                    .selected
+                    .state
                     .relations
                     .iter()
                     .map(|it| (it.layout.display_name(), it.layout.oid)),
@@ -172,7 +172,7 @@ impl<'a, 'b> UndoneChanges<'a, 'b> {
             let gap = before.gaps.get(name).or(after.gaps.get(name));
             missing.insert(name.clone(), gap.map_or(why, String::as_str).to_owned());
         }
-        self.states.push([before.selected, after.selected]);
+        self.states.push([before.state, after.state]);
         missing
     }
 

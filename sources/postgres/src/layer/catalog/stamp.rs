@@ -6,10 +6,6 @@ use std::collections::BTreeMap;
 
 use crate::server::layout::{FileNode, Layout, Oid};
 
-/// The size up to which a table is copied because its definition was changed and changed back, in
-/// bytes. A repeated `GRANT` looks the same.
-const MAX_DOUBTED_BYTES: u64 = 256 << 20;
-
 /// A relation's place in the log, columns and labels at a moment. If a part differs at the end of a
 /// window, its changes may be incomplete.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -34,6 +30,19 @@ pub struct RelationStamp {
     /// Without a publication, this takes the place of `membership` for a logged table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named: Option<NameStamp>,
+    /// Why the lines after this moment may still show an earlier name of its schema, label or type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag: Option<NameLag>,
+}
+
+/// A reason for old names in new lines. Schemas and types are altered without a lock on their tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NameLag {
+    /// A transaction that is still open may have written rows before the change.
+    OpenTransaction,
+    /// An old minor release keeps the names of such a transaction, until decoding starts again.
+    StaleCache,
 }
 
 /// The evidence that the changes under a table's name are its own, and all of them. Transactions are
@@ -81,6 +90,7 @@ impl RelationStamp {
     /// Whether the log has all changes since `then`, and shows that they are this table's.
     pub(crate) fn is_in_log_since(&self, then: &Self) -> bool {
         match (&self.named, &then.named) {
+            _ if then.lag.is_some() && !fail_point::is_active("trusts-open-transactions") => false,
             (Some(now), Some(then)) => now.has_name_of(then) && now.was_logged_since(then),
             _ => then.membership.is_some() && self.membership == then.membership,
         }
@@ -91,22 +101,19 @@ impl RelationStamp {
         self.is_in_log_since(then) && (layout.is_tracked() || !self.may_hide_key_updates(then))
     }
 
+    /// Whether the columns, the key and the types were not written since `then`. A new label counts,
+    /// because it may have had another name at first.
+    pub(crate) fn has_definition_of(&self, then: &Self) -> bool {
+        self.has_form_of(then)
+            && (self.labels == then.labels || fail_point::is_active("ignores-labels"))
+    }
+
     /// Whether the table may have had no replica identity for a while since `then`, without a trace in
     /// the log. An update of a key would then leave the old row behind.
     pub(crate) fn may_hide_key_updates(&self, then: &Self) -> bool {
         let both = self.named.zip(then.named);
         both.is_some_and(|(now, then)| now.class_xid != then.class_xid)
-    }
-
-    /// Returns the size up to which a table that [may hide key updates](Self::may_hide_key_updates) is
-    /// copied. Nearly all DDL writes its row in `pg_class`, but little leaves that as it was.
-    pub(crate) fn doubt_limit(&self, then: &Self, small_bytes: u64) -> u64 {
-        let is_unexplained = self.named.map(|it| it.class) == then.named.map(|it| it.class);
-        if is_unexplained {
-            MAX_DOUBTED_BYTES
-        } else {
-            small_bytes
-        }
+            && !fail_point::is_active("trusts-identities")
     }
 
     /// Whether values that were read since `then` have the same format as current ones.
@@ -129,6 +136,7 @@ impl RelationStamp {
             now.iter()
                 .all(|(name, own)| then.get(name).is_none_or(|old| old == own))
         };
-        agree(&self.labels, &then.labels) && agree(&self.types, &then.types)
+        (agree(&self.labels, &then.labels) || fail_point::is_active("ignores-labels"))
+            && agree(&self.types, &then.types)
     }
 }

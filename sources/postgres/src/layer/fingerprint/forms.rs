@@ -1,38 +1,56 @@
 //! The value shapes of a table's columns in one database.
 
-use super::shape::ValueShape;
-use crate::log::key::key_into;
-
-use crate::server::identifier::{Spelling, literal, qualified};
-use crate::server::layout::Layout;
-use crate::server::session::Session;
-use crate::server::text_row::query_rows;
-use crate::server::tuple::{Field, Tuple, fields_of};
 use holdfast_types::{Fault, RowSum};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The maximum nesting depth of types to follow. PostgreSQL does not allow a type to contain
-/// itself.
-const MAX_NESTING_DEPTH: u32 = 32;
+use super::TableSum;
+use crate::log::key::key_into;
+use crate::server::identifier::{Spelling, literal, qualified};
+use crate::server::layout::{Column, Layout, Oid};
+use crate::server::session::Session;
+use crate::server::text_row::query_rows;
+use crate::server::tuple::Tuple;
+use crate::server::value_shape::{ValueForm, ValueShape, convert_row, read_shapes};
 
-/// A type's kind and component types, from PostgreSQL's catalog.
-#[derive(Debug, Clone)]
-struct TypeStructure {
-    how: char,
-    of: Vec<u32>,
-}
-
-/// Describes how to sum a table's rows: which columns embed type OIDs, and which form the key.
+/// Describes how to sum a table's rows: the shapes of its columns, and which form the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowForms {
-    shapes: Vec<ValueShape>,
+    pub(crate) shapes: Vec<ValueShape>,
     key: Vec<usize>,
+    has_oids: bool,
+    is_plain: bool,
     /// Whether rows are only counted.
-    only_counts: bool,
+    pub(crate) only_counts: bool,
+}
+
+/// The memory that summing a row reuses.
+#[derive(Debug, Default)]
+pub(crate) struct SumBuffers {
+    key: Vec<u8>,
+    neutral: Vec<u8>,
+    comparable: Vec<u8>,
 }
 
 impl RowForms {
+    /// Creates the forms of a layout, whose binary columns have these shapes.
+    pub(crate) fn new(layout: &Layout, shape_of: impl Fn(&Column) -> ValueShape) -> Self {
+        let shapes = Vec::from_iter(layout.columns.iter().map(|column| {
+            if column.as_text {
+                ValueShape::Plain
+            } else {
+                shape_of(column)
+            }
+        }));
+        Self {
+            key: layout.key.clone(),
+            has_oids: shapes.iter().any(ValueShape::has_oids),
+            is_plain: shapes.iter().all(|it| *it == ValueShape::Plain),
+            only_counts: false,
+            shapes,
+        }
+    }
+
     /// Reads the forms of a table in the session's database. They also apply to rows from another
     /// database.
     ///
@@ -44,44 +62,9 @@ impl RowForms {
         schema: &str,
         table: &str,
     ) -> Result<Self, Fault> {
-        let context = "cannot read the formats of columns";
-        let spelling = session.spelling();
-        let names: Vec<String> = layout
-            .columns
-            .iter()
-            .enumerate()
-            .map(|(number, column)| format!("({number}, {})", text(spelling, &column.name)))
-            .collect();
-        if names.is_empty() {
-            return Ok(Self::plain(layout));
-        }
-        let sql = format!(
-            "SELECT c.number, a.atttypid FROM (VALUES {}) AS c(number, name) \
-             JOIN pg_catalog.pg_attribute AS a ON a.attname = c.name::pg_catalog.name \
-             WHERE a.attrelid = {}::pg_catalog.regclass AND a.attnum > 0 AND NOT a.attisdropped",
-            names.join(", "),
-            text(spelling, &qualified(schema, table))
-        );
-        let mut of_column: BTreeMap<usize, u32> = BTreeMap::new();
-        for row in query_rows(session, context, &sql).await? {
-            of_column.insert(row.number(0)?, row.oid(1)?.0);
-        }
-        let types = made_of(session, of_column.values().copied().collect()).await?;
-        let mut shapes = Vec::new();
-        for (number, column) in layout.columns.iter().enumerate() {
-            let oid = of_column.get(&number);
-            let oid = oid.ok_or_else(|| missing(schema, table, &column.name))?;
-            shapes.push(if column.as_text {
-                ValueShape::Plain
-            } else {
-                shape(*oid, &types, 0)
-            });
-        }
-        Ok(Self {
-            shapes,
-            key: layout.key.clone(),
-            only_counts: false,
-        })
+        let mut all = Self::read_all(session, &[(layout, schema, table)]).await?;
+        all.pop()
+            .ok_or_else(|| Fault::internal("a table has no forms"))
     }
 
     /// Like [`read`](Self::read), for several tables at once, each with its schema and name.
@@ -92,53 +75,19 @@ impl RowForms {
         session: &Session,
         tables: &[(&Layout, &str, &str)],
     ) -> Result<Vec<Self>, Fault> {
-        let context = "cannot read the formats of columns";
-        let spelling = session.spelling();
-        let (mut places, mut columns) = (Vec::new(), Vec::new());
+        let types = read_column_types(session, tables).await?;
+        let shapes = read_shapes(session, types.values().copied().collect()).await?;
+        let mut all = Vec::with_capacity(tables.len());
         for (place, (layout, schema, table)) in tables.iter().enumerate() {
-            places.push(text(spelling, &qualified(schema, table)));
-            for (number, column) in layout.columns.iter().enumerate() {
-                columns.push(format!(
-                    "({place}, {number}, {})",
-                    text(spelling, &column.name)
-                ));
+            let find = |column: &Column| shapes.get(types.get(&(place, column.attnum))?);
+            if let Some(column) = layout.columns.iter().find(|it| find(it).is_none()) {
+                return Err(missing(schema, table, &column.name));
             }
+            all.push(Self::new(layout, |it| {
+                find(it).cloned().unwrap_or(ValueShape::Plain)
+            }));
         }
-        let mut of_column: BTreeMap<(usize, usize), u32> = BTreeMap::new();
-        if !columns.is_empty() {
-            let sql = format!(
-                "SELECT c.place, c.number, a.atttypid FROM (VALUES {}) AS c(place, number, name) \
-                 JOIN pg_catalog.unnest(ARRAY[{}]::pg_catalog.regclass[]) WITH ORDINALITY AS t(oid, next) ON t.next = c.place + 1 \
-                 JOIN pg_catalog.pg_attribute AS a ON a.attrelid = t.oid AND a.attname = c.name::pg_catalog.name \
-                 WHERE a.attnum > 0 AND NOT a.attisdropped",
-                columns.join(", "),
-                places.join(", ")
-            );
-            for row in query_rows(session, context, &sql).await? {
-                of_column.insert((row.number(0)?, row.number(1)?), row.oid(2)?.0);
-            }
-        }
-        let types = made_of(session, of_column.values().copied().collect()).await?;
-        let forms = tables
-            .iter()
-            .enumerate()
-            .map(|(place, (layout, schema, table))| {
-                let shapes = layout.columns.iter().enumerate().map(|(number, column)| {
-                    let oid = of_column.get(&(place, number));
-                    let oid = oid.ok_or_else(|| missing(schema, table, &column.name))?;
-                    Ok(if column.as_text {
-                        ValueShape::Plain
-                    } else {
-                        shape(*oid, &types, 0)
-                    })
-                });
-                Ok(Self {
-                    shapes: shapes.collect::<Result<_, Fault>>()?,
-                    key: layout.key.clone(),
-                    only_counts: false,
-                })
-            });
-        forms.collect()
+        Ok(all)
     }
 
     /// Reads the forms of several tables whose layouts describe them exactly in the session's
@@ -151,87 +100,91 @@ impl RowForms {
         layouts: &[Arc<Layout>],
     ) -> Result<Vec<Self>, Fault> {
         let columns = layouts.iter().flat_map(|layout| &layout.columns);
-        let sent = columns.filter(|column| !column.as_text);
-        let sent: BTreeSet<u32> = sent.map(|column| column.type_oid.0).collect();
-        let types = made_of(session, sent).await?;
-        let forms = layouts.iter().map(|layout| Self {
-            shapes: layout
-                .columns
-                .iter()
-                .map(|column| {
-                    if column.as_text {
-                        ValueShape::Plain
-                    } else {
-                        shape(column.type_oid.0, &types, 0)
-                    }
-                })
-                .collect(),
-            key: layout.key.clone(),
-            only_counts: false,
-        });
-        Ok(forms.collect())
+        let shapes = read_shapes(session, columns.map(|it| it.type_oid).collect()).await?;
+        let shape_of = |column: &Column| {
+            let shape = shapes.get(&column.type_oid);
+            shape.cloned().unwrap_or(ValueShape::Plain)
+        };
+        Ok(layouts.iter().map(|it| Self::new(it, shape_of)).collect())
     }
 
-    /// Returns forms that only count rows. A digest needs a server that knows the types.
+    /// Returns forms that only count rows.
     pub(crate) fn counting() -> Self {
         Self {
             shapes: Vec::new(),
             key: Vec::new(),
+            has_oids: false,
+            is_plain: true,
             only_counts: true,
         }
     }
 
-    fn plain(layout: &Layout) -> Self {
-        Self {
-            shapes: vec![ValueShape::Plain; layout.columns.len()],
-            key: layout.key.clone(),
-            only_counts: false,
-        }
-    }
-
-    /// Adds a row's key and values to `sum`. The key is empty if the table has none.
+    /// Adds a row's key and values to `sum`, as they are stored. The key is empty if the table has
+    /// none.
     ///
     /// # Errors
     /// `Corrupted` if the row does not match these forms.
     pub fn add(&self, sum: &mut RowSum, row: &Tuple) -> Result<(), Fault> {
-        self.add_checked(sum, row.bytes(), &mut Vec::new())
+        self.add_stored(sum, row.bytes(), &mut SumBuffers::default())
     }
 
-    /// Like [`add`](Self::add), for the bytes of a validated tuple. `key` is a scratch buffer.
+    /// Like [`add`](Self::add), for the bytes of a validated tuple.
     ///
     /// # Errors
     /// `Corrupted` if the row does not match these forms.
-    pub(crate) fn add_checked(
+    pub(crate) fn add_stored(
         &self,
         sum: &mut RowSum,
         row: &[u8],
-        key: &mut Vec<u8>,
+        buffers: &mut SumBuffers,
     ) -> Result<(), Fault> {
-        if self.only_counts {
-            sum.rows.0 += 1;
-            return Ok(());
-        }
-        if self.shapes.iter().all(ValueShape::is_plain) {
-            return self.add_plain(sum, row, key);
-        }
-        let malformed =
-            || Fault::corrupted("a value does not match the format of its column's type");
-        let mut values = Vec::with_capacity(self.shapes.len());
-        for (field, shape) in fields_of(row).zip(&self.shapes) {
-            values.push(match field {
-                Field::Value(value) => Some(shape.neutral(value).ok_or_else(malformed)?),
-                Field::Null => None,
-                Field::Unchanged => return Err(malformed()),
-            });
-        }
-        let fields = values.iter().map(|value| match value {
-            Some(bytes) => Field::Value(bytes),
-            None => Field::Null,
-        });
-        self.add_plain(sum, Tuple::build(fields)?.bytes(), key)
+        let neutral = self.make_neutral(row, &mut buffers.neutral)?;
+        self.add_bytes(sum, neutral, &mut buffers.key)
     }
 
-    fn add_plain(&self, sum: &mut RowSum, row: &[u8], key: &mut Vec<u8>) -> Result<(), Fault> {
+    /// Adds a validated tuple to `sum`, both as it is stored and in its canonical form.
+    ///
+    /// # Errors
+    /// `Corrupted` if the row does not match these forms.
+    pub(crate) fn add_row(
+        &self,
+        sum: &mut TableSum,
+        row: &[u8],
+        buffers: &mut SumBuffers,
+    ) -> Result<(), Fault> {
+        if self.only_counts {
+            sum.stored.rows.0 += 1;
+            return Ok(());
+        }
+        let neutral = self.make_neutral(row, &mut buffers.neutral)?;
+        let comparable = self.make_comparable(row, &mut buffers.comparable)?;
+        if sum.canonical.is_some() || !std::ptr::eq(comparable, neutral) && comparable != neutral {
+            let canonical = sum.canonical.get_or_insert(sum.stored);
+            self.add_bytes(canonical, comparable, &mut buffers.key)?;
+        }
+        self.add_bytes(&mut sum.stored, neutral, &mut buffers.key)
+    }
+
+    /// Returns a validated tuple in the form in which equal rows have equal bytes.
+    pub(crate) fn make_comparable<'a>(
+        &self,
+        row: &'a [u8],
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<&'a [u8], Fault> {
+        if self.is_plain {
+            return Ok(row);
+        }
+        convert_row(row, &self.shapes, ValueForm::Comparable, buffer).ok_or_else(malformed)
+    }
+
+    fn make_neutral<'a>(&self, row: &'a [u8], buffer: &'a mut Vec<u8>) -> Result<&'a [u8], Fault> {
+        if !self.has_oids {
+            return Ok(row);
+        }
+        convert_row(row, &self.shapes, ValueForm::Neutral, buffer).ok_or_else(malformed)
+    }
+
+    fn add_bytes(&self, sum: &mut RowSum, row: &[u8], key: &mut Vec<u8>) -> Result<(), Fault> {
         key.clear();
         if !self.key.is_empty() {
             key_into(row, &self.key, key)?;
@@ -239,6 +192,44 @@ impl RowForms {
         sum.add(key, row);
         Ok(())
     }
+}
+
+/// Reads the types that the tables' columns have now, by the table's index and the layout's number
+/// for the column.
+async fn read_column_types(
+    session: &Session,
+    tables: &[(&Layout, &str, &str)],
+) -> Result<BTreeMap<(usize, i16), Oid>, Fault> {
+    let spelling = session.spelling();
+    let mut names = Vec::new();
+    let mut columns = Vec::new();
+    for (place, (layout, schema, table)) in tables.iter().enumerate() {
+        names.push(text(spelling, &qualified(schema, table)));
+        for column in &layout.columns {
+            let name = text(spelling, &column.name);
+            columns.push(format!("({place}, {}, {name})", column.attnum));
+        }
+    }
+    let mut types = BTreeMap::new();
+    if columns.is_empty() {
+        return Ok(types);
+    }
+    let sql = format!(
+        "SELECT c.place, c.number, a.atttypid FROM (VALUES {}) AS c(place, number, name) \
+         JOIN pg_catalog.unnest(ARRAY[{}]::pg_catalog.regclass[]) WITH ORDINALITY AS t(oid, next) ON t.next = c.place + 1 \
+         JOIN pg_catalog.pg_attribute AS a ON a.attrelid = t.oid AND a.attname = c.name::pg_catalog.name \
+         WHERE a.attnum > 0 AND NOT a.attisdropped",
+        columns.join(", "),
+        names.join(", ")
+    );
+    for row in query_rows(session, "cannot read the formats of columns", &sql).await? {
+        types.insert((row.number(0)?, row.number(1)?), row.oid(2)?);
+    }
+    Ok(types)
+}
+
+fn malformed() -> Fault {
+    Fault::corrupted("a value does not match the format of its column's type")
 }
 
 fn missing(schema: &str, table: &str, column: &str) -> Fault {
@@ -265,72 +256,4 @@ pub(super) fn text(spelling: Spelling, value: &str) -> String {
         })
         .collect();
     format!("U&'{escaped}'")
-}
-
-/// Reads the structure of the given types and, recursively, of their components.
-async fn made_of(
-    session: &Session,
-    start: BTreeSet<u32>,
-) -> Result<BTreeMap<u32, TypeStructure>, Fault> {
-    let mut known: BTreeMap<u32, TypeStructure> = BTreeMap::new();
-    let mut open = start;
-    while !open.is_empty() {
-        let list: Vec<String> = open.iter().map(ToString::to_string).collect();
-        let sql = format!(
-            "SELECT t.oid, CASE WHEN t.typtype = 'b' AND t.typsend = 'pg_catalog.array_send'::pg_catalog.regproc THEN 'a' \
-               ELSE t.typtype END, \
-             CASE t.typtype WHEN 'd' THEN t.typbasetype::pg_catalog.text \
-               WHEN 'r' THEN (SELECT rngsubtype::pg_catalog.text FROM pg_catalog.pg_range WHERE rngtypid = t.oid) \
-               WHEN 'm' THEN (SELECT rngtypid::pg_catalog.text FROM pg_catalog.pg_range WHERE rngmultitypid = t.oid) \
-               WHEN 'c' THEN (SELECT string_agg(a.atttypid::pg_catalog.text, ' ' ORDER BY a.attnum) FROM pg_catalog.pg_attribute AS a \
-                 WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped) \
-               ELSE t.typelem::pg_catalog.text END \
-             FROM pg_catalog.pg_type AS t WHERE t.oid IN ({})",
-            list.join(", ")
-        );
-        let mut next = BTreeSet::new();
-        for row in query_rows(session, "cannot read types", &sql).await? {
-            let of: Vec<u32> = row
-                .text(2)
-                .split_whitespace()
-                .filter_map(|oid| oid.parse().ok())
-                .collect();
-            let made = TypeStructure {
-                how: row.text(1).chars().next().unwrap_or('b'),
-                of,
-            };
-            if matches!(made.how, 'a' | 'c' | 'd' | 'm' | 'r') {
-                next.extend(made.of.iter().copied());
-            }
-            known.insert(row.oid(0)?.0, made);
-        }
-        open = next
-            .into_iter()
-            .filter(|oid| !known.contains_key(oid))
-            .collect();
-    }
-    Ok(known)
-}
-
-fn shape(oid: u32, types: &BTreeMap<u32, TypeStructure>, depth: u32) -> ValueShape {
-    let Some(made) = types.get(&oid).filter(|_| depth < MAX_NESTING_DEPTH) else {
-        return ValueShape::Plain;
-    };
-    let mut parts = made.of.iter().map(|oid| shape(*oid, types, depth + 1));
-    let mut part = || parts.next().unwrap_or(ValueShape::Plain);
-    match made.how {
-        'a' => ValueShape::Array(Box::new(part())),
-        'c' => ValueShape::Record(parts.collect()),
-        'd' => part(),
-        // A range embeds type OIDs only if its bounds do.
-        'r' => match part() {
-            ValueShape::Plain => ValueShape::Plain,
-            bound => ValueShape::Range(Box::new(bound)),
-        },
-        'm' => match part() {
-            ValueShape::Plain => ValueShape::Plain,
-            range => ValueShape::Multirange(Box::new(range)),
-        },
-        _ => ValueShape::Plain,
-    }
 }

@@ -25,6 +25,15 @@ impl ChangePosition {
     pub const fn start_of(commit: WalPosition) -> Self {
         Self { commit, ordinal: 0 }
     }
+
+    /// Returns the position of what is read under the snapshot at `end`. It sorts after every commit
+    /// that the snapshot sees, and before all others.
+    pub(crate) const fn just_before(end: WalPosition) -> Self {
+        Self {
+            commit: WalPosition(end.0.saturating_sub(1)),
+            ordinal: u64::MAX,
+        }
+    }
 }
 
 /// A transaction in the change log.

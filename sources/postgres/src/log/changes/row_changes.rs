@@ -57,7 +57,7 @@ pub(super) fn multiset_change(
         row.is_whole()
             .then_some(())
             .ok_or_else(|| out_of_order_error("a row lacks values"))?;
-        Ok::<_, Fault>((change_key(&row, adds, position)?, row))
+        Ok::<_, Fault>((change_key(row.bytes(), adds, position)?, row))
     };
     let old = old.filter(|_| layout.logs_old_rows());
     let removed = old.map(|old| keyed(old.cells(), false)).transpose()?;

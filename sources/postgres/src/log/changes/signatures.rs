@@ -10,6 +10,7 @@ use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::log::carry::keeps_form;
 use crate::schema::system_catalog::read_value_types;
 use crate::server::layout::{Layout, Oid};
 use crate::server::pgoutput::{Column, Relation};
@@ -21,8 +22,21 @@ use crate::server::text_form::ValueType;
 /// have one for each combination of nulls.
 const MAX_SIGNATURES: usize = 20_000;
 
+const SCHEMA_NAMED: &str = "SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname = $1";
+
 const TYPE_NAMED: &str =
     "SELECT oid FROM pg_catalog.pg_type WHERE pg_catalog.format_type(oid, NULL) = $1";
+
+/// Which of a table's columns a line has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LineKind {
+    /// All of them.
+    Row,
+    /// Those of the replica identity.
+    Deletion,
+    /// None.
+    Truncation,
+}
 
 /// A table with the columns that some of its changes have.
 #[derive(Debug)]
@@ -31,6 +45,10 @@ pub(super) struct Signature {
     /// For each of the relation's columns, its place among the printed ones, and its type if that is
     /// known. Generated columns are left out.
     pub(super) sources: Vec<(usize, Option<Arc<ValueType>>)>,
+    /// The kept table that has its name.
+    pub(super) table: Option<Oid>,
+    /// The kept tables that the log no longer continues after such a change.
+    pub(super) spoils: Vec<Oid>,
 }
 
 /// The signatures that were seen so far, and the tables whose values are kept.
@@ -64,16 +82,15 @@ impl Signatures {
     }
 
     /// Returns the signature of a change, and whether it is new. Its number may have been another's.
-    /// A partial change has only some of the columns.
     pub(super) async fn find(
         &mut self,
         session: &Session,
         table: TableName<'_>,
         fields: &[Field<'_>],
-        is_partial: bool,
+        line: LineKind,
     ) -> Result<(Arc<Signature>, bool), Fault> {
         self.printed.clear();
-        self.printed.push(u8::from(is_partial));
+        self.printed.push(line as u8);
         let names = fields.iter().flat_map(|it| [it.name, it.type_name]);
         for name in [table.schema, table.name].into_iter().chain(names) {
             self.printed.extend_from_slice(name);
@@ -85,7 +102,7 @@ impl Signatures {
         if self.known.len() == MAX_SIGNATURES {
             self.known.clear();
         }
-        let new = Box::pin(self.describe(session, table, fields, is_partial));
+        let new = Box::pin(self.describe(session, table, fields, line));
         let new = Arc::new(new.await?);
         self.known.insert(self.printed.clone(), Arc::clone(&new));
         Ok((new, true))
@@ -96,12 +113,13 @@ impl Signatures {
         session: &Session,
         table: TableName<'_>,
         fields: &[Field<'_>],
-        is_partial: bool,
+        line: LineKind,
     ) -> Result<Signature, Fault> {
         let schema = to_utf8(session, &unquote(table.schema)).await?;
         let name = (schema, to_utf8(session, &unquote(table.name)).await?);
         let layout = self.tables.get(&name).cloned();
         let (mut columns, mut sources) = (Vec::new(), Vec::new());
+        let mut has_types = true;
         for (place, field) in fields.iter().enumerate() {
             let name = to_utf8(session, &unquote(field.name)).await?;
             let value_type = match &layout {
@@ -110,7 +128,11 @@ impl Signatures {
                     let planned = layout.columns.iter().find(|column| column.name == name);
                     let type_name = to_utf8(session, field.type_name).await?;
                     let planned = planned.map(|column| column.type_oid);
-                    self.find_type(session, type_name, planned).await?
+                    let found = self.find_type(session, type_name, planned).await?;
+                    has_types &= found.as_ref().is_some_and(|it| {
+                        planned.is_none_or(|planned| keeps_form(it.oid, planned))
+                    });
+                    found
                 }
                 None => None,
             };
@@ -122,18 +144,47 @@ impl Signatures {
             });
             sources.push((place, value_type));
         }
+        let table = layout.as_ref().map(|it| it.oid);
+        // Without a replica identity, a deletion does not say which row it removes.
+        let lacks_key = line == LineKind::Deletion
+            && fields.is_empty()
+            && layout.as_ref().is_some_and(|it| it.is_tracked());
+        let spoils = match table {
+            Some(_) => Vec::from_iter(table.filter(|_| lacks_key || !has_types)),
+            None => self.find_namesakes(session, &name.0, &name.1).await?,
+        };
         let relation = Relation {
             oid: Oid(u32::try_from(self.known.len() + 1).unwrap_or_default()),
             schema: Bytes::from(name.0),
             name: Bytes::from(name.1),
-            identity: match (layout, is_partial) {
+            identity: match (layout, line) {
                 (None, _) => Relation::NAMED_EMPTY,
-                (Some(_), true) => Relation::NAMED_KEY,
-                (Some(_), false) => Relation::NAMED,
+                (Some(_), LineKind::Row) => Relation::NAMED,
+                (Some(_), _) => Relation::NAMED_KEY,
             },
             columns,
         };
-        Ok(Signature { relation, sources })
+        Ok(Signature {
+            relation,
+            sources,
+            table,
+            spoils,
+        })
+    }
+
+    /// Returns the kept tables that a line in a schema that no longer exists may belong to.
+    async fn find_namesakes(
+        &self,
+        session: &Session,
+        schema: &str,
+        name: &str,
+    ) -> Result<Vec<Oid>, Fault> {
+        let namesakes = self.tables.values().filter(|it| it.name == name);
+        let namesakes = Vec::from_iter(namesakes.map(|it| it.oid));
+        if namesakes.is_empty() || !session.query(SCHEMA_NAMED, &[&schema]).await?.is_empty() {
+            return Ok(Vec::new());
+        }
+        Ok(namesakes)
     }
 
     /// Finds a type by its name. If several have had it, the `planned` one is meant.

@@ -10,10 +10,10 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_types::Fault;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::signatures::{Signature, Signatures};
+use super::signatures::{LineKind, Signature, Signatures};
 use super::transaction_queue::TransactionQueue;
 use crate::log::hold::parse_bad_page;
 use crate::log::scratch_dirs::ScratchDirs;
@@ -50,6 +50,8 @@ pub struct TextDecoder {
     queue: TransactionQueue,
     /// The tables whose page ranges a worker has given up, each with the page that it could not read.
     pub(crate) bad_pages: BTreeMap<Oid, u32>,
+    /// The kept tables that may have had a change that cannot be used. The caller may take them.
+    pub(crate) unusable: BTreeSet<Oid>,
 }
 
 /// The result of the first pass over a line.
@@ -73,6 +75,7 @@ impl TextDecoder {
             line_bytes: 0,
             queue: TransactionQueue::new(Arc::clone(scratch_dirs)),
             bad_pages: BTreeMap::new(),
+            unusable: BTreeSet::new(),
         }
     }
 
@@ -124,17 +127,25 @@ impl TextDecoder {
                     restart_identity,
                 } => {
                     for table in tables {
-                        let found = self.signatures.find(session, table, &[], true).await?;
+                        let found = self
+                            .signatures
+                            .find(session, table, &[], LineKind::Truncation)
+                            .await?;
+                        self.unusable.extend(&found.0.spoils);
                         let number = describe(found, &mut converted).relation.oid;
                         let message = encode::truncate(number, restart_identity);
                         converted.push(Converted::Message(message));
                     }
                 }
                 Line::Change(change) => {
-                    let (table, is_partial) = (change.table, change.action == Action::Delete);
-                    let found = (self.signatures).find(session, table, &change.fields, is_partial);
+                    let line = match change.action {
+                        Action::Delete => LineKind::Deletion,
+                        _ => LineKind::Row,
+                    };
+                    let found = (self.signatures).find(session, change.table, &change.fields, line);
                     let (signature, misses) =
                         (describe(found.await?, &mut converted), server.misses);
+                    self.unusable.extend(&signature.spoils);
                     let encoded = put_change(&change, &signature, &mut out, &mut server);
                     let message = out.split().freeze();
                     converted.push(match encoded {
@@ -175,6 +186,7 @@ impl TextDecoder {
     fn complete(&mut self, change: &Change<'_>, signature: &Signature, server: &mut ServerValues) {
         let mut message = BytesMut::new();
         if put_change(change, signature, &mut message, server).is_none() {
+            self.unusable.extend(signature.table);
             let relation = Relation {
                 oid: Oid(0),
                 identity: Relation::NAMED_EMPTY,

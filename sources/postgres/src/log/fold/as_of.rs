@@ -111,14 +111,7 @@ impl History {
         let truncated = self.truncations.relations().filter_map(|relation| {
             let position = self.truncations.last_before(relation, end)?;
             // A past state does not need the transaction id.
-            Some((
-                relation,
-                LastTruncation {
-                    position,
-                    xid: 0,
-                    is_followed: true,
-                },
-            ))
+            Some((relation, LastTruncation { position, xid: 0 }))
         });
         Ok(NetChanges::new(
             run,

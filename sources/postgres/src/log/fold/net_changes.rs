@@ -14,7 +14,7 @@ use crate::server::layout::Oid;
 ///
 /// A row from an older layer (the base copy or an earlier incremental) is valid only if its
 /// relation is not in [`Self::truncated`] and its key is not in [`Self::touched`].
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct NetChanges {
     run: Arc<SortedRun>,
     truncated: BTreeMap<Oid, LastTruncation>,
@@ -201,7 +201,7 @@ impl FoldedRows {
         }
     }
 
-    /// Returns the next entry that is incomplete or of a `carried` relation, unless its relation is
+    /// Returns the next entry that is incomplete, unless its relation is
     /// `replaced`. With `only`, stops at the first entry of another relation without consuming it.
     /// Blocking.
     ///
@@ -210,7 +210,6 @@ impl FoldedRows {
     pub fn next_unresolved(
         &mut self,
         replaced: &BTreeSet<Oid>,
-        carried: &BTreeSet<Oid>,
         only: Option<Oid>,
     ) -> Result<Option<Entry>, Fault> {
         while let Some(entry) = self.next_entry()? {
@@ -220,7 +219,7 @@ impl FoldedRows {
                 return Ok(None);
             }
             let is_incomplete = matches!(&entry.op, Op::Put { row, .. } if !row.is_whole());
-            if (is_incomplete || carried.contains(&relation)) && !replaced.contains(&relation) {
+            if is_incomplete && !replaced.contains(&relation) {
                 return Ok(Some(entry));
             }
         }

@@ -392,45 +392,6 @@ fn a_transaction_of_any_size_is_held_in_bounded_memory() {
 }
 
 #[test]
-fn what_was_done_behind_a_truncation_in_its_transaction_is_known() {
-    let position = |ordinal| ChangePosition {
-        commit: WalPosition(9),
-        ordinal,
-    };
-    let truncate = Event::Truncate(Truncation {
-        relations: vec![Oid(1), Oid(2)],
-        position: position(3),
-        xid: 44,
-        restart_identity: true,
-    });
-    let put = |relation, position| {
-        Event::Row(RowChange {
-            relation: Oid(relation),
-            position,
-            key: key(1),
-            old_key: None,
-            new: Some(row([Some(1); 3])),
-        })
-    };
-    let disk = disk(MemoryDisk::new());
-    let later = ChangePosition::start_of(WalPosition(10));
-    let events = [
-        put(1, position(2)),
-        truncate,
-        put(2, position(4)),
-        put(1, later),
-    ];
-    let folded = fold(KeepVersions::Last, &disk, &events, 10_000)
-        .finish()
-        .expect("room");
-    let truncated = |relation| {
-        let it = folded.truncated()[&Oid(relation)];
-        (it.xid, it.is_followed)
-    };
-    assert_eq!((truncated(1), truncated(2)), ((44, false), (44, true)));
-}
-
-#[test]
 fn rows_longer_than_every_buffer_are_kept() {
     let disk = disk(MemoryDisk::new());
     let mut sorter = Sorter::new(KeepVersions::Last, Arc::clone(&disk), DIRECTORY, 1 << 10);

@@ -4,7 +4,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::KeepVersions;
-use crate::log::changes::{ChangePosition, RowChange, Truncation};
+use crate::log::changes::{ChangePosition, Truncation};
 use crate::server::layout::{Oid, WalPosition};
 
 /// The maximum number of truncations that a history layer records. The fold fails beyond it.
@@ -17,10 +17,6 @@ pub struct LastTruncation {
     pub position: ChangePosition,
     /// The low 32 bits of the truncating transaction's id.
     pub xid: u32,
-    /// Whether the same transaction changed rows of the relation afterwards. If so, the truncation
-    /// may not be the only cause of a new filenode. `TRUNCATE; INSERT; ALTER … TYPE … USING`
-    /// rewrites the inserted rows, and only the columns' catalog rows reveal that.
-    pub is_followed: bool,
 }
 
 /// The truncations of each relation: either the last one or all.
@@ -68,7 +64,6 @@ impl Truncations {
             let truncated = LastTruncation {
                 position: truncation.position,
                 xid: truncation.xid,
-                is_followed: false,
             };
             self.count += usize::from(known.insert(truncation.position, truncated).is_none());
         }
@@ -79,17 +74,6 @@ impl Truncations {
             .hint("take incremental backups more often"));
         }
         Ok(())
-    }
-
-    /// Records whether a row change follows a truncation in the same transaction.
-    pub(super) fn note_change(&mut self, change: &RowChange) {
-        let known = self.by_relation.get_mut(&change.relation);
-        if let Some(mut last) = known.and_then(BTreeMap::last_entry)
-            && last.key().commit == change.position.commit
-            && *last.key() < change.position
-        {
-            last.get_mut().is_followed = true;
-        }
     }
 
     /// The last truncation of each relation.

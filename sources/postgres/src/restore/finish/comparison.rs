@@ -1,5 +1,4 @@
-//! Verifies a restore. It compares the loaded rows with the backup's counts, and the target's
-//! contents with the loaded rows.
+//! Compares the target's contents with the rows that a restore has loaded.
 
 use futures::TryFutureExt;
 use holdfast_types::{Fault, RowSum};
@@ -8,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio_postgres::types::Type;
 
-use crate::layer::fingerprint::{RowForms, fingerprint};
+use crate::layer::fingerprint::{RowForms, TableSum, fingerprint, sum_table};
 use crate::layer::read_groups::{ReadGroup, groups};
 use crate::restore::select::{SelectedDatabase, SelectedRelation};
 use crate::restore::{Destination, RestoreReporter, Restorer, Sums, lock};
@@ -25,10 +24,11 @@ const SUMMED_BYTES: u64 = 16 << 20;
 const TOGETHER_BYTES: u64 = 1 << 20;
 
 impl Restorer {
-    /// Compares each table in its hidden location with the rows that were loaded.
+    /// Compares each table in its hidden location with the rows that were loaded. Returns how each
+    /// one differs that does.
     ///
     /// # Errors
-    /// `Corrupted`, naming the first table that differs, or a server error.
+    /// A server error.
     pub(super) async fn compare_held(
         &self,
         database: &SelectedDatabase,
@@ -36,7 +36,7 @@ impl Restorer {
         destination: &Destination,
         loaded: &Sums,
         reporter: &RestoreReporter,
-    ) -> Result<(), Fault> {
+    ) -> Result<Vec<Fault>, Fault> {
         let sum_of = |relation: &SelectedRelation| {
             let sum = loaded.get(&relation.layout.oid);
             sum.copied().unwrap_or_default()
@@ -49,23 +49,29 @@ impl Restorer {
             .into_iter()
             .partition(|relation| same.contains(&relation.layout.oid));
         for relation in same {
-            reporter.ended(&relation.layout.display_name(), sum_of(relation).bytes.0);
+            reporter.ended(
+                &relation.layout.display_name(),
+                sum_of(relation).stored.bytes.0,
+            );
         }
-        queue.sort_by_key(|relation| sum_of(relation).bytes);
+        queue.sort_by_key(|relation| sum_of(relation).stored.bytes);
         let largest_first = queue.into_iter().rev();
+        let mismatches = &Mutex::new(Vec::new());
         run_on_sessions(self.sessions, largest_first, |relations| async move {
             let session = destination.data_session().await?;
             for relation in relations {
                 let (name, sum) = (relation.layout.display_name(), sum_of(relation));
                 reporter.started(&name);
                 let target = destination.load_target(database, &relation.layout)?;
-                compare_one(&session, &relation.layout, &target, &sum).await?;
-                reporter.ended(&name, sum.bytes.0);
+                let mismatch = compare_one(&session, &relation.layout, &target, &sum).await?;
+                lock(mismatches).extend(mismatch);
+                reporter.ended(&name, sum.stored.bytes.0);
             }
             destination.keep_session(session);
             Ok(())
         })
-        .await
+        .await?;
+        Ok(std::mem::take(&mut lock(mismatches)))
     }
 
     /// Checksums groups of small tables, and returns the tables that match the loaded rows. The
@@ -85,7 +91,12 @@ impl Restorer {
                 let rows = fetched.and_then(|blocks| group.split(self.env(), blocks));
                 let rows = rows.await.unwrap_or_default();
                 for (layout, held) in group.relations.iter().zip(rows) {
-                    if held.sum == loaded.get(&layout.oid).copied().unwrap_or_default() {
+                    if loaded
+                        .get(&layout.oid)
+                        .copied()
+                        .unwrap_or_default()
+                        .has(&held.sum)
+                    {
                         lock(same).insert(layout.oid);
                     }
                 }
@@ -110,7 +121,7 @@ async fn small_groups(
     for relation in relations {
         let layout = &relation.layout;
         let target = destination.load_target(database, layout)?;
-        let sum = loaded.get(&layout.oid).copied().unwrap_or_default();
+        let sum = loaded.get(&layout.oid).copied().unwrap_or_default().stored;
         let is_read = !layout.columns.is_empty() && sum.bytes.0 <= TOGETHER_BYTES;
         if is_read && is_summed(session, layout, &target, &sum) {
             tables.push((layout, target));
@@ -131,7 +142,7 @@ async fn small_groups(
     // The tables have no indexes, unless the comparison is repeated late. A table that cannot
     // be read for that reason is compared individually.
     let none = BTreeSet::new();
-    let size = |layout: &Layout| loaded.get(&layout.oid).map_or(0, |sum| sum.bytes.0);
+    let size = |layout: &Layout| loaded.get(&layout.oid).map_or(0, |sum| sum.stored.bytes.0);
     Ok(groups(held.zip(forms), &none, size))
 }
 
@@ -139,25 +150,28 @@ async fn compare_one(
     session: &Session,
     layout: &Layout,
     target: &LoadTarget,
-    loaded: &RowSum,
-) -> Result<(), Fault> {
-    let is_same = if is_summed(session, layout, target, loaded) {
-        let held = fingerprint(session, layout, &target.schema, &target.table);
-        held.await? == *loaded
-    } else if let Some(rows) = count(session, layout, target).await? {
-        rows == loaded.rows.0
+    loaded: &TableSum,
+) -> Result<Option<Fault>, Fault> {
+    let sent = loaded.stored.rows.0;
+    let held = if is_summed(session, layout, target, &loaded.stored) {
+        let held = sum_table(session, layout, &target.schema, &target.table).await?;
+        Some(held.stored.rows.0).filter(|_| held.canonical() != loaded.canonical())
     } else {
-        true
+        count(session, layout, target)
+            .await?
+            .filter(|rows| *rows != sent)
     };
-    if is_same {
-        return Ok(());
-    }
-    Err(Fault::corrupted(format!(
-        "table {}: {} rows were loaded, but the target's rows differ from them",
-        layout.display_name().escape_debug(),
-        loaded.rows.0
-    ))
-    .hint("something else wrote to the target: cancel this restore and start it again"))
+    let difference = match held {
+        None => return Ok(None),
+        Some(rows) if rows == sent => "other values".to_owned(),
+        Some(rows) => format!("{rows} rows"),
+    };
+    let message = format!(
+        "table {}: {sent} rows were loaded, but the target has {difference}",
+        layout.display_name().escape_debug()
+    );
+    let hint = "if something else wrote to the target, stop it and restore the table again";
+    Ok(Some(Fault::corrupted(message).hint(hint)))
 }
 
 /// Whether the table's checksum is cheap to compute and must equal that of the loaded rows.
@@ -209,56 +223,9 @@ pub(super) async fn sum_kept(
     destination: &Destination,
 ) -> Result<RowSum, Fault> {
     let (session, mut total) = (destination.data_session().await?, RowSum::default());
-    for relation in &database.relations {
+    for relation in &database.state.relations {
         let target = destination.load_target(database, &relation.layout)?;
         total.merge(&fingerprint(&session, &relation.layout, &target.schema, &target.table).await?);
     }
     Ok(total)
-}
-
-/// Compares the loaded rows with the backup's count and checksum, if it has them.
-pub(crate) fn compare(
-    database: &SelectedDatabase,
-    relation: &SelectedRelation,
-    loaded: &RowSum,
-) -> Result<(), Fault> {
-    if database.upto.is_some() {
-        return Ok(());
-    }
-    let Some(entry) = database.newest()?.relation(relation.layout.oid) else {
-        return Ok(());
-    };
-    let same_rows = entry.rows.is_none_or(|rows| rows == loaded.rows.0);
-    if same_rows && entry.sum.is_none_or(|sum| sum == *loaded) {
-        return Ok(());
-    }
-    Err(Fault::corrupted(format!(
-        "table {}: {} rows were loaded, but they differ from the rows that were backed up",
-        relation.layout.display_name().escape_debug(),
-        loaded.rows.0
-    ))
-    .hint("cancel this restore, verify the backup, and restore an earlier layer if it is damaged"))
-}
-
-/// Compares the loaded rows with the sum that a complete point has of the server's own rows.
-pub(crate) fn compare_with_point(
-    database: &SelectedDatabase,
-    relation: &SelectedRelation,
-    loaded: &RowSum,
-) -> Result<(), Fault> {
-    let Some(point) = database.point() else {
-        return Ok(());
-    };
-    let sum = point.sums.get(&relation.layout.oid);
-    let Some(sum) = sum.filter(|sum| *sum != loaded) else {
-        return Ok(());
-    };
-    Err(Fault::corrupted(format!(
-        "table {}: {} rows were loaded, but they differ from the {} rows that the server had at {}",
-        relation.layout.display_name().escape_debug(),
-        loaded.rows.0,
-        sum.rows.0,
-        point.time
-    ))
-    .hint("take a full backup, and report this"))
 }

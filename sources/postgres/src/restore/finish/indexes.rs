@@ -109,6 +109,10 @@ impl WorkDatabase {
             StepFallback::Missing,
         )
         .await?;
+        // An index that is rolled back has still set `relhasindex`, and the server does not tell other
+        // sessions. One that writes its cached row back would leave the table without any index.
+        self.spare_sessions().clear();
+        let session = self.open().await?;
         // A constraint cannot be attached to a missing index. The index's problem already has the
         // whole statement.
         let left_out = self.left_out(&session).await?;

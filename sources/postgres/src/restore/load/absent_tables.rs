@@ -38,7 +38,7 @@ pub(crate) async fn find_absent(
 ) -> Result<BTreeSet<Oid>, Fault> {
     let session = new.session().await?;
     let has_left_out = new.has_left_out(&session).await?;
-    for relation in &database.relations {
+    for relation in &database.state.relations {
         let layout = &relation.layout;
         let cause = match (is_of_extension(relation), has_left_out) {
             (true, _) => "extension",

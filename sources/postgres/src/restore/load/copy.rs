@@ -1,5 +1,6 @@
 //! Loads rows with `COPY … (FORMAT binary)`, each part exactly once.
 
+use super::loadable_values::{Detour, LoadableValues};
 use super::rejected_rows::copy_leniently;
 use crate::restore::destination::fallbacks::try_in_savepoint;
 use crate::restore::destination::marks::{Marks, leave_transaction};
@@ -12,8 +13,10 @@ use crate::server::identifier::{Spelling, literal, qualified, quote};
 use crate::server::layout::{Column, Layout};
 use crate::server::session::{Session, fault as session_fault, sql_state};
 use crate::server::text_row::{LONG_DEADLINE, query_rows, run};
+use crate::server::value_shape::{ValueShape, read_shapes};
+use crate::state::RowBlock;
 use bytes::Bytes;
-use futures::{SinkExt, Stream, TryStreamExt};
+use futures::{SinkExt, Stream, StreamExt, TryStreamExt};
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
@@ -22,7 +25,7 @@ use std::collections::BTreeMap;
 /// message limit, which a single row may exceed.
 const MESSAGE_BYTES: usize = 256 * 1024;
 
-/// The temporary table for rows with text-format columns.
+/// The temporary table for rows whose values take a detour.
 const HALFWAY: &str = "holdfast_halfway";
 
 /// The SQLSTATE of an error that user code in the database raised.
@@ -47,6 +50,8 @@ pub struct LoadTarget {
     pub condition: Option<String>,
     /// Whether one part has all of the table's rows, so that they may be written frozen.
     pub freezes: bool,
+    /// Converts the values that binary input may reject.
+    pub values: LoadableValues,
 }
 
 impl LoadTarget {
@@ -62,17 +67,9 @@ impl LoadTarget {
             is_lenient: false,
             condition: None,
             freezes: false,
+            values: LoadableValues::default(),
         }
     }
-}
-
-/// A block of complete, validated rows in `COPY … BINARY` format.
-#[derive(Debug, Clone, Default)]
-pub struct RowBlock {
-    /// The rows, without the format's header and trailer.
-    pub bytes: Bytes,
-    /// Their number.
-    pub rows: u64,
 }
 
 /// The outcome of loading a part.
@@ -218,10 +215,17 @@ pub(crate) async fn copy(
     // The statement of a `COPY` is read in the rows' encoding.
     let is_foreign =
         |it: &String| !it.is_ascii() && Spelling::of(&target.encoding) == Spelling::Escaped;
-    if target.columns.iter().any(|column| column.as_text)
+    let detours = target.values.list_detours(&target.columns);
+    let rows = rows.map(|block| target.values.convert(block?));
+    if detours.iter().any(|it| *it != Detour::None)
         || target.condition.as_ref().is_some_and(is_foreign)
     {
-        run(session, context, &halfway_statement(target, &table)).await?;
+        run(
+            session,
+            context,
+            &halfway_statement(target, &detours, &table),
+        )
+        .await?;
         let halfway = format!("pg_temp.{}", quote(HALFWAY));
         let all = LoadTarget {
             condition: None,
@@ -229,7 +233,7 @@ pub(crate) async fn copy(
             ..target.clone()
         };
         copy_into(session, &halfway, &all, rows, context).await?;
-        let sql = onward_statement(session, target, &table, context).await?;
+        let sql = onward_statement(session, target, &detours, &table, context).await?;
         // An error from a text cast quotes the value.
         let moving = session.within(LONG_DEADLINE, session.client().execute(&sql, &[]));
         let count = moving
@@ -239,6 +243,29 @@ pub(crate) async fn copy(
         return Ok(count);
     }
     copy_into(session, &table, target, rows, context).await
+}
+
+impl LoadTarget {
+    /// Makes the target accept every value that its types accept as text.
+    pub(crate) async fn accept_all_values(&mut self, session: &Session) -> Result<(), Fault> {
+        let sql = format!(
+            "SELECT attname, atttypid FROM pg_catalog.pg_attribute WHERE attrelid = {}::pg_catalog.regclass",
+            literal(&qualified(&self.schema, &self.table))
+        );
+        let mut types = BTreeMap::new();
+        for row in query_rows(session, "cannot read the types of columns", &sql).await? {
+            types.insert(row.text(0), row.oid(1)?);
+        }
+        let shapes = read_shapes(session, types.values().copied().collect()).await?;
+        let shape_of = |column: &Column| {
+            let own = types.get(&column.name).and_then(|oid| shapes.get(oid));
+            own.filter(|_| !column.as_text)
+                .cloned()
+                .unwrap_or(ValueShape::Plain)
+        };
+        self.values = LoadableValues::new(self.columns.iter().map(shape_of).collect());
+        Ok(())
+    }
 }
 
 /// Drops a table without firing event triggers, if the role may prevent that. An extension's trigger
@@ -345,13 +372,14 @@ fn names(columns: &[Column]) -> String {
 
 /// Builds the statement that creates a temporary table like the target, with text-format columns as
 /// `text`.
-fn halfway_statement(target: &LoadTarget, table: &str) -> String {
+fn halfway_statement(target: &LoadTarget, detours: &[Detour], table: &str) -> String {
     let columns: Vec<String> = target
         .columns
         .iter()
-        .map(|column| {
+        .zip(detours)
+        .map(|(column, detour)| {
             let name = quote(&column.name);
-            if column.as_text {
+            if *detour == Detour::Text {
                 format!("{name}::pg_catalog.text AS {name}")
             } else {
                 name
@@ -370,6 +398,7 @@ fn halfway_statement(target: &LoadTarget, table: &str) -> String {
 async fn onward_statement(
     session: &Session,
     target: &LoadTarget,
+    detours: &[Detour],
     table: &str,
     context: &str,
 ) -> Result<String, Fault> {
@@ -386,14 +415,12 @@ async fn onward_statement(
     let values: Vec<String> = target
         .columns
         .iter()
-        .map(|column| {
+        .zip(detours)
+        .map(|(column, detour)| {
             let name = quote(&column.name);
             match types.get(&column.name) {
-                // `text` has its own cast to `regclass`, which rejects a dropped table's number.
-                Some(own) if column.as_text => {
-                    format!("{name}::pg_catalog.bpchar::{own} AS {name}")
-                }
-                _ => name,
+                Some(own) => format!("{} AS {name}", detour.convert(&name, own)),
+                None => name,
             }
         })
         .collect();

@@ -6,13 +6,14 @@ use futures::future::try_join_all;
 use holdfast_types::Fault;
 use tokio_postgres::Statement;
 
-use super::copy::{LoadOutcome, LoadTarget, RowBlock, without_values};
+use super::copy::{LoadOutcome, LoadTarget, without_values};
 use crate::restore::destination::marks::Marks;
 use crate::restore::destination::search_paths::set_path;
 use crate::server::copy::CopyWriter;
 use crate::server::identifier::{Spelling, literal};
 use crate::server::session::{Session, fault as session_fault};
 use crate::server::text_row::run;
+use crate::state::RowBlock;
 
 /// A table and all its rows. It must have at least one column, and none in text format.
 #[derive(Debug)]

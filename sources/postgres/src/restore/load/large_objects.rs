@@ -17,13 +17,13 @@ use crate::log::scratch_dirs::ScratchDirs;
 use crate::restore::Marks;
 use crate::restore::Restorer;
 use crate::restore::select::SelectedDatabase;
-use crate::restore::select::point::RowOrder;
-use crate::restore::select::relation_changes::new_fold;
 use crate::schema::globals::of_roles;
 use crate::schema::large_objects::{LargeObject, LargeObjectChunk, offset};
 use crate::server::layout::Oid;
 use crate::server::session::Session;
 use crate::server::tuple::take;
+use crate::state::new_fold;
+use crate::state::point::RowOrder;
 
 /// The number of pages that are read from disk at once.
 const PAGES_AT_ONCE: usize = 512;
@@ -97,8 +97,8 @@ pub(crate) async fn read_chunks<'a>(
     database: &'a SelectedDatabase,
     layer_reader: &'a dyn LayerReader,
 ) -> Result<Chunks<'a>, Fault> {
-    let Some(point) = database.point() else {
-        return Ok(merge(&database.layers, layer_reader).await?.0);
+    let Some(point) = database.state.point() else {
+        return Ok(merge(&database.state.layers, layer_reader).await?.0);
     };
     // A complete point has the pages of `pg_largeobject` in any order.
     let (env, scratch) = (env.clone(), scratch_dirs.take().await?);

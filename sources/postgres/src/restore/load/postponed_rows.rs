@@ -60,7 +60,11 @@ pub(crate) async fn postpone_generated(
     new: &DatabaseRestore,
     database: &SelectedDatabase,
 ) -> Result<BTreeSet<Oid>, Fault> {
-    let layouts = database.relations.iter().map(|relation| &relation.layout);
+    let layouts = database
+        .state
+        .relations
+        .iter()
+        .map(|relation| &relation.layout);
     let mut layouts: Vec<_> = layouts
         .filter(|layout| !layout.generated.is_empty())
         .collect();
@@ -103,7 +107,12 @@ pub(crate) async fn report(
         return Ok(differing);
     }
     let mut moved = Vec::new();
-    for layout in database.relations.iter().map(|relation| &relation.layout) {
+    for layout in database
+        .state
+        .relations
+        .iter()
+        .map(|relation| &relation.layout)
+    {
         let name = layout.display_name();
         if let Some(RowDifferences {
             missing: missing @ 1..,

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::error::SqlState;
 
-use super::copy::{LoadTarget, RowBlock, copy};
-use super::text_values::TextValues;
+use super::copy::{LoadTarget, copy};
 use crate::layer::catalog::{from_json, to_json};
 use crate::restore::destination::fallbacks::{is_rejection, reason, try_in_savepoint};
 use crate::restore::destination::marks::Marks;
@@ -16,6 +15,7 @@ use crate::server::copy::rows_of;
 use crate::server::identifier::{literal, qualified, quote};
 use crate::server::session::{Session, sql_state};
 use crate::server::text_row::{query_rows, run};
+use crate::state::RowBlock;
 
 /// The prefix of the marks that hold a part's [`RowDifferences`].
 const DIFFERENCES: &str = "differences/";
@@ -83,7 +83,7 @@ pub(super) async fn copy_leniently(
 ) -> Result<u64, Fault> {
     let mut target = target.clone();
     allow_nulls(session, &target, context).await?;
-    let values = TextValues::choose(session, &mut target).await?;
+    target.accept_all_values(session).await?;
     let (mut loaded, mut differences) = (0, RowDifferences::default());
     let mut blocks = std::pin::pin!(blocks);
     while let Some(block) = blocks.try_next().await? {
@@ -91,7 +91,11 @@ pub(super) async fn copy_leniently(
         let rows: Vec<&[u8]> = rows.collect::<Result<_, _>>()?;
         let mut batches = vec![rows.as_slice()];
         while let Some(batch) = batches.pop() {
-            let fault = match try_copy(session, &target, values.block(batch)?, context).await? {
+            let block = RowBlock {
+                bytes: batch.concat().into(),
+                rows: batch.len() as u64,
+            };
+            let fault = match try_copy(session, &target, block, context).await? {
                 Ok(count) => {
                     loaded += count;
                     continue;

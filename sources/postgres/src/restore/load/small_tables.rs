@@ -12,16 +12,14 @@ use holdfast_types::{
     ByteCount, Fault, KeyRange, Position, Relation, RelationId, RowCount, RowSum, TableName,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use super::absent_tables::absent;
 use super::postponed_rows::{postpone, postponed};
 use super::table_of;
 use crate::layer::catalog::{relation_id, to_json};
-use crate::layer::fingerprint::RowForms;
+use crate::layer::fingerprint::{RowForms, TableSum};
 use crate::layer::rows::relation_range;
 use crate::restore::load_together;
-use crate::restore::select::relation_changes::{PartSum, RelationChanges, unchanged};
 use crate::restore::select::{
     Base, BaseObject, SelectedDatabase, SelectedRelation, Selection, broken,
 };
@@ -72,7 +70,7 @@ impl LoadGroup<'_> {
 impl SelectedDatabase {
     /// The groups of tables that are loaded together.
     pub(crate) fn groups(&self) -> Vec<LoadGroup<'_>> {
-        let small = self.relations.iter();
+        let small = self.state.relations.iter();
         let small = small.filter_map(|relation| Some((relation, self.small_bytes(relation)?)));
         let mut small: Vec<(&SelectedRelation, u64)> = small.collect();
         small.sort_by_key(|(relation, _)| relation.layout.oid);
@@ -109,14 +107,14 @@ impl SelectedDatabase {
             layout.handling,
             Handling::Whole(WholeReason::Unlogged | WholeReason::ExtensionConfiguration)
         );
-        let entry = |place: usize| self.layers.get(place)?.relation(layout.oid);
+        let entry = |place: usize| self.state.layers.get(place)?.relation(layout.oid);
         let is_carried = |place: &usize| {
             entry(*place).is_some_and(|it| matches!(it.content, Content::Carried { .. }))
         };
         if takes_more
             || self.condition.is_some()
             || is_apart
-            || self.has_scanned_rows(relation)
+            || self.state.has_scanned_rows(relation)
             || relation.changes.iter().any(is_carried)
         {
             return None;
@@ -132,8 +130,8 @@ impl SelectedDatabase {
         for place in &relation.changes {
             // A history is loaded from its versions, which may be far more numerous than the final
             // rows.
-            match self.history_of(*place) {
-                Some(_) if self.has_changes(relation) => return None,
+            match self.state.history_of(*place) {
+                Some(_) if self.state.has_changes(relation) => return None,
                 _ => bytes += entry(*place)?.changes?.bytes,
             }
         }
@@ -327,7 +325,7 @@ impl GroupLoader<'_> {
             let base = bases.remove(&relation.layout.oid).unwrap_or_default();
             loaded.read += base.iter().map(|it| it.bytes.len() as u64).sum::<u64>();
             let (blocks, sum) = self.rows_of(relation, base, forms).await?;
-            loaded.sum.merge(&sum.rows);
+            loaded.sum.merge(&sum.stored);
             let note = String::from_utf8(to_json(&sum)?.into());
             let note = note.map_err(|_| broken("a checksum is not valid text"))?;
             notes.push((format!("{}/together", relation.layout.oid), note));
@@ -368,6 +366,7 @@ impl GroupLoader<'_> {
             let oid = relation.layout.oid;
             let (layer, objects) = self
                 .database
+                .state
                 .base_objects(relation, self.layer_reader)
                 .await?;
             for object in objects {
@@ -408,37 +407,13 @@ impl GroupLoader<'_> {
         relation: &SelectedRelation,
         base: Vec<TupleBlock>,
         forms: RowForms,
-    ) -> Result<(Vec<RowBlock>, PartSum), Fault> {
-        let (job, layer_reader) = (self.restore.job, self.layer_reader);
-        let changed = self
+    ) -> Result<(Vec<RowBlock>, TableSum), Fault> {
+        let job = self.restore.job;
+        let opening = self
             .restorer
-            .changed(job, self.database, relation, layer_reader);
-        let changed: Option<Arc<RelationChanges>> = changed.await?;
-        let columns = relation.layout.columns.len();
-        let work = move || {
-            let (mut blocks, mut sum) = (Vec::new(), PartSum::default());
-            for TupleBlock { bytes, rows } in &base {
-                blocks.push(match &changed {
-                    Some(changed) => changed.filter(bytes, rows, &forms, &mut sum)?,
-                    None => unchanged(bytes, rows, columns, &forms, &mut sum.rows)?,
-                });
-            }
-            if let Some(changed) = changed {
-                sum.surplus += changed.surplus;
-                let mut parts = changed.parts(u64::MAX);
-                while parts.begin() {
-                    loop {
-                        let block = parts.next_rows(&forms, &mut sum.rows)?;
-                        if block.rows == 0 {
-                            break;
-                        }
-                        blocks.push(block);
-                    }
-                }
-            }
-            blocks.retain(|block| block.rows > 0);
-            Ok::<_, Fault>((blocks, sum))
-        };
+            .open_table(job, self.database, relation, self.layer_reader);
+        let table = opening.await?;
+        let work = move || table.read_small(base, &forms);
         self.restorer.env().blocking(work).await
     }
 }

@@ -55,7 +55,7 @@ pub(crate) async fn try_condition(
     let Some(condition) = &database.condition else {
         return Ok(());
     };
-    for relation in &database.relations {
+    for relation in &database.state.relations {
         let layout = &relation.layout;
         let columns = layout
             .columns

@@ -42,20 +42,20 @@ impl Workload {
         database: &SelectedDatabase,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        for relation in &database.relations {
+        for relation in &database.state.relations {
             let oid = relation.layout.oid;
             self.tables += 1;
             self.bytes += match &relation.base {
                 Base::Nothing | Base::Before => 0,
                 Base::Spans(place) => {
-                    let layer = &database.layers[*place];
+                    let layer = &database.state.layers[*place];
                     layer_reader
                         .span_bytes(layer.layer, layer.catalog.relation_id(oid))
                         .await?
                         .0
                 }
                 Base::Named(place, _) | Base::Shared(place, _) => {
-                    let sum = database.layers[*place]
+                    let sum = database.state.layers[*place]
                         .relation(oid)
                         .and_then(|entry| entry.sum);
                     sum.map_or(0, |sum| sum.bytes.0)

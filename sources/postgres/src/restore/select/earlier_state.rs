@@ -6,10 +6,11 @@
 use holdfast_types::{AsOf, Fault, Millis, TimeRequest, Timestamp};
 
 use super::SelectedDatabase;
-use super::log::{Extension, LogRestore, LogSelection};
+use super::log::{Extension, LogRestore};
 use super::unknown_objects::UnknownObjects;
 use crate::restore::Finding;
 use crate::server::layout::Oid;
+use crate::state::logged_state::LogSelection;
 
 /// A whole state of a database.
 struct EarlierState {
@@ -48,12 +49,12 @@ impl LogRestore<'_> {
         if let Some(point) = Box::pin(self.find_point(selected)).await? {
             // A test is of the newest layer, and only a point has sums to compare it with.
             let is_better = match self.restore.job_options.scratch {
-                Some(_) => point.layers == selected.layers.len(),
-                None => point.time > last.time,
+                Some(_) => point.stored.layers == selected.state.layers.len(),
+                None => point.stored.time > last.time,
             };
             if is_better {
                 last = EarlierState {
-                    time: point.time,
+                    time: point.stored.time,
                     extension: Extension::Point(point),
                 };
             }

@@ -4,37 +4,29 @@
 //! newest layer's schema. That is exact for the objects without a gap. With a gap, the database
 //! gets an [earlier state](super::earlier_state), or is refused.
 
-use crate::server::plugin::Plugin;
 use holdfast_source::{LayerReader, LogReader, LoggedRestore};
 use holdfast_types::{Fault, Hlc, Position, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::log_gaps::{GapFinder, SegmentState};
-use super::logged_state::{LogEnd, LoggedState, LoggedVersions};
+use super::log_gaps::GapFinder;
 use super::point::UsablePoint;
 use super::short_lived_partitions;
 use super::unknown_objects::UnknownObjects;
 use super::{LayerCatalog, SelectedDatabase};
-use crate::layer::catalog::{Content, DatabaseCatalog, end_after};
+use crate::layer::catalog::{DatabaseCatalog, end_after};
 use crate::layer::gaps::ALTERED;
-use crate::log::changes::{ChangeStream, TimeCut};
 use crate::log::scratch_dirs::ScratchDirs;
-use crate::server::layout::{Layout, Oid, WalPosition};
+use crate::server::layout::{Oid, WalPosition};
+use crate::state::logged_state::LogSelection;
+use crate::state::moment::ChainReader;
+use crate::state::segment::SegmentState;
 
 /// What a restore adds to a database's layers.
 pub(super) enum Extension {
     None,
     Log(Box<LogSelection>),
     Point(Box<UsablePoint>),
-}
-
-/// The part of a database's log that a restore applies.
-pub(super) struct LogSelection {
-    pub(super) as_of: Position,
-    /// The last one contains the restore point.
-    pub(super) segments: Vec<SegmentId>,
-    pub(super) state: SegmentState,
 }
 
 /// A restore's use of the collected log.
@@ -72,15 +64,19 @@ impl LogRestore<'_> {
 
     /// Removes the layers that may have commits after the restore point. Each database of a layer
     /// has its own end, which only its catalog knows. The log then continues an older layer.
-    pub(crate) fn trim(&self, chains: &mut BTreeMap<Oid, Vec<LayerCatalog>>) {
+    /// Returns the time from which none would be removed.
+    pub(crate) fn trim(&self, chains: &mut BTreeMap<Oid, Vec<LayerCatalog>>) -> Option<Timestamp> {
         if self.is_upper_bound() {
-            return;
+            return None;
         }
+        let mut taken_at = None;
         for chain in chains.values_mut() {
             while chain.len() > 1 && chain.last().is_some_and(|it| !self.precedes(&it.catalog)) {
-                chain.pop();
+                let definitions = chain.pop().and_then(|it| it.catalog.definitions);
+                taken_at = taken_at.max(definitions.map(|it| it.taken_at));
             }
         }
+        taken_at
     }
 
     /// Extends each database to the restore point.
@@ -286,39 +282,19 @@ impl LogRestore<'_> {
         Ok(best)
     }
 
-    /// Returns the position before the replicated commits that may be later than `time`, if there
-    /// are any, and tells the user which time the database has then.
-    async fn find_dated_end(
+    /// Tells the user that a database ends before replicated commits, at the time `reached`.
+    fn report_undated(
         &self,
-        base: &DatabaseCatalog,
-        segments: &[SegmentId],
-        cut: &TimeCut,
-        time: Timestamp,
-    ) -> Result<Option<WalPosition>, Fault> {
-        let Some(undated) = cut.undated().filter(|_| time != Timestamp::MAX) else {
-            return Ok(None);
+        database: &str,
+        selection: &LogSelection,
+        reached: Timestamp,
+    ) -> Result<(), Fault> {
+        let Some(time) = selection.as_of.time() else {
+            return Ok(());
         };
-        // A follower that has caught up dates all commits of its segment.
-        let mut end = *undated.start();
-        let earlier = segments.iter().rev().filter(|id| id.until <= time);
-        for id in earlier.take_while(|id| id.end > undated.start().0) {
-            let state = SegmentState::read(self.log, base.relation_id(Oid(0)), *id).await?;
-            if !state.details.is_behind {
-                end = WalPosition(id.end);
-                break;
-            }
-        }
-        if end > *undated.end() {
-            return Ok(None);
-        }
-        let before = segments
-            .iter()
-            .filter(|id| id.end <= end.0)
-            .map(|id| id.until);
-        let reached = before.fold(cut.latest().max(base.ended_at), Ord::max);
         let what = format!(
             "database {} is restored as of {reached}: it applied replicated transactions around {time}, and their local times are not recorded",
-            base.facts.name.escape_debug()
+            database.escape_debug()
         );
         // The end of another database's log is no time that the user chose.
         let point = self.restore.job_options.log_point.iter();
@@ -326,99 +302,59 @@ impl LogRestore<'_> {
             .flat_map(|it| &it.segments)
             .any(|(.., id)| id.until == time)
         {
-            self.restore.notes.add(what)
-        } else {
-            let later = segments
-                .last()
-                .map(|id| format!("restore AS OF {} to get them", id.until));
-            self.restore.notes.problem(what, later.as_deref())?;
+            self.restore.notes.add(what);
+            return Ok(());
         }
-        Ok(Some(end))
+        let last = selection.segments.last();
+        let later = last.map(|id| format!("restore AS OF {} to get them", id.until));
+        self.restore.notes.problem(what, later.as_deref())
     }
 
     /// Folds the log up to the restore point, and adds it to the database as a layer unless it
     /// reveals `unknown` objects.
-    pub(super) async fn apply_log(
+    async fn apply_log(
         &self,
         selected: &mut SelectedDatabase,
-        plan: LogSelection,
+        selection: LogSelection,
         unknown: &mut UnknownObjects,
     ) -> Result<(), Fault> {
-        let (segments, state) = (plan.segments, plan.state);
-        let newest = selected.newest()?;
-        let (base, database) = (&newest.catalog, newest.catalog.relation_id(Oid(0)));
-        let (upto, until) = match plan.as_of {
-            Position::Hlc(at) => (WalPosition(state.end), at.wall),
-            other => (end_after(other)?, Timestamp::MAX),
-        };
-        if upto.0 > state.end {
-            let message = "the restore point lies after the segment that was chosen for it";
-            return Err(Fault::internal(message));
-        }
-        let changed_in = if self.restore.options.reads_rows() {
-            segments.clone()
-        } else {
-            Vec::new()
-        };
-        let layouts: Vec<Arc<Layout>> = (selected.restored_entries()?.into_iter())
-            .map(|entry| Arc::new(entry.layout.clone()))
-            .collect();
-        let stored = self.log.changes(database, changed_in);
-        let mut stream = ChangeStream::of_segments(stored, base.end..upto, until, layouts);
+        let tables = selected.restored_tables()?;
+        let reads_rows = self.restore.options.reads_rows();
         self.restore.steps.begin("reading the collected log", 0, 0);
-        let versions = LoggedVersions::read(self.scratch_dirs.take().await?, &mut stream).await?;
-        let dated_end = match stream.time_cut() {
-            Some(cut) => self.find_dated_end(base, &segments, cut, until).await?,
-            None => None,
-        };
-        let upto = dated_end.unwrap_or(upto);
-        let changes = versions.fold_until(upto).await?;
+        let folding = selected
+            .state
+            .fold_log(self.chain(), &selection, &tables, reads_rows);
+        let mut log = folding.await?;
         self.restore.steps.clear();
-        let changed = stream.unplanned().cloned().collect();
+        let newest = selected.newest()?;
+        let name = &newest.catalog.facts.name;
+        if let Some(reached) = log.reached {
+            self.report_undated(name, &selection, reached)?;
+        }
         let findings = short_lived_partitions::check_log(
             selected,
             self.log,
-            segments.as_slice(),
-            &state,
-            changed,
+            &selection.segments,
+            &selection.state,
+            std::mem::take(&mut log.unplanned),
             unknown,
         )
         .await?;
-        for entry in changes.reshaped().filter_map(|oid| newest.relation(oid)) {
-            unknown.add(&base.facts.name, &entry.layout.display_name(), ALTERED);
+        for entry in log.reshaped().filter_map(|oid| newest.relation(oid)) {
+            unknown.add(name, &entry.layout.display_name(), ALTERED);
         }
         if !unknown.is_empty() {
             return Ok(());
         }
-
-        let mut catalog = DatabaseCatalog {
-            start: base.end,
-            end: upto,
-            continues: true,
-            rows: Vec::new(),
-            shared: Vec::new(),
-            versions: Vec::new(),
-            commit_times: Vec::new(),
-            transactions: Vec::new(),
-            unplanned: Vec::new(),
-            matviews: state.description.schema.matviews.clone(),
-            ..base.clone()
-        };
-        let relations = catalog.relations.iter_mut();
-        for entry in relations.filter(|entry| entry.content != Content::Definition) {
-            entry.content = Content::Continued;
-        }
-        changes.record_in(
-            &mut catalog,
-            base.plugin() == Plugin::TestDecoding && dated_end.is_none(),
-        );
-        // The catalog still names the objects of the newest layer, so it keeps that layer's index.
-        let layer = LayerCatalog::new(newest.layer, catalog);
-        selected.layers.push(layer);
         selected.findings.extend(findings);
-        selected.upto = Some(upto);
-        let end = LogEnd::Segment(Box::new(state));
-        selected.log = Some(Arc::new(LoggedState { changes, end }));
-        Ok(())
+        selected.state.add_log(log, selection.state)
+    }
+
+    pub(super) fn chain(&self) -> ChainReader<'_> {
+        ChainReader {
+            layer_reader: self.layer_reader,
+            log: self.log,
+            scratch_dirs: self.scratch_dirs,
+        }
     }
 }

@@ -1,14 +1,14 @@
 //! Finds the values of a database's sequences at a restore point.
 
-use super::logged_state::LogEnd;
+use crate::state::logged_state::LogEnd;
 use holdfast_source::LayerReader;
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::instant::before;
 use super::{LayerCatalog, SelectedDatabase};
 use crate::layer::catalog::from_json;
 use crate::schema::sequences::{SequenceMode, SequenceValue};
+use crate::state::instant::before;
 
 /// Returns the values that were read at the restore point, or else first after it.
 pub(crate) async fn sequence_values(
@@ -16,17 +16,17 @@ pub(crate) async fn sequence_values(
     layer_reader: &dyn LayerReader,
 ) -> Result<Vec<SequenceValue>, Fault> {
     let newest = database.newest()?;
-    let mut values = match database.point() {
+    let mut values = match database.state.point() {
         Some(point) => point.contents.sequences.clone(),
         None => read_values(newest, layer_reader).await?,
     };
-    let Some(upto) = database.upto else {
+    let Some(upto) = database.state.upto else {
         return Ok(values);
     };
     for value in &mut values {
         value.mode = SequenceMode::PastCollision;
     }
-    if let Some(log) = &database.log {
+    if let Some(log) = &database.state.log {
         // A follower leaves out the sequences that were set back.
         if let LogEnd::Segment(state) = &log.end {
             state.update(&mut values);
@@ -43,7 +43,7 @@ pub(crate) async fn sequence_values(
         .filter_map(|(oid, _)| newest.relation(*oid))
         .map(|entry| (&entry.layout.schema, &entry.layout.name))
         .collect();
-    let earlier = read_values(before(&database.layers)?, layer_reader).await?;
+    let earlier = read_values(before(&database.state.layers)?, layer_reader).await?;
     let earlier: BTreeMap<_, _> = earlier.iter().map(|it| (it.oid, it)).collect();
     for value in &mut values {
         let owner = value.owned_by.as_ref();

@@ -9,8 +9,6 @@ use holdfast_types::{Fault, SegmentId};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::SelectedDatabase;
-use super::instant::before;
-use super::log_gaps::SegmentState;
 use super::unknown_objects::UnknownObjects;
 use crate::layer::catalog::{DatabaseCatalog, Partitions};
 use crate::layer::description::PartitionState;
@@ -20,6 +18,8 @@ use crate::restore::Finding;
 use crate::schema::PG_CLASS;
 use crate::schema::definition_marks::{DefinitionMark, ObjectKey};
 use crate::server::layout::{DefinitionReason, Handling, Layout, Oid};
+use crate::state::instant::before;
+use crate::state::segment::SegmentState;
 
 /// The number of segments before a restore point's whose partitions may still have existed at that
 /// point. A segment is described after its end, so the previous one is not enough.
@@ -37,7 +37,7 @@ pub(super) fn check_layer(
 ) -> Result<(), Fault> {
     let newest = &selected.newest()?.catalog;
     let changed = newest.unplanned.iter();
-    let changed = changed.filter(|it| selected.upto.is_none_or(|upto| it.first < upto));
+    let changed = changed.filter(|it| selected.state.upto.is_none_or(|upto| it.first < upto));
     add_unrecorded(
         selected,
         name_candidates(changed, before),
@@ -193,7 +193,7 @@ fn add_unrecorded(
 /// run shows the one for the database, because such objects do not make others wrong.
 pub(crate) fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Fault> {
     let mut findings = Vec::new();
-    if selected.upto.is_none() || selected.point().is_some() {
+    if selected.state.upto.is_none() || selected.state.point().is_some() {
         return Ok(findings);
     }
     if selected.chosen().is_none() {
@@ -203,11 +203,11 @@ pub(crate) fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Faul
         ));
     }
     // The collected log has findings of its own.
-    if selected.log.is_some() {
+    if selected.state.log.is_some() {
         return Ok(findings);
     }
     findings.extend(find_unseen_partitions(selected, "within the last layer")?);
-    let then = before(&selected.layers)?.catalog.definitions.as_ref();
+    let then = before(&selected.state.layers)?.catalog.definitions.as_ref();
     if let Some((then, now)) = then.zip(selected.newest()?.catalog.definitions.as_ref()) {
         let when = "within the last layer";
         findings.extend(find_hidden_changes(

@@ -97,7 +97,11 @@ fn find_obstacle(database: &SelectedDatabase, late: &LateEntries) -> Result<Opti
     let may_name_objects = |column: &Column| {
         column.as_text && (column.type_name.contains("reg") || column.type_oid >= FIRST_USER_OID)
     };
-    let mut layouts = database.relations.iter().map(|relation| &relation.layout);
+    let mut layouts = database
+        .state
+        .relations
+        .iter()
+        .map(|relation| &relation.layout);
     let naming = layouts.find(|layout| layout.columns.iter().any(may_name_objects));
     Ok(naming.map(|layout| {
         format!(
@@ -118,16 +122,17 @@ fn split_off(
     let tables = entries.map(|entry| staged(&entry.layout, None)).collect();
     let mut rest = SelectedDatabase::new(
         number,
-        first.layers.clone(),
+        Vec::new(),
         first.name.clone(),
         TargetDatabase::Existing(tables),
     );
-    (rest.stage, rest.upto, rest.log) = (Stage::Rest, first.upto, first.log.clone());
+    rest.stage = Stage::Rest;
+    rest.state = first.state.clone();
     rest.without = first.without.clone();
     rest.without.entries.extend(&late.last);
     let is_late =
         |relation: &mut super::SelectedRelation| late.tables.contains(&relation.layout.oid);
-    rest.relations = first.relations.extract_if(.., is_late).collect();
+    rest.state.relations = first.state.relations.extract_if(.., is_late).collect();
     first.findings.push(Finding::changed(
         "first tables",
         format!(
@@ -154,15 +159,18 @@ impl SelectedDatabase {
     pub(crate) fn join(&self, rest: &Self, archive: &Archive) -> Self {
         let mut whole = Self::new(
             rest.number,
-            self.layers.clone(),
+            Vec::new(),
             self.name.clone(),
             self.into.clone(),
         );
         whole.stage = Stage::First(Arc::new(archive.find_late(|_| false)));
-        (whole.upto, whole.log) = (self.upto, self.log.clone());
+        whole.state = self.state.clone();
         whole.without = self.without.clone();
-        whole.relations = [self.relations.as_slice(), &rest.relations].concat();
-        whole.relations.sort_by_key(|it| it.layout.oid);
+        whole
+            .state
+            .relations
+            .extend_from_slice(&rest.state.relations);
+        whole.state.relations.sort_by_key(|it| it.layout.oid);
         whole
     }
 

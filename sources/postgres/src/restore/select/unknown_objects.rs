@@ -8,7 +8,6 @@ use holdfast_source::LayerReader;
 use holdfast_types::{AsOf, ErrorCode, Fault, Position, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::instant::{before, seen_after};
 use super::short_lived_partitions;
 use super::{LayerCatalog, SelectedDatabase};
 use crate::layer::catalog::{Content, DatabaseCatalog, from_json};
@@ -16,6 +15,7 @@ use crate::schema::definition_marks::ObjectKey;
 use crate::schema::globals::Globals;
 use crate::schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS, PG_CLASS};
 use crate::server::layout::{Handling, Oid};
+use crate::state::instant::{before, seen_after};
 
 /// The maximum number of objects that one error lists.
 const NAMED: usize = 500;
@@ -130,7 +130,7 @@ impl UnknownObjects {
         as_of: Option<Position>,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let (before, newest) = (before(&selected.layers)?, selected.newest()?);
+        let (before, newest) = (before(&selected.state.layers)?, selected.newest()?);
         let (name, chosen, without) = (
             selected.source_name()?,
             selected.chosen(),
@@ -141,12 +141,18 @@ impl UnknownObjects {
         let views = before.catalog.matviews.iter();
         let refilled = views.filter(|view| !newest.catalog.matviews.contains(view));
         let refilled: BTreeSet<_> = refilled.map(|view| (&view.schema, &view.name)).collect();
+        // A table keeps its own definition when its schema is renamed.
+        let earlier = before.catalog.relations.iter().map(|it| &it.layout);
+        let earlier = BTreeMap::from_iter(earlier.map(|it| ((&it.schema, &it.name), it.oid)));
         for entry in &newest.catalog.relations {
             let layout = &entry.layout;
+            let had_name = earlier.get(&(&layout.schema, &layout.name));
+            let took_name = had_name.is_some_and(|oid| *oid != layout.oid);
             let is_chosen = chosen.as_ref().is_none_or(|it| it.contains(&layout.oid));
             let is_refilled = refilled.contains(&(&layout.schema, &layout.name));
-            let is_known =
-                matches!(entry.content, Content::Continued | Content::Definition) && !is_refilled;
+            let is_known = matches!(entry.content, Content::Continued | Content::Definition)
+                && !is_refilled
+                && !took_name;
             if is_known || !is_chosen || without.relations.contains(&layout.oid) {
                 continue;
             }
@@ -154,6 +160,7 @@ impl UnknownObjects {
             let why = match (before.relation(layout.oid), layout.handling) {
                 (None, _) if missing.contains_key(&layout.display_name()) => MISSING.to_owned(),
                 (None, _) => NEW.to_owned(),
+                (Some(_), _) if took_name => "took another table's name in the layer".to_owned(),
                 (Some(_), _) if is_refilled => "filled or emptied in the layer".to_owned(),
                 (Some(_), Handling::Keyed) => {
                     "altered, rewritten, or truncated in a savepoint".to_owned()

@@ -113,7 +113,7 @@ impl Job {
             partial: self.partial,
             parent: parent.unwrap_or_default(),
             parent_layer: (self.chain.0.last())
-                .map(|layer| Arc::new(Chain(vec![layer.clone()])) as Arc<dyn LayerReader>),
+                .map(|_| Arc::new(Chain(self.chain.0.clone())) as Arc<dyn LayerReader>),
             log: None,
             history,
             part_size: ByteCount(256 << 10),

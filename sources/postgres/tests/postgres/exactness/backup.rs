@@ -214,8 +214,7 @@ impl Chain {
         }
         let disk = Arc::clone(&self.env.disk);
         let fixes = Sorter::new(KeepVersions::Last, disk, &self.directory(), MEMORY);
-        let kinds = (&replaced, &BTreeSet::new());
-        let fixed = fix_up(&self.env, session, &layouts, folded, kinds, fixes, at);
+        let fixed = fix_up(&self.env, session, &layouts, folded, &replaced, fixes, at);
         let (folded, failed) = fixed.await?;
         assert!(failed.is_empty(), "{failed:?}");
         Ok(Layer {

@@ -395,7 +395,7 @@ async fn a_table_that_was_swapped_after_the_snapshot_is_not_taken_for_the_other(
     );
     let reader = session(chain.server, &chain.database, Some(&slot.snapshot)).await;
     let (env, planned, at) = (&chain.env, &chain.planned, slot.position);
-    let error = fix_up(env, &reader, planned, folded, (&none, &none), fixes, at).await;
+    let error = fix_up(env, &reader, planned, folded, &none, fixes, at).await;
     assert!(needs_new_snapshot(&error.expect_err("noticed")));
 }
 
@@ -517,30 +517,25 @@ async fn only_the_last_truncation_explains_a_file_node() {
         file_node: holdfast_postgres::server::layout::FileNode(planned.file_node.0 + 1),
         ..Layout::clone(planned)
     };
-    let truncated = |xid, is_followed| LastTruncation {
+    let truncated = |xid| LastTruncation {
         position: ChangePosition::start_of(WalPosition(5)),
         xid,
-        is_followed,
     };
     let other = Layout {
         key: vec![1],
         ..Layout::clone(planned)
     };
-    for (is_whole, at_f, xid, truncated, is_altered) in [
-        (false, planned.as_ref(), 1, None, false),
-        (true, &moved, 1, None, false),
-        (false, &moved, 9, Some(truncated(9, false)), false),
-        (false, &moved, 9, Some(truncated(9, false)), true),
-        (true, &moved, 8, Some(truncated(9, false)), false),
-        (false, &moved, 9, Some(truncated(9, true)), false),
-        (true, &moved, 9, Some(truncated(9, true)), true),
-        (true, &moved, 8, Some(truncated(9, true)), false),
-        (true, &other, 9, Some(truncated(9, false)), false),
+    for (is_whole, at_f, xid, truncated) in [
+        (false, planned.as_ref(), 1, None),
+        (true, &moved, 1, None),
+        (false, &moved, 9, Some(truncated(9))),
+        (true, &moved, 8, Some(truncated(9))),
+        (true, &other, 9, Some(truncated(9))),
     ] {
         assert_eq!(
-            must_be_read_whole(planned, at_f, xid, truncated.as_ref(), is_altered),
+            must_be_read_whole(planned, at_f, xid, truncated.as_ref()),
             is_whole,
-            "{xid} {truncated:?} {is_altered}"
+            "{xid} {truncated:?}"
         );
     }
 }

@@ -67,7 +67,7 @@ impl Chain {
             partial: false,
             parent: self.0.last().map_or_else(Vec::new, SharedLayer::catalogs),
             parent_layer: (self.0.last())
-                .map(|layer| Arc::new(Self(vec![layer.clone()])) as Arc<dyn LayerReader>),
+                .map(|_| Arc::new(Self(self.0.clone())) as Arc<dyn LayerReader>),
             history,
             part_size: PART,
             job_options,

@@ -64,6 +64,10 @@ impl Points {
 
     /// Makes the waiting point the newest one, if a round has reached it. Returns whether it has.
     pub(super) fn adopt(&self, round: &LogRound) -> bool {
+        let is_spoilt =
+            |(point, _): &mut (CompletePoint, u64)| Some(point.time) <= round.spoilt_until;
+        self.state
+            .send_if_modified(|state| state.waiting.take_if(is_spoilt).is_some());
         self.state.send_if_modified(|state| {
             let is_reached = |(point, _): &mut (CompletePoint, u64)| {
                 point.end <= round.end && point.time <= round.until

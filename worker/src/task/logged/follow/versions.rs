@@ -156,6 +156,7 @@ impl LogFollower for VersionFollower {
         let previous = std::mem::replace(&mut self.description, description.clone());
         let gaps = gaps(&self.base.relations, &relations, upto.into());
         Ok(LogRound {
+            spoilt_until: None,
             end,
             until: upto.wall,
             is_behind: false,

@@ -1,16 +1,16 @@
-//! Locates a restore point within a database's newest layer.
+//! Locates a moment within a database's newest layer.
 
 use holdfast_source::LayerReader;
 use holdfast_types::{Fault, Position, Timestamp};
 
-use super::{LayerCatalog, broken};
 use crate::layer::catalog::{CommitTimes, DatabaseCatalog, end_after};
+use crate::layer::lineage::{LayerCatalog, broken};
 use crate::log::changes::TimeCut;
 use crate::server::layout::WalPosition;
 
 /// The position of a restore point in a database's newest layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum InstantPosition {
+pub(crate) enum InstantPosition {
     /// At the layer's end, or at a point with the same state.
     End,
     /// Inside the layer's history. The commits before this LSN are restored.
@@ -80,7 +80,7 @@ impl InstantPosition {
 
 /// Removes the layers that a database does not need for a time. The databases of a layer end one
 /// after another, so an earlier layer may already reach the time.
-pub(super) fn trim_to(time: Timestamp, layers: &mut Vec<LayerCatalog>) {
+pub(crate) fn trim_to(time: Timestamp, layers: &mut Vec<LayerCatalog>) {
     while before(layers).is_ok_and(|before| time <= before.catalog.ended_at) {
         layers.pop();
     }
@@ -105,7 +105,7 @@ fn has_no_commits_between(before: &DatabaseCatalog, now: &DatabaseCatalog) -> bo
 
 /// Returns the time of the previous layer's final snapshot, if it is later than `as_of`. That layer
 /// may then contain commits after `as_of`, and the change log reveals only their rows.
-pub(super) fn seen_after(as_of: Position, before: &DatabaseCatalog) -> Option<Timestamp> {
+pub(crate) fn seen_after(as_of: Position, before: &DatabaseCatalog) -> Option<Timestamp> {
     let seen = before.definitions.as_ref()?.taken_at;
     matches!(as_of, Position::Hlc(at) if at.wall < seen).then_some(seen)
 }

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use std::ops::Range;
 
-use crate::restore::RowBlock;
+use super::RowBlock;
 
 /// The rows that remain of a block. They stay a slice of it, and are only copied if a row in the
 /// middle is removed or another row is added.
