@@ -52,6 +52,8 @@ pub(super) struct Rule {
     uris: Vec<zeroize::Zeroizing<String>>,
     /// The call makes a schedule remove backups, which needs `admin` on its source.
     removes_backups: bool,
+    /// The call gives a schedule a second collection, which needs `admin` like any copy.
+    copies_backups: bool,
     /// The source that the call names, if its need does not.
     about: String,
     /// The caller must also be a restorer on that source.
@@ -70,6 +72,7 @@ impl Rule {
             need,
             uris: Vec::new(),
             removes_backups: false,
+            copies_backups: false,
             about: String::new(),
             restores_into: false,
             keys_of: None,
@@ -111,9 +114,11 @@ impl Rule {
     }
 
     /// Adds the stores and the retention of a schedule's second collection.
-    pub(super) fn copy(self, options: Option<&v1::CopyOptions>) -> Self {
+    pub(super) fn copy(mut self, options: Option<&v1::CopyOptions>) -> Self {
         let Some(copy) = options else { return self };
-        self.stores(copy.to.as_ref().filter(|it| !it.is_empty()), &copy.more_to)
+        let to = copy.to.as_ref().filter(|it| !it.is_empty());
+        self.copies_backups = to.is_some() || copy.merge_localities == Some(true);
+        self.stores(to, &copy.more_to)
             .removing_backups(
                 copy.keep.is_some() || copy.keep_fulls.is_some() || copy.keep_calendar.is_some(),
             )
@@ -328,6 +333,8 @@ impl Rule {
             if !self.uris.is_empty() && ledger.keep(ScheduleId(id)).is_some());
         if (self.removes_backups || moves_retention) && !has(Role::Admin) {
             Err(rights.denied("the role admin on the source, because it removes backups"))
+        } else if self.copies_backups && !has(Role::Admin) {
+            Err(rights.denied("the role admin on the source, because it copies backups"))
         } else {
             Ok(())
         }

@@ -1,5 +1,6 @@
 //! Who gets in, what they may do, and what the audit log says about it.
 
+mod copies;
 mod restore_test;
 mod schedule_keys;
 mod table;
