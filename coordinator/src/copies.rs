@@ -7,13 +7,15 @@
 mod layers;
 mod logs;
 
+use holdfast_collection::CollectionStore;
 use holdfast_ledger::{LayerRecord, Ledger, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_types::{
-    Age, ChainKey, CopySpec, Fault, JobId, ScheduleCopy, ScheduleId, ScheduledLayer, Timestamp,
+    Age, ChainKey, CopySpec, Fault, JobId, JobKind, ScheduleCopy, ScheduleId, ScheduledLayer,
+    Timestamp,
 };
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 
 use crate::core::Core;
@@ -91,6 +93,15 @@ impl CopiedSchedule {
             .filter(move |layer| layer.source == template.source && layer.target.normal() == target)
     }
 
+    /// Returns the chains of the first collection that this cluster follows.
+    fn list_followed_chains<'a>(&self, ledger: &'a Ledger) -> BTreeSet<&'a str> {
+        let collection = &self.record.template.collection;
+        let followers = ledger
+            .open_jobs()
+            .filter(|job| job.kind() == JobKind::Follow && job.spec().collection() == collection);
+        followers.flat_map(|job| job.spec().chains()).collect()
+    }
+
     fn first_collection(&self, core: &Core) -> Result<Collection, Fault> {
         let template = &self.record.template;
         let (first, more) = written(
@@ -99,6 +110,23 @@ impl CopiedSchedule {
             &template.access,
         )?;
         Collection::to_read(core, &first, &more)
+    }
+
+    async fn open_first(&self, core: &Core) -> Result<CollectionStore, Fault> {
+        core.open_existing(&self.first_collection(core)?).await
+    }
+
+    async fn open_copy(&self, core: &Core) -> Result<CollectionStore, Fault> {
+        let to = &self.copy.to;
+        core.open_collection(&to.collection, &to.access).await
+    }
+
+    /// Passes the first collection's pins on to the copy.
+    pub(crate) async fn copy_pins(&self, core: &Core) -> Result<(), Fault> {
+        let first = self.open_first(core).await?;
+        let copy = self.open_copy(core).await?;
+        core.bounded("copying the pins", first.copy_pins_to(&copy))
+            .await
     }
 
     /// Returns the specification of a copy of one chain, without layers. It has the chain's key if the

@@ -4,15 +4,18 @@
 //! this cluster's encrypted chains contain, so no key is needed.
 
 mod calendar;
+mod contents;
 mod decide;
+mod followers;
 pub(crate) mod forecast;
 mod pins;
+mod proof;
 mod rule;
 mod schedules;
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_client::Zone;
-use holdfast_collection::{CollectionStore, UnfinishedLayer};
+use holdfast_collection::{CollectionStore, UnfinishedLayer, is_damage};
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{ChainUse, Ledger};
 use holdfast_proto::v1;
@@ -23,9 +26,12 @@ use holdfast_types::{
 use std::collections::BTreeMap;
 
 use self::calendar::Periods;
-use self::decide::{ChainFacts, Decision, decide, decide_named, limit};
+pub(crate) use self::contents::describe_scope;
+use self::decide::{ChainFacts, Decision, KeepReason, decide, find_named, limit};
+pub(crate) use self::followers::find_followers;
 pub(crate) use self::forecast::{Forecast, ListedChain, forecast};
 pub(crate) use self::pins::pin;
+use self::proof::{Prover, keep_unreplaced};
 use self::rule::Rule;
 pub(crate) use self::schedules::{ExpiryOutcome, due_expiries, expire_copy, lineage_of_schedule};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
@@ -102,7 +108,7 @@ struct ExpiryRequest<'a> {
     /// Whether to only decide, without removing anything.
     is_dry: bool,
     key: Option<RequestKey>,
-    /// The keys for encrypted chains that the ledger has no record of.
+    /// The keys for encrypted chains. Those that the ledger has no record of need one.
     ring: KeyRing,
 }
 
@@ -122,15 +128,8 @@ async fn carry_out(
         if order.lineage.is_some() {
             found.retain(|it| it.facts.is_marked || it.facts.lineage == order.lineage);
         }
-        let facts: Vec<ChainFacts> = found.iter().map(|chain| chain.facts.clone()).collect();
-        let mut decisions = match &order.named {
-            None => decide(&facts, order.rule, now),
-            Some(full) => {
-                let decision = decide_named(&facts, full, now)?;
-                found.retain(|it| it.facts.full == *full);
-                vec![decision]
-            }
-        };
+        let deciding = Box::pin(decide_on(core, order, &mut found, now));
+        let mut decisions = bounded_by(MANY_CALLS_TIMEOUT, &what, deciding).await?;
         limit(&mut decisions, ExpireSpec::MOST_CHAINS);
         let those = |is_wanted: fn(&Decision) -> bool| {
             let chosen = found.iter().zip(&decisions).filter(|(_, it)| is_wanted(it));
@@ -162,9 +161,40 @@ async fn carry_out(
     Err(refusal.unwrap_or_else(|| Fault::internal("no expiry was started")))
 }
 
+/// Returns a decision for each chain. If the order names a chain, only that one stays in `chains`.
+async fn decide_on(
+    core: &Core,
+    order: &ExpiryRequest<'_>,
+    chains: &mut Vec<StoredChain>,
+    now: Timestamp,
+) -> Result<Vec<Decision>, Fault> {
+    let facts: Vec<ChainFacts> = chains.iter().map(|chain| chain.facts.clone()).collect();
+    let Some(full) = &order.named else {
+        let mut decisions = decide(&facts, order.rule, now);
+        keep_unreplaced(core, chains, &mut decisions).await?;
+        return Ok(decisions);
+    };
+    let named = chains.swap_remove(find_named(&facts, full, now)?);
+    let decision = if named.facts.is_marked {
+        Decision::IsFinished
+    } else if named.facts.lineage.is_none() {
+        Decision::IsLast(KeepReason::Unknown)
+    } else {
+        let others = Vec::from_iter(chains.iter());
+        let reason = Prover::new(core)
+            .find_reason_to_keep(&named, &others)
+            .await?;
+        reason.map_or(Decision::Expires, Decision::IsLast)
+    };
+    *chains = vec![named];
+    Ok(vec![decision])
+}
+
 /// A chain as it is stored in the collection.
 struct StoredChain {
     facts: ChainFacts,
+    /// Its collection, with its key if one was given.
+    store: CollectionStore,
     layers: u32,
     is_sealed: bool,
 }
@@ -231,7 +261,11 @@ async fn inspect_chains(
     let marked = store.expired().await?;
     let summaries = store.summaries().await?;
     let (pins, recorded) = (&store.pins().await?, &store.recorded_lineages().await?);
-    let used = |full: &str| known.used.get(full).map(ToString::to_string);
+    let followers = find_followers(core, store).await?;
+    let used = |full: &str| {
+        let by_ledger = known.used.get(full).map(ToString::to_string);
+        by_ledger.or_else(|| followers.get(full).cloned())
+    };
     let mut found = Vec::new();
     for full in marked {
         let mark = store.expiry_mark(&full).await?;
@@ -244,6 +278,7 @@ async fn inspect_chains(
                 full,
                 ..ChainFacts::default()
             },
+            store: store.clone(),
             layers: 0,
             is_sealed: false,
         });
@@ -282,6 +317,7 @@ async fn inspect_chains(
                     obstacle: foreign.or(missing_stores(known, store, full, head.stores)),
                     full: chain.full,
                 },
+                store: head.store,
                 layers: u32::try_from(chain.layers.len()).unwrap_or(u32::MAX),
                 is_sealed: chain.is_sealed,
             })
@@ -301,6 +337,8 @@ struct ChainHead {
     is_restorable: bool,
     /// A lower bound on the number of stores that hold part of the chain.
     stores: u16,
+    /// The collection, with the chain's key if one was given.
+    store: CollectionStore,
 }
 
 /// Returns a chain's lineage. Only chains of one lineage are compared. The lineage of a server that
@@ -327,15 +365,19 @@ async fn lineage(
     let own = known.held.get(full);
     let by_ledger = own.and_then(|(source, target, _)| name(known.cluster, source, target));
     let path = LayerPath::full(full);
+    let mut store = store.clone();
     let mut loaded = store.load_layer_unless_sealed(&path).await;
-    if matches!(loaded, Ok(None)) && own.is_none() && !ring.is_empty() {
-        loaded = match open_chain(core, store, full, ring).await {
-            Ok(chain) => chain.store.load_layer(&path).await.map(Some),
+    if matches!(loaded, Ok(None)) && !ring.is_empty() {
+        match open_chain(core, &store, full, ring).await {
+            Ok(chain) => {
+                store = chain.store;
+                loaded = store.load_layer(&path).await.map(Some);
+            }
             // An unresponsive key service may still have the key.
             Err(fault) if fault.is_retryable() => return Err(fault),
             // Other chains may have other keys.
-            Err(_) => Ok(None),
-        };
+            Err(_) => {}
+        }
     }
     match loaded {
         Ok(Some(layer)) => {
@@ -344,6 +386,7 @@ async fn lineage(
                 lineage: name(manifest.cluster, &manifest.source, &manifest.target),
                 is_restorable: true,
                 stores: u16::try_from(manifest.tiers.len().saturating_add(1)).unwrap_or(u16::MAX),
+                store,
             })
         }
         // The chain is encrypted. Without its key, only the existence of its manifest is known.
@@ -351,21 +394,16 @@ async fn lineage(
             is_restorable: true,
             lineage: by_ledger,
             stores: 0,
+            store,
         }),
         Err(fault) if is_damage(&fault) => Ok(ChainHead {
             is_restorable: false,
             lineage: by_ledger,
             stores: 0,
+            store,
         }),
         Err(fault) => Err(fault),
     }
-}
-
-fn is_damage(fault: &Fault) -> bool {
-    matches!(
-        fault.code,
-        ErrorCode::Corrupted | ErrorCode::Unsupported | ErrorCode::NotFound
-    )
 }
 
 /// Returns an obstacle if a chain has more stores than were given, because it would be removed only

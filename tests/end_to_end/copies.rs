@@ -193,6 +193,18 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
     .await;
     fs::remove_file(place.path("away")).expect("it goes");
     until_count(&second, 2).await;
+    eventually("the loss is reported", || async {
+        let health = cluster.command(&["health"]).stdout;
+        health.contains("has vanished").then_some(())
+    })
+    .await;
+
+    // The first store is lost too. Its follower has the schedule start a new chain.
+    let directory = first.trim_start_matches("file://");
+    fs::rename(directory, format!("{directory}.lost")).expect("it moves");
+    server.psql("shop", "INSERT INTO orders VALUES (3)");
+    until_count(&first, 3).await;
+    until_count(&second, 3).await;
 
     let created = cluster
         .command(&["sql", "SHOW CREATE ALL SCHEDULES"])

@@ -75,7 +75,7 @@ impl OneShotArgs {
 }
 
 /// Arguments of `backup`.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub struct BackupArgs {
     /// The source: the address of a PostgreSQL server (backs up the database it names, or all), or
     /// a registered source. Then the collection: a directory or a URI

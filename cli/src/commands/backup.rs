@@ -7,6 +7,7 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_postgres::log::hold::PREFIX;
 use holdfast_types::{ErrorCode, Fault, JobState};
 
+use self::following::FollowEnd;
 use self::restore_line::RestoreLine;
 use super::{place_of, print_resolved_time, table_in, typed_collection, wire_target, wire_text};
 use crate::args::{
@@ -77,10 +78,17 @@ pub(super) async fn run(context: &Context, mut arguments: BackupArgs) -> Result<
             }
             let password = arguments.one_shot.password.as_ref();
             let server = read_server(context, &address, password).await?;
-            Box::pin(run_here(
-                context, arguments, encryption, server, is_whole, into,
-            ))
-            .await
+            loop {
+                let keys = encryption.clone();
+                let running = run_here(context, arguments.clone(), keys, &server, is_whole, &into);
+                match Box::pin(running).await? {
+                    FollowEnd::Exit(exit) => return Ok(exit),
+                    FollowEnd::ChainGone(fault) if arguments.append.is_some() => return Err(fault),
+                    FollowEnd::ChainGone(fault) => {
+                        following::report_new_start(context, &fault.message)
+                    }
+                }
+            }
         }
     }
 }
@@ -148,10 +156,10 @@ async fn run_here(
     context: &Context,
     mut arguments: BackupArgs,
     encryption: Option<v1::EncryptionKeys>,
-    server: ServerAddress,
+    server: &ServerAddress,
     is_whole: bool,
-    into: Vec<CollectionArg>,
-) -> Result<Exit, Fault> {
+    into: &[CollectionArg],
+) -> Result<FollowEnd, Fault> {
     let into: Vec<String> = into
         .iter()
         .map(CollectionArg::uri)
@@ -171,17 +179,34 @@ async fn run_here(
     arguments.start_chain |= follows && arguments.append.is_none();
     let start_chain = arguments.start_chain;
     let is_alone = !start_chain && arguments.append.is_none();
-    let backing_up =
-        async { back_up(context, &mut one_shot, arguments, encryption, opened?, into).await };
-    let mut done = Box::pin(backing_up).await;
-    if follows && matches!(done, Ok(Exit::Ok | Exit::Problems)) {
-        done = following::watch(context, one_shot.cluster()).await;
-    }
+    let backing_up = async {
+        let opened = opened?;
+        if follows
+            && arguments.append.is_none()
+            && let Some(job) =
+                following::find_job_to_resume(context, one_shot.cluster(), &into.0).await?
+        {
+            context
+                .output
+                .note("continuing the chain that was followed before");
+            one_shot
+                .resume(context, ONLY_MEMBER.parse()?, opened)
+                .await?;
+            return following::watch(context, one_shot.cluster(), Some(job)).await;
+        }
+        let exit = back_up(context, &mut one_shot, arguments, encryption, opened, into).await?;
+        if follows && matches!(exit, Exit::Ok | Exit::Problems) {
+            let job = following::job(one_shot.cluster()).await?;
+            return following::watch(context, one_shot.cluster(), job).await;
+        }
+        Ok(FollowEnd::Exit(exit))
+    };
+    let done = Box::pin(backing_up).await;
     if is_alone && done.is_ok() {
         report_earlier_chains(context, one_shot.cluster()).await;
     }
     let is_kept = one_shot.end(context).await;
-    if start_chain && !is_kept && matches!(done, Ok(Exit::Ok | Exit::Problems)) {
+    if start_chain && !is_kept && matches!(done, Ok(FollowEnd::Exit(Exit::Ok | Exit::Problems))) {
         context.output.note(
             "no chain was started: the server does not support logical decoding (check \
              wal_level, and see snapshot mode in docs/reference/POSTGRES.md), so every \
@@ -233,18 +258,6 @@ async fn back_up(
     opened: OpenServer,
     into: StoreUris,
 ) -> Result<Exit, Fault> {
-    if arguments.follow
-        && arguments.append.is_none()
-        && following::job(one_shot.cluster()).await?.is_some()
-    {
-        context
-            .output
-            .note("continuing the chain that was followed before");
-        one_shot
-            .resume(context, ONLY_MEMBER.parse()?, opened)
-            .await?;
-        return Ok(Exit::Ok);
-    }
     report_databases(context, &opened, &arguments).await;
     let restore = RestoreLine::new(&arguments, &opened.server, &into);
     let location = typed_collection(&into.0);

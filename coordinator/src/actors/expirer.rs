@@ -5,7 +5,7 @@
 //! leader repeats the removal, which is idempotent.
 
 use futures::future::LocalBoxFuture;
-use holdfast_collection::{ExpiryMark, ExpiryReport};
+use holdfast_collection::{CollectionStore, ExpiryMark, ExpiryReport};
 use holdfast_ledger::{Action, ExpiredChain};
 use holdfast_types::{CollectionAccess, Fault, JobId, JobSpec};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use super::effect_runner::{EffectError, EffectHandler};
 use super::finisher::fail_job;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
+use crate::retention::find_followers;
 
 /// Removes expired chains.
 pub(crate) struct Expirer {
@@ -130,18 +131,27 @@ async fn removed(core: &Core, to_remove: &ChainToRemove) -> Result<ExpiryReport,
         ..to_remove.mark.clone()
     };
     // Each store call has its own deadline. The number of calls depends on the chain.
-    if !store.is_expired(&mark.full).await? && store.pins().await?.contains_key(&mark.full) {
-        let message = format!(
-            "the chain {} was pinned after it had been chosen to expire",
-            mark.full
-        );
-        return Err(Fault::precondition(message).hint("run the expiry again"));
+    if !store.is_expired(&mark.full).await? {
+        check_still_free(core, &store, &mark.full).await?;
     }
     if to_remove.is_shed {
         store.shed_chain(&mark.full).await
     } else {
         store.expire_chain(&mark).await
     }
+}
+
+/// Checks that a chain was neither pinned nor followed since it was chosen.
+async fn check_still_free(core: &Core, store: &CollectionStore, full: &str) -> Result<(), Fault> {
+    let change = if store.pins().await?.contains_key(full) {
+        "was pinned"
+    } else if find_followers(core, store).await?.contains_key(full) {
+        "got a follower"
+    } else {
+        return Ok(());
+    };
+    let message = format!("the chain {full} {change} after it had been chosen to expire");
+    Err(Fault::precondition(message).hint("run the expiry again"))
 }
 
 /// Returns the job note for objects that could not be removed.

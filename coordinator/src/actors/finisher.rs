@@ -7,7 +7,7 @@
 //! layer cannot appear long after its job was cancelled and swept.
 
 use futures::future::LocalBoxFuture;
-use holdfast_collection::{CollectionStore, PartName};
+use holdfast_collection::{CollectionStore, LayerScope, PartName};
 use holdfast_format::{Layer, Manifest};
 use holdfast_ledger::{Action, Job, PartRef};
 use holdfast_types::{
@@ -20,6 +20,7 @@ use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::envelope;
 use crate::leader_term::LeaderTerm;
 use crate::manifest::{manifest_of, needs_parent, nothing_held, write_part};
+use crate::retention::describe_scope;
 use crate::schedule::take_last_incremental;
 
 /// An object to write.
@@ -219,6 +220,13 @@ async fn check_objects(store: &CollectionStore, manifest: &Manifest) -> Result<(
     }
 }
 
+/// A layer whose objects are all durable.
+struct LayerToCommit {
+    destination: JobDestination,
+    manifest: Manifest,
+    scope: LayerScope,
+}
+
 async fn layer_of(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(), EffectError> {
     let missed = take_last_incremental(core, job).await;
     let Some(_guard) = term.commit_guard(job) else {
@@ -230,20 +238,26 @@ async fn layer_of(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(),
         Err(fault) if fault.is_retryable() => return Err(fault.into()),
         Err(fault) => return fail_job(core, job, fault).await,
     };
-    let manifest = cluster.and_then(|cluster| {
+    let to_commit = cluster.and_then(|cluster| {
         running_backup(core, job, |job, spec| {
             let ready = job.is_committing() && !job.is_committed();
-            let manifest = || manifest_of(cluster, job, spec, parent.as_ref());
-            ready.then(|| (JobDestination::of(spec), manifest()))
+            ready.then(|| {
+                let manifest = manifest_of(cluster, job, spec, parent.as_ref());
+                LayerToCommit {
+                    destination: JobDestination::of(spec),
+                    scope: describe_scope(&core.config.cluster_key, &manifest, &spec.job_options),
+                    manifest,
+                }
+            })
         })
     });
-    let Some((destination, manifest)) = manifest else {
+    let Some(to_commit) = to_commit else {
         return Ok(());
     };
-    if let Some(fault) = nothing_held(&manifest) {
+    if let Some(fault) = nothing_held(&to_commit.manifest) {
         return fail_job(core, job, fault).await;
     }
-    match store_manifest(core, &destination, &manifest).await {
+    match store_manifest(core, &to_commit).await {
         Ok(None) => Err(EffectError::Later),
         Ok(Some(layer)) => {
             let action = Action::LayerCommitted {
@@ -282,12 +296,9 @@ async fn parent_of(core: &Core, job: JobId) -> Result<Option<Manifest>, Fault> {
 }
 
 /// Writes a manifest. Returns `None` if this node is no longer certain to be the leader.
-async fn store_manifest(
-    core: &Core,
-    destination: &JobDestination,
-    manifest: &Manifest,
-) -> Result<Option<Layer>, Fault> {
-    let store = open(core, destination).await?;
+async fn store_manifest(core: &Core, to_commit: &LayerToCommit) -> Result<Option<Layer>, Fault> {
+    let manifest = &to_commit.manifest;
+    let store = open(core, &to_commit.destination).await?;
     let check = check_objects(&store, manifest);
     let what = format!("checking the objects of {}", manifest.path);
     bounded_by(MANY_CALLS_TIMEOUT, what, check).await?;
@@ -296,7 +307,19 @@ async fn store_manifest(
     }
     let commit = store.commit_layer(manifest);
     let what = format!("writing the manifest of {}", manifest.path);
-    core.bounded(what, commit).await.map(Some)
+    let layer = core.bounded(what, commit).await?;
+    let recording = async {
+        store.put_scope(&manifest.path, &to_commit.scope).await?;
+        store.put_inventory(&layer).await
+    };
+    let what = format!("recording the contents of {}", manifest.path);
+    match bounded_by(MANY_CALLS_TIMEOUT, what, Box::pin(recording)).await {
+        Err(fault) if fault.is_retryable() => return Err(fault),
+        // The layer exists, and no restore needs these records.
+        Err(fault) => tracing::warn!(layer = %manifest.path, %fault, "cannot record the contents"),
+        Ok(()) => {}
+    }
+    Ok(Some(layer))
 }
 
 /// Records an effect in the ledger. A refusal means that another command came first, and the ledger

@@ -5,11 +5,14 @@
 //! exceeds its budget. A hold can also be dropped on the server, or the server replaced.
 //!
 //! The watch detects this, or learns of it from an incremental that found no history. It then drops
-//! the chain's hold on all members, so that a full starts a new chain.
+//! the chain's hold on all members, so that a full starts a new chain. It does the same if a
+//! follower finds that its chain is gone from the collection.
 //!
 //! The cluster's status shows the results. It also shows slots that belong to no hold of this
 //! cluster, such as those of a cluster that no longer exists. They retain the log too, and only a
 //! person can decide whether they are needed.
+
+mod lost_chains;
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
 use futures::{StreamExt, stream};
@@ -23,6 +26,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::lost_chains::end_lost_chains;
 use super::finisher::fail_job;
 use crate::api::is_foreign;
 use crate::core::Core;
@@ -84,13 +88,14 @@ impl Actor for HoldWatchActor {
 }
 
 impl HoldWatchActor {
-    /// Drops the holds for which incrementals found no history, and schedules the next poll.
+    /// Drops the holds of chains that cannot continue, and schedules the next poll.
     fn drop_useless_holds(&mut self, context: &mut Context<Self>) {
         let core = Arc::clone(&self.core);
         let work = async move {
             for hold in core.replica.read(useless_holds) {
                 give_up(&core, hold).await;
             }
+            end_lost_chains(&core).await;
         };
         let work = work
             .into_actor(self)

@@ -2,9 +2,7 @@
 
 use holdfast_ledger::Ledger;
 use holdfast_proto::{CheckWhat, LogCopyOrder};
-use holdfast_types::{
-    CopySpec, Digest, Fault, JobKind, JobSpec, MemberLimits, MemberRecord, SourceKind,
-};
+use holdfast_types::{CopySpec, Digest, Fault, JobSpec, MemberLimits, MemberRecord, SourceKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -85,11 +83,7 @@ pub(super) async fn keep_current(
 impl LogCopies<'_> {
     /// Returns the chains whose copies may lack segments, each with whether it is being followed.
     fn unsettled(&self, ledger: &Ledger) -> BTreeMap<String, bool> {
-        let collection = &self.schedule.record.template.collection;
-        let followers = ledger
-            .open_jobs()
-            .filter(|job| job.kind() == JobKind::Follow && job.spec().collection() == collection);
-        let followed = BTreeSet::from_iter(followers.flat_map(|job| job.spec().chains()));
+        let followed = self.schedule.list_followed_chains(ledger);
         let chains = self.schedule.layers(ledger).map(|layer| &layer.path.full);
         let chains = chains.map(|full| (full, followed.contains(full.as_str())));
         chains

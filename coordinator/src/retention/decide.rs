@@ -2,8 +2,10 @@
 //!
 //! A chain is compared only with its own lineage: the same target of the same source and cluster.
 //! The newest restorable chain of each lineage is always kept, regardless of the rule.
+//! [`super::proof`] then keeps each chain that no other replaces.
 
 use holdfast_types::{Digest, Fault, Timestamp};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::calendar::{self, Periods};
@@ -38,6 +40,14 @@ pub(crate) struct ChainFacts {
     pub(crate) obstacle: Option<String>,
 }
 
+impl ChainFacts {
+    /// Orders chains by their newest rows, because an older full may be the one that is still
+    /// extended. The newest is the greatest.
+    pub(crate) fn age_order(&self, other: &Self) -> Ordering {
+        (self.end, &self.full).cmp(&(other.end, &other.full))
+    }
+}
+
 /// The decision for one chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Decision {
@@ -45,8 +55,8 @@ pub(crate) enum Decision {
     Expires,
     /// The chain was marked earlier, and its remains are removed.
     IsFinished,
-    /// The chain is removed by its name, although it is the newest restorable one.
-    IsLast,
+    /// The chain is removed by its name, although no other replaces it, for this reason.
+    IsLast(KeepReason),
     /// Only these rules of the calendar keep the chain, so it loses its log and incrementals.
     Sheds(String),
     /// The chain is kept.
@@ -58,6 +68,10 @@ pub(crate) enum Decision {
 pub(crate) enum KeepReason {
     /// It is the newest restorable chain.
     Newest,
+    /// No newer chain backs up these objects.
+    LastOf(String),
+    /// The newer chain that would replace it has this damage.
+    NewerIsDamaged(Fault),
     /// It ends at or after the instant from which everything must stay restorable.
     Within(Timestamp),
     /// It is among the fulls that are kept.
@@ -96,20 +110,31 @@ impl Decision {
         match self {
             Self::Expires => String::new(),
             Self::IsFinished => "it expired earlier, but was not fully removed".to_owned(),
-            Self::IsLast => "it is the newest restorable chain of its data".to_owned(),
-Self::Sheds(rules) => format!("only its full is kept, as {rules}"),
-Self::Stays(KeepReason::Calendar(rules)) => format!("it is kept as {rules}"),
-Self::Stays(KeepReason::Pinned(reason)) => format!("it is pinned: {reason}"),
-Self::Stays(KeepReason::Newest) => "it is the newest restorable chain".to_owned(),
-            Self::Stays(KeepReason::Within(before)) => format!("it ends at or after {before}"),
-            Self::Stays(KeepReason::Counted(keep)) => format!("it is among the last {keep} fulls"),
-            Self::Stays(KeepReason::Used(who)) => who.clone(),
-            Self::Stays(KeepReason::Locked(until)) => format!("its objects are locked until {until}"),
-            Self::Stays(KeepReason::Unknown) => {
-                "another cluster wrote it, and it is encrypted or damaged, so its contents are unknown"
-                    .to_owned()
+            Self::IsLast(KeepReason::Newest) => {
+                "it is the newest restorable chain of its data".to_owned()
             }
-            Self::Stays(KeepReason::Obstacle(what)) => what.clone(),
+            Self::Sheds(rules) => format!("only its full is kept, as {rules}"),
+            Self::IsLast(why) | Self::Stays(why) => why.describe(),
+        }
+    }
+}
+
+impl KeepReason {
+    fn describe(&self) -> String {
+        match self {
+            Self::Newest => "it is the newest restorable chain".to_owned(),
+            Self::LastOf(objects) => format!("it is the last backup of {objects}"),
+            Self::NewerIsDamaged(damage) => damage.message.clone(),
+            Self::Within(before) => format!("it ends at or after {before}"),
+            Self::Counted(keep) => format!("it is among the last {keep} fulls"),
+            Self::Pinned(reason) => format!("it is pinned: {reason}"),
+            Self::Calendar(rules) => format!("it is kept as {rules}"),
+            Self::Used(text) | Self::Obstacle(text) => text.clone(),
+            Self::Locked(until) => format!("its objects are locked until {until}"),
+            Self::Unknown => {
+                let why = "another cluster wrote it, and it is encrypted or damaged";
+                format!("{why}, so its contents are unknown")
+            }
         }
     }
 }
@@ -161,15 +186,15 @@ pub(crate) fn decide<'a>(chains: &'a [ChainFacts], rule: Rule, now: Timestamp) -
     chains.iter().map(decision).collect()
 }
 
-/// Decides on a chain that the user has named. No rule keeps it.
+/// Returns the place of a chain that the user has named for removal. No rule keeps it.
 ///
 /// # Errors
 /// `NotFound` if there is no such chain, and `FailedPrecondition` if it cannot be removed.
-pub(crate) fn decide_named(
+pub(crate) fn find_named(
     chains: &[ChainFacts],
     full: &str,
     now: Timestamp,
-) -> Result<Decision, Fault> {
+) -> Result<usize, Fault> {
     let Some((place, chain)) = chains.iter().enumerate().find(|(_, it)| it.full == full) else {
         let message = format!("there is no chain \"{}\"", full.escape_debug());
         return Err(Fault::not_found(message)
@@ -188,17 +213,11 @@ pub(crate) fn decide_named(
         };
         return Err(Fault::precondition(format!(
             "the chain {full} cannot be removed: {}",
-            Decision::Stays(why).reason()
+            why.describe()
         ))
         .hint(hint));
     }
-    Ok(
-        match decide(chains, Rule::default(), now).swap_remove(place) {
-            Decision::Stays(KeepReason::Newest) => Decision::IsLast,
-            Decision::IsFinished => Decision::IsFinished,
-            _ => Decision::Expires,
-        },
-    )
+    Ok(place)
 }
 
 /// Limits the removals to the first `max_chains` chains, and leaves the others for the next expiry.
@@ -218,9 +237,7 @@ fn why_wanted(chain: &ChainFacts, others: &[&ChainFacts], rule: Rule) -> Option<
     if let Some(reason) = &chain.pin {
         return Some(KeepReason::Pinned(reason.clone()));
     }
-    // Use the chain with the newest rows, because an older full may be the one that is still
-    // extended.
-    let newest = others.iter().max_by_key(|other| (other.end, &other.full));
+    let newest = others.iter().max_by(|one, other| one.age_order(other));
     if newest.is_none_or(|newest| newest.full == chain.full) {
         return Some(KeepReason::Newest);
     }

@@ -3,6 +3,7 @@
 use holdfast_proto::v1;
 use holdfast_types::{Fault, printable};
 
+use crate::copies::CopiedSchedule;
 use crate::core::Core;
 use crate::location::Collection;
 use crate::submit::catch_up;
@@ -57,5 +58,19 @@ pub(crate) async fn pin(
         }
         core.bounded(&what, store.list_layers(chain)).await?;
     }
+    for schedule in find_copied_schedules(core, &collection) {
+        // Each copy job passes pins on too, and so does each expiry of the copy.
+        if let Err(fault) = Box::pin(schedule.copy_pins(core)).await {
+            tracing::warn!(schedule = %schedule.record.id, %fault, "cannot pass a pin on yet");
+        }
+    }
     Ok(pinned)
+}
+
+fn find_copied_schedules(core: &Core, collection: &Collection) -> Vec<CopiedSchedule> {
+    let address = collection.to_string();
+    core.replica.read(|ledger| {
+        let own = (ledger.schedules()).filter(|it| it.template.collection == address);
+        own.filter_map(CopiedSchedule::of).collect()
+    })
 }

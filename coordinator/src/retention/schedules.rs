@@ -10,7 +10,7 @@ use holdfast_types::{
 
 use super::decide::{Decision, KeepReason};
 use super::rule::Rule;
-use super::{ExpiryRequest, carry_out, lineage_of};
+use super::{ExpiryRequest, StoredChain, carry_out, lineage_of};
 use crate::copies::CopiedSchedule;
 use crate::core::Core;
 use crate::location::{Collection, written};
@@ -106,6 +106,9 @@ impl DueExpiry {
         if let Some(submitted) = submitted {
             return Ok(ExpiryCheck::Told(LastExpiry::Job(JobId(submitted.job))));
         }
+        if let Some(damage) = find_damage(&chains) {
+            return Ok(ExpiryCheck::Told(LastExpiry::Refused(damage)));
+        }
         // A chain may be in use briefly, because its last job awaits a sweep or its hold is about
         // to be released.
         let waits = chains.iter().find_map(|(chain, decision)| match decision {
@@ -114,6 +117,16 @@ impl DueExpiry {
         });
         Ok(waits.map_or(ExpiryCheck::Told(LastExpiry::Nothing), ExpiryCheck::Waits))
     }
+}
+
+/// Returns the damage of a chain, if that keeps an older one from expiring.
+fn find_damage(chains: &[(StoredChain, Decision)]) -> Option<Fault> {
+    chains.iter().find_map(|(_, decision)| match decision {
+        Decision::Stays(KeepReason::NewerIsDamaged(damage)) => {
+            Some(damage.clone().hint("take a new full backup"))
+        }
+        _ => None,
+    })
 }
 
 /// Returns the lineage of the chains that a schedule writes.

@@ -106,7 +106,7 @@ pub(crate) async fn alter(
         .transpose()?;
     match (&change.copy, before) {
         (Some(CopyChange::Set(copy)), _) | (None, Some(copy)) => {
-            copy::check_copy(copy, first, access)?
+            copy::check_copy(core, copy, first, access).await?;
         }
         _ => {}
     }

@@ -1,11 +1,17 @@
 //! Requests for a schedule's second collection. [`crate::copies`] keeps it current.
 
+use holdfast_collection::CollectionStore;
 use holdfast_proto::v1;
-use holdfast_types::{CollectionAccess, CopyChange, Fault, Keep, ScheduleCopy};
+use holdfast_types::{CollectionAccess, CopyChange, ErrorCode, Fault, Keep, ScheduleCopy};
+use std::time::Duration;
 
 use super::create::read_keep;
 use crate::core::Core;
+use crate::location::{Collection, written};
 use crate::submit::read_copy_target;
+
+/// How long a request waits to learn whether its two collections are the same place.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Applies options to the copy of a schedule that writes to the collection at the address `first`.
 pub(super) fn read_change(
@@ -50,7 +56,8 @@ pub(super) fn read_change(
 }
 
 /// Checks that a copy is another collection than the first, and has a store for each of its localities.
-pub(super) fn check_copy(
+pub(super) async fn check_copy(
+    core: &Core,
     copy: &ScheduleCopy,
     first: &str,
     access: &CollectionAccess,
@@ -61,10 +68,31 @@ pub(super) fn check_copy(
                 .hint("name another collection"),
         );
     }
+    let comparing = async {
+        let first = open_existing(core, first, access).await?;
+        let second = open_existing(core, &copy.to.collection, &copy.to.access).await?;
+        first.check_distinct_from(&second).await
+    };
+    // A store may not exist yet, or be unreachable. They are compared again before each copy.
+    if let Ok(Err(fault)) = tokio::time::timeout(COMPARISON_TIMEOUT, Box::pin(comparing)).await
+        && fault.code == ErrorCode::InvalidArgument
+    {
+        return Err(fault);
+    }
     let tiers = copy.to.access.tiers();
     match access.tiers().into_iter().find(|tier| !tiers.contains(tier) && !copy.to.merges_localities) {
         None => Ok(()),
         Some(tier) => Err(Fault::precondition(format!("the copy has no store for locality {tier}"))
             .hint("give it one with that HOLDFAST_LOCALITY, or allow its default store with merge_localities")),
     }
+}
+
+async fn open_existing(
+    core: &Core,
+    address: &str,
+    access: &CollectionAccess,
+) -> Result<CollectionStore, Fault> {
+    let (first, more) = written(&core.config.cluster_key, address, access)?;
+    core.open_existing(&Collection::to_read(core, &first, &more)?)
+        .await
 }

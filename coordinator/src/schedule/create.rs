@@ -243,7 +243,7 @@ async fn template(
     if let Some(options) = request.copy
         && let CopyChange::Set(copy) = copy::read_change(core, &template.collection, None, options)?
     {
-        copy::check_copy(&copy, &template.collection, &template.access)?;
+        copy::check_copy(core, &copy, &template.collection, &template.access).await?;
         template.copy = Some(Box::new(copy));
     }
     Ok(template)

@@ -2,11 +2,14 @@
 
 use holdfast_collection::{ChainCopier, CollectionStore};
 use holdfast_proto::v1;
-use holdfast_types::{CopySpec, CopyTarget, ErrorCode, ExpireSpec, Fault, JobSpec};
+use holdfast_types::{CopySpec, CopyTarget, Fault, JobSpec};
 
 use super::{catch_up, earlier_job, execution_locality, own_key, propose};
-use crate::core::Core;
+use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::location::Collection;
+
+/// The maximum number of chains per job, which must fit into one Raft log entry.
+const MOST_CHAINS: usize = 20_000;
 
 /// Resolves the stores that a copy of the collection at the address `from` writes.
 pub(crate) fn read_copy_target(
@@ -68,7 +71,10 @@ pub(crate) async fn submit_copy(
     let to = core
         .open_collection(&spec.to.collection, &spec.to.access)
         .await?;
-    let (mut notes, mut removed, mut unchecked) = (Vec::new(), 0, 0);
+    core.bounded("checking the target", from.check_distinct_from(&to))
+        .await?;
+    let mut notes = Vec::new();
+    let (mut removed, mut unchecked) = (0, 0);
     for full in chains {
         let comparing = async {
             let copier = ChainCopier::open(&from, &to, &full, spec.to.merges_localities).await?;
@@ -76,49 +82,35 @@ pub(crate) async fn submit_copy(
                 return Ok(None);
             }
             to.check_not_expired(&full).await?;
-            Ok(Some((
-                copier.missing_layers().await?,
-                copier.checks_digests(),
-            )))
-        };
-        let (mut layers, checks_digests) = match core
-            .bounded(format!("comparing the chain {full}"), comparing)
-            .await
-        {
-            Ok(Some(found)) => found,
-            Ok(None) => {
-                removed += 1;
-                continue;
+            let layers = copier.find_incomplete_layers().await?;
+            if let Some(first) = layers.first() {
+                unchecked += usize::from(!copier.checks_digests(first).await?);
             }
-            // The job reports that as its problem.
-            Err(fault) if fault.code == ErrorCode::Corrupted => (Vec::new(), true),
-            Err(fault) => return Err(fault),
+            Ok(Some(layers))
         };
-        let room = CopySpec::MOST_LAYERS - spec.layers.len();
-        let is_cut = layers.len() > room
-            || !layers.is_empty() && spec.chains.len() + 1 >= ExpireSpec::MOST_CHAINS;
-        layers.truncate(room);
-        unchecked += usize::from(!checks_digests && !layers.is_empty());
-        if !layers.is_empty() || spec.chains.len() + 1 < ExpireSpec::MOST_CHAINS {
-            spec.chains.push(full);
-        }
-        spec.layers.extend(layers);
-        if is_cut {
-            notes.push("one job cannot copy everything, so it takes the newest chains: run the copy again for the others".to_owned());
-            break;
+        let what = format!("comparing the chain {full}");
+        match bounded_by(MANY_CALLS_TIMEOUT, what, Box::pin(comparing)).await? {
+            Some(layers) => {
+                spec.chains.push(full);
+                spec.layers.extend(layers);
+            }
+            None => removed += 1,
         }
     }
+    // The job's last task copies the others, one after the other.
+    spec.layers.truncate(CopySpec::MOST_LAYERS);
     if removed > 0 {
         notes.push(format!("{removed} chain(s) are left out, because the target has removed them: name a chain to copy it again"));
     }
     if unchecked > 0 {
-        notes.push(format!("{unchecked} chain(s) are encrypted, so their objects are read back but not compared with their manifests: verify the copy with a key"));
+        notes.push(format!("{unchecked} chain(s) hide their digests, so their objects cannot be compared with their manifests: verify the copy with a key"));
     }
     let submitted = propose(core, JobSpec::Copy(spec), key, core.env.clock.now()).await?;
     Ok(v1::SubmitJobResponse { notes, ..submitted })
 }
 
-/// Returns the named chains, or else all. The newest comes first.
+/// Returns the named chains, or else all. The newest comes first. A request for the newest chain
+/// includes newer ones that the collection has lost, so that the job reports them.
 async fn choose_chains(store: &CollectionStore, names: &[String]) -> Result<Vec<String>, Fault> {
     let mut chains = Vec::new();
     for name in names {
@@ -127,12 +119,21 @@ async fn choose_chains(store: &CollectionStore, names: &[String]) -> Result<Vec<
     if names.is_empty() {
         chains.extend(store.list_chains().await?.into_iter().map(|it| it.full));
     }
+    let wants_newest = names.is_empty() || names.iter().any(|it| it.eq_ignore_ascii_case("LATEST"));
+    if let Some(newest) = chains.iter().max().filter(|_| wants_newest) {
+        let lost = store.lost_chains_after(newest).await?;
+        chains.extend(lost.into_iter().map(|it| it.path.full));
+    }
     chains.sort_by(|one, other| other.cmp(one));
     chains.dedup();
     if chains.is_empty() {
         return Err(
             Fault::not_found(format!("{} has no backup", store.uri())).hint("check the location")
         );
+    }
+    if chains.len() > MOST_CHAINS {
+        let message = format!("one job copies at most {MOST_CHAINS} chains");
+        return Err(Fault::invalid(message).hint("choose some of them with --subdir"));
     }
     Ok(chains)
 }

@@ -341,3 +341,50 @@ fn a_schedule_removes_what_it_no_longer_keeps_whoever_leads() {
         scene.handle.shutdown().await;
     });
 }
+
+#[test]
+fn an_encrypted_chain_needs_no_key_to_show_that_it_lacks_a_file() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        let worker = scene.worker("w", EU, WorkerBehaviour::Diligent(2)).await;
+        let directory = scene.directory.path().join("vault");
+        let collection = format!("file://{}", directory.display());
+        let mut chains = Vec::new();
+        for _ in 0..2 {
+            let request = v1::SubmitBackupRequest {
+                into: collection.clone(),
+                encryption: Some(v1::EncryptionKeys {
+                    passphrase: "correct horse".to_owned(),
+                    kdf: "pbkdf2-sha256".to_owned(),
+                    ..Default::default()
+                }),
+                ..full()
+            };
+            let job = scene.submit(request).await;
+            chains.push(scene.job_in(job, "succeeded").await.path);
+        }
+        drop(worker);
+        let request = v1::ExpireBackupsRequest {
+            collection,
+            dry_run: true,
+            ..expiry()
+        };
+        let decide = async || {
+            let answer = scene.api.expire_backups(request.clone()).await;
+            answer.expect("decided").chains.remove(0)
+        };
+        until("the older chain would go", || async {
+            decide().await.expires.then_some(())
+        })
+        .await;
+        let mut objects = std::fs::read_dir(directory.join(&chains[1]).join("data")).expect("data");
+        let object = objects.next().expect("an object").expect("its name");
+        std::fs::remove_file(object.path()).expect("removed");
+        let older = decide().await;
+        assert!(
+            !older.expires && older.reason.contains("is missing"),
+            "{older:?}"
+        );
+        scene.handle.shutdown().await;
+    });
+}

@@ -298,6 +298,7 @@ impl Health {
     }
 
     fn check_jobs(&self, found: &mut Problems, now: Timestamp) {
+        copy::report_jobs(self.jobs.as_deref().unwrap_or_default(), now, found);
         for job in self.jobs.iter().flatten() {
             let (id, kind) = (job.id, &job.kind);
             if job.is_in(JobState::Paused) {

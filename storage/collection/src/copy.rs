@@ -4,20 +4,24 @@
 //! segment after the objects that it names. So whatever the copy lists can be restored from it, and a
 //! copy that was interrupted continues by skipping what is there.
 //!
-//! Objects are compared with the digests in their manifests and segments. Without the key of an
-//! encrypted chain, those cannot be read. The objects are then found by listing, and read back.
+//! Objects are compared with the digests in their layers' inventories and in segments. An object
+//! whose digest is hidden by encryption is found by listing, and read back. The target records what
+//! it could not get, so that it does not pass for complete.
 
 mod layers;
 mod log;
+mod target;
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
+use holdfast_format::CatalogFile;
 use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, LayerPath, Tier};
 use object_store::path::Path;
 use std::collections::BTreeMap;
 
+use crate::error::{is_damage, is_refused_removal};
 use crate::layout;
-use crate::store::{CollectionStore, Purpose, StoredObject};
+use crate::store::{CollectionStore, Purpose, StoredObject, check_length};
 use crate::uri::StoreLocality;
 pub use log::{LogScan, LogToCopy};
 
@@ -62,6 +66,31 @@ impl ObjectToCopy {
         } else {
             Purpose::Metadata
         }
+    }
+}
+
+/// The first damage in a series of steps. Damage does not stop the other steps.
+#[derive(Debug, Default)]
+struct FirstDamage(Option<Fault>);
+
+impl FirstDamage {
+    /// Notes the damage of a step, and returns any other error.
+    fn note<T>(&mut self, outcome: Result<T, Fault>) -> Result<Option<T>, Fault> {
+        match outcome {
+            Err(fault) if is_damage(&fault) => {
+                self.0.get_or_insert(fault);
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    fn is_clear(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn into_result(self) -> Result<(), Fault> {
+        self.0.map_or(Ok(()), Err)
     }
 }
 
@@ -110,23 +139,20 @@ impl ChainCopier {
             }
         }
         let is_readable = from.envelope().is_sealed()
-            || from
-                .load_layer_unless_sealed(&LayerPath::full(full))
-                .await?
-                .is_some();
+            || match from.load_layer_unless_sealed(&LayerPath::full(full)).await {
+                // The rest of the chain may be sound, and the target may have the full.
+                Err(fault) if is_damage(&fault) => false,
+                loaded => loaded?.is_some(),
+            };
         Ok(Self {
             from: from.clone(),
-            to: to.numbered_after(from),
+            to: to
+                .numbered_after(from)
+                .with_envelope(from.envelope().clone()),
             full: full.to_owned(),
             places,
             is_readable,
         })
-    }
-
-    /// Returns whether objects are compared with the digests that the chain has of them.
-    #[must_use]
-    pub fn checks_digests(&self) -> bool {
-        self.is_readable
     }
 
     /// Returns whether the target has removed the chain, or is doing so.
@@ -146,51 +172,78 @@ impl ChainCopier {
     /// Copies the objects that the target lacks, and returns their bytes.
     ///
     /// # Errors
-    /// `Corrupted` or `NotFound`, naming an object, or else a store's error.
+    /// The first damage, after all objects were tried. Otherwise a store's error.
     pub async fn copy_objects(&self, objects: &[ObjectToCopy]) -> Result<ByteCount, Fault> {
         let copies = Vec::from_iter(objects.iter().map(|object| self.copy_object(object)));
-        let add = |sum: ByteCount, bytes: ByteCount| async move { Ok(ByteCount(sum.0 + bytes.0)) };
-        stream::iter(copies)
-            .buffer_unordered(AT_ONCE)
-            .try_fold(ByteCount(0), add)
-            .await
+        let mut copies = stream::iter(copies).buffer_unordered(AT_ONCE);
+        let mut damage = FirstDamage::default();
+        let mut bytes = ByteCount(0);
+        while let Some(copied) = copies.next().await {
+            bytes += damage.note(copied)?.unwrap_or_default();
+        }
+        damage.into_result().map(|()| bytes)
     }
 
     async fn copy_object(&self, object: &ObjectToCopy) -> Result<ByteCount, Fault> {
-        let ((from, to), ObjectToCopy { at, length, .. }) = (self.stores(object.store)?, object);
-        if to.head(at).await?.is_some_and(|meta| meta.size == length.0) {
+        let (from, to) = self.stores(object.store)?;
+        let ObjectToCopy { at, length, .. } = object;
+        let present = to.head(at).await?.map(|meta| meta.size);
+        let Some(digest) = object.digest else {
+            // If the lengths differ, the shorter object is the damaged one.
+            if present >= Some(length.0) {
+                return Ok(ByteCount(0));
+            }
+            return self.copy_listed(object, present.is_some()).await;
+        };
+        if present == Some(length.0) {
             return Ok(ByteCount(0));
         }
-        if let Some(digest) = object.digest {
-            let stored = StoredObject {
-                length: *length,
-                digest,
-            };
-            to.put_known(
-                at,
-                vec![from.get_exactly(at, stored).await?],
-                stored,
-                object.purpose(),
-            )
+        let stored = StoredObject {
+            length: *length,
+            digest,
+        };
+        let bytes = from.get_exactly(at, stored).await?;
+        if present.is_some() {
+            to.make_way(at).await?;
+        }
+        to.put_known(at, vec![bytes], stored, object.purpose())
             .await?;
-            return Ok(*length);
-        }
-        match from.get_whole(at, length.0).await {
-            // It was left by a failed attempt of its job, and has been swept since it was listed.
-            Err(fault) if fault.code == ErrorCode::NotFound => Ok(ByteCount(0)),
-            read => to
-                .put_and_compare(at, read?, object.purpose())
-                .await
-                .map(|()| *length),
-        }
+        Ok(*length)
     }
 
-    /// Copies a small object of the default store, if it exists.
-    async fn copy_record(&self, at: &Path) -> Result<(), Fault> {
-        match self.from.get_parsed(at, Ok).await {
-            Err(fault) if fault.code == ErrorCode::NotFound => Ok(()),
-            read => self.to.put_once(at, vec![read?]).await.map(drop),
+    /// Copies an object whose digest is unknown. `replaces` says that the target has a part of it.
+    async fn copy_listed(&self, object: &ObjectToCopy, replaces: bool) -> Result<ByteCount, Fault> {
+        let (from, to) = self.stores(object.store)?;
+        let at = &object.at;
+        let read = if self.is_readable && at.extension() == Some("hfc") {
+            // A catalog file has its own checksum.
+            let check = |stored: Bytes| {
+                CatalogFile::decode(&from.envelope().open(at.as_ref(), stored.clone())?)?;
+                Ok(stored)
+            };
+            from.get_small(at, check).await
+        } else {
+            from.get_whole(at, object.length.0).await
+        };
+        let bytes = match read {
+            // It was left by a failed attempt of its job, and has been swept since it was listed.
+            Err(fault) if fault.code == ErrorCode::NotFound => return Ok(ByteCount(0)),
+            read => read?,
+        };
+        if replaces {
+            to.make_way(at).await?;
         }
+        to.put_and_compare(at, bytes, object.purpose()).await?;
+        Ok(object.length)
+    }
+
+    /// Copies a small object of the default store, if it exists and the target lacks it.
+    async fn copy_record(&self, at: &Path) -> Result<(), Fault> {
+        let Some(meta) = self.from.head(at).await? else {
+            return Ok(());
+        };
+        let record = ObjectToCopy::listed(0, at.clone(), meta.size);
+        self.copy_object(&record).await.map(drop)
     }
 }
 
@@ -209,6 +262,29 @@ impl CollectionStore {
             .find_map(|line| line.strip_prefix("tier ")?.parse().ok()))
     }
 
+    /// Removes a damaged object of a copy, so that a sound one can take its place. If the store
+    /// refuses, the write that follows reports the object.
+    async fn make_way(&self, at: &Path) -> Result<(), Fault> {
+        if self.head(at).await?.is_none() {
+            return Ok(());
+        }
+        match self.remove(at).await {
+            Err(fault) if is_refused_removal(&fault) => Ok(()),
+            removed => removed,
+        }
+    }
+
+    /// Writes a sound metadata object. One with other bytes makes way for it.
+    async fn put_or_replace(&self, at: &Path, bytes: Bytes) -> Result<(), Fault> {
+        match self.put_once(at, vec![bytes.clone()]).await {
+            Err(fault) if fault.code == ErrorCode::AlreadyExists => {
+                self.make_way(at).await?;
+                self.put_once(at, vec![bytes]).await.map(drop)
+            }
+            written => written.map(drop),
+        }
+    }
+
     /// Writes an object whose digest nothing records, and reads it back.
     async fn put_and_compare(
         &self,
@@ -219,15 +295,21 @@ impl CollectionStore {
         let chunks = vec![bytes];
         let stored = self.digested(&chunks).await;
         self.put_known(at, chunks, stored, purpose).await?;
-        let compared = self.compare(at, stored).await;
-        if compared
-            .as_ref()
-            .is_err_and(|fault| fault.code == ErrorCode::Corrupted)
-        {
-            // The next copy would take it for a good one.
-            self.remove(at).await?;
+        let has_class = purpose == Purpose::Data && self.store_uri().data_class().is_some();
+        match self.compare(at, stored).await {
+            // An archive class cannot be read back, so only the length is compared.
+            Err(fault) if has_class && fault.code == ErrorCode::FailedPrecondition => {
+                let length = self.head(at).await?.map_or(0, |meta| meta.size);
+                check_length(at, length, stored.length.0)
+            }
+            // The next copy would take it for a good one. An outage is no reason to remove
+            // metadata, because readers may already depend on it.
+            Err(fault) if fault.code == ErrorCode::Corrupted || purpose == Purpose::Data => {
+                self.make_way(at).await?;
+                Err(fault)
+            }
+            compared => compared,
         }
-        compared
     }
 
     /// Records what a chain that is copied here holds, so that retention needs no key to know.

@@ -144,6 +144,19 @@ pub(crate) fn is_refused_removal(fault: &Fault) -> bool {
     )
 }
 
+/// Returns whether an error concerns one object and not its store, so that work on the others can
+/// go on.
+#[must_use]
+pub fn is_damage(fault: &Fault) -> bool {
+    matches!(
+        fault.code,
+        ErrorCode::Corrupted
+            | ErrorCode::NotFound
+            | ErrorCode::AlreadyExists
+            | ErrorCode::Unsupported
+    )
+}
+
 /// Returns the I/O error behind a store's error, if there is one.
 pub(crate) fn io_error(error: &Error) -> Option<&io::Error> {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);

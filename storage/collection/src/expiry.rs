@@ -11,7 +11,7 @@ mod shedding;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use holdfast_format::KeyInfoName;
-use holdfast_types::{ByteCount, ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath, Timestamp};
+use holdfast_types::{ByteCount, ClusterId, ErrorCode, Fault, JobId, LayerPath, Timestamp};
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::BTreeSet;
@@ -19,9 +19,12 @@ use std::collections::BTreeSet;
 use crate::claim::Claim;
 use crate::deadline::within;
 use crate::error::is_refused_removal;
+use crate::followers::FollowerMark;
 use crate::layout;
 use crate::log;
+use crate::lost_layers::is_lack_record;
 use crate::names::{DataName, PartName, is_incremental_component};
+use crate::signed_text::sign;
 use crate::store::{CONCURRENCY, CollectionStore, LIST_DEADLINE};
 
 /// The first line of a mark.
@@ -62,7 +65,7 @@ impl ExpiryMark {
     /// Encodes the mark for storage. The last line is the digest of the preceding lines.
     #[must_use]
     pub fn encode(&self) -> String {
-        signed(format!("{HEAD}\n{}", self.body()))
+        sign(&format!("{HEAD}\n{}", self.body()))
     }
 
     /// Decodes a stored mark.
@@ -87,18 +90,13 @@ impl ExpiryMark {
 
     /// Encodes the record that remains after the chain is removed.
     fn removed(&self, report: &ExpiryReport) -> String {
-        signed(format!(
+        sign(&format!(
             "{REMOVED_HEAD}\n{}objects {}\nbytes {}\n",
             self.body(),
             report.objects,
             report.bytes.0
         ))
     }
-}
-
-fn signed(text: String) -> String {
-    let digest = Digest::of(text.as_bytes());
-    format!("{text}digest {digest}\n")
 }
 
 /// The result of removing a chain.
@@ -306,6 +304,7 @@ impl CollectionStore {
                 .remove_below(&log, log::is_log_object, &mut report)
                 .await?;
         }
+        default_store.remove_records(full, &mut report).await?;
         // Remove the claims last, because a claim shows that its directory has an owner.
         for path in begun.iter().chain([&head]) {
             default_store
@@ -331,6 +330,18 @@ impl CollectionStore {
         report.refused += own.refused;
         report.refusal = report.refusal.or(own.refusal);
         Ok(report)
+    }
+
+    /// Removes the records that describe a chain.
+    async fn remove_records(&self, full: &str, report: &mut ExpiryReport) -> Result<(), Fault> {
+        let contents = layout::contents_of(full);
+        self.remove_below(&contents, layout::is_contents_record, report)
+            .await?;
+        self.remove_below(&layout::lacking_of(full), is_lack_record, report)
+            .await?;
+        let is_own = |at: &Path| FollowerMark::parse(at).is_some_and(|mark| mark.full == full);
+        self.remove_below(&Path::from(layout::FOLLOWERS), is_own, report)
+            .await
     }
 
     /// Returns whether another job has completely removed a chain, which may have happened since
@@ -428,7 +439,7 @@ impl CollectionStore {
 
 /// Returns whether an object is chain content that manifests and claims cover. An object that does
 /// not follow our naming is foreign, and is kept.
-fn is_content(at: &Path, full: &str) -> bool {
+pub(crate) fn is_content(at: &Path, full: &str) -> bool {
     let parts: Vec<String> = at.parts().map(|part| part.as_ref().to_owned()).collect();
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
     let head: Vec<&str> = full.split('/').collect();

@@ -35,6 +35,14 @@ const SHED: &str = "metadata/shed";
 pub(crate) const PINS: &str = "metadata/pins";
 /// The directory of the records that say what copied chains hold.
 pub(crate) const COPIES: &str = "metadata/copies";
+/// The directory of the records of stores that have received a copy.
+pub(crate) const TARGETS: &str = "metadata/targets";
+/// The directory of the records of layers and segments that a copy could not get.
+pub(crate) const LACKING: &str = "metadata/lacking";
+/// The directory of the scopes and inventories of layers.
+const CONTENTS: &str = "metadata/contents";
+/// The directory of the marks of followers.
+pub(crate) const FOLLOWERS: &str = "metadata/followers";
 /// The name suffix of a full's index entry.
 const FULL: &str = "full";
 /// The name suffix of an encrypted full's index entry.
@@ -118,14 +126,48 @@ pub(crate) fn descriptor(path: &LayerPath, number: usize, tier: &Tier) -> Path {
 /// listing shows, and sorts newest first.
 pub(crate) fn index(manifest: &Manifest, digest: Digest, is_sealed: bool) -> (Path, String) {
     let path = &manifest.path;
+    let at = index_of(&path.full).join(entry_name(path, manifest.end, is_sealed));
+    (at, format!("holdfast-index 1\nmanifest {digest}\n"))
+}
+
+/// Returns the name of a layer's index entry.
+pub(crate) fn entry_name(path: &LayerPath, end: Hlc, is_sealed: bool) -> String {
     let own = match &path.incremental {
         None if is_sealed => SEALED.to_owned(),
-        None => FULL.to_owned(),
-        Some(own) => own.replace('/', "_"),
+        _ => name_in_chain(path),
     };
-    let end = descending(&position(manifest.end));
-    let at = index_of(&path.full).join(format!("{end}_{own}"));
-    (at, format!("holdfast-index 1\nmanifest {digest}\n"))
+    format!("{}_{own}", descending(&position(end)))
+}
+
+/// Returns a name that tells a layer from the others of its chain.
+fn name_in_chain(path: &LayerPath) -> String {
+    let own = path.incremental.as_deref().unwrap_or(FULL);
+    own.replace('/', "_")
+}
+
+/// Returns the directory of the scopes and inventories of one chain.
+pub(crate) fn contents_of(full: &str) -> Path {
+    Path::from(format!("{CONTENTS}/{}", full.replace('/', "")))
+}
+
+/// Returns the key of a layer's scope.
+pub(crate) fn scope(path: &LayerPath) -> Path {
+    contents_of(&path.full).join(format!("{}.scope", name_in_chain(path)))
+}
+
+/// Returns the key of an encrypted layer's inventory.
+pub(crate) fn inventory(path: &LayerPath) -> Path {
+    contents_of(&path.full).join(format!("{}.inventory", name_in_chain(path)))
+}
+
+/// Returns whether a key in [`contents_of`] names a scope or an inventory.
+pub(crate) fn is_contents_record(at: &Path) -> bool {
+    matches!(at.extension(), Some("scope" | "inventory"))
+}
+
+/// Returns the directory of the records of what a copy lacks of one chain.
+pub(crate) fn lacking_of(full: &str) -> Path {
+    Path::from(format!("{LACKING}/{}", full.replace('/', "")))
 }
 
 /// Returns the directory of one chain's index entries.

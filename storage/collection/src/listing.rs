@@ -4,8 +4,8 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use holdfast_format::Chain;
 use holdfast_types::{ErrorCode, Fault, Hlc, LayerPath};
-use object_store::ListResult;
 use object_store::path::Path;
+use object_store::{ListResult, ObjectMeta};
 use std::collections::BTreeMap;
 
 use crate::backup_id::BackupId;
@@ -170,22 +170,45 @@ impl CollectionStore {
         &self,
         directory: &Path,
     ) -> Result<BTreeMap<LayerPath, IndexLine>, Fault> {
-        let default_store = self.default_store();
-        default_store
-            .retrying(|| async {
-                let mut listed = default_store.objects().list(Some(directory));
-                let mut found = BTreeMap::new();
-                while let Some(meta) =
-                    within(LIST_DEADLINE, "listing", directory, listed.try_next()).await?
-                {
-                    // Tools that copy trees leave empty placeholders behind.
-                    if meta.size > 0 {
-                        found.extend(layout::indexed(&meta.location));
-                    }
+        let listed = self.default_store().list_below(directory).await?;
+        Ok(listed.keys().filter_map(layout::indexed).collect())
+    }
+
+    /// Returns the keys of a chain's index entries.
+    pub(crate) async fn list_index_entries(
+        &self,
+        full: &str,
+    ) -> Result<BTreeMap<LayerPath, Path>, Fault> {
+        let directory = layout::index_of(full);
+        let keys = self
+            .default_store()
+            .list_below(&directory)
+            .await?
+            .into_keys();
+        Ok(keys
+            .filter_map(|at| Some((layout::indexed(&at)?.0, at)))
+            .collect())
+    }
+
+    /// Lists all objects below a directory of this handle's store.
+    pub(crate) async fn list_below(
+        &self,
+        directory: &Path,
+    ) -> Result<BTreeMap<Path, ObjectMeta>, Fault> {
+        self.retrying(|| async {
+            let mut listed = self.objects().list(Some(directory));
+            let mut found = BTreeMap::new();
+            while let Some(meta) =
+                within(LIST_DEADLINE, "listing", directory, listed.try_next()).await?
+            {
+                // Tools that copy trees leave empty placeholders behind.
+                if meta.size > 0 {
+                    found.insert(meta.location.clone(), meta);
                 }
-                Ok(found)
-            })
-            .await
+            }
+            Ok(found)
+        })
+        .await
     }
 
     /// Returns the newest layer in a chain's index, with its end. This takes one listing. The

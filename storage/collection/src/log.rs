@@ -43,6 +43,12 @@ pub(crate) fn directory(full: &str) -> Path {
     Path::from(format!("{LOG}/{full}"))
 }
 
+/// Returns the key of a segment in the directory of a database's log.
+pub(crate) fn segment_key(log: &Path, id: &SegmentId) -> Path {
+    let hour = log.clone().join(id.until.format(HOUR));
+    hour.join(id.to_string())
+}
+
 /// Returns whether a key below a log's directory names one of its objects.
 pub(crate) fn is_log_object(at: &Path) -> bool {
     has_member_data(at)
@@ -153,8 +159,7 @@ impl DatabaseLog {
     }
 
     fn segment_key(&self, id: &SegmentId) -> Path {
-        let hour = self.directory.clone().join(id.until.format(HOUR));
-        hour.join(id.to_string())
+        segment_key(&self.directory, id)
     }
 
     fn data_key(&self, name: &str) -> Path {

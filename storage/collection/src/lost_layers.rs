@@ -1,18 +1,25 @@
 //! Finds the layers that a collection shows to have existed, but no longer has. A partial copy
-//! leaves such traces: index entries, and the incrementals or log of a missing full.
+//! leaves such traces: index entries, and the incrementals or log of a missing full. A copy job
+//! records each layer and segment that it could not get.
 
 use holdfast_format::Chain;
-use holdfast_types::{Fault, Hlc, LayerPath};
+use holdfast_types::{ErrorCode, Fault, Hlc, LayerPath, SegmentId};
 use object_store::path::Path;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::layout::IndexLine;
 use crate::names::named_end;
 use crate::store::CollectionStore;
 use crate::{layout, log};
 
-/// A layer that cannot be restored.
+/// The content of the record of a layer or segment that a copy lacks.
+const LACK_RECORD: &str = "holdfast-lacking 1\n";
+
+/// A layer, or a part of the log after it, that cannot be restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LostLayer {
+    /// The layer, or the full of the log's chain.
+    pub path: LayerPath,
     /// Its end, or a lower bound if only its name is left.
     pub end: Hlc,
     /// Names the layer, and says what is wrong with it.
@@ -24,14 +31,111 @@ impl LostLayer {
         let message = format!("the backup {path}, which ended at {}, is missing", end.wall);
         let hint = "copy it from the original collection, with its MANIFEST";
         Self {
+            path: path.clone(),
             end,
             fault: Fault::corrupted(message).hint(hint),
         }
     }
 }
 
+/// Parses the record of a lacking segment into the name of its log, and its id.
+fn read_lacking_segment(at: &Path) -> Option<(&str, SegmentId)> {
+    let (log, id) = at.filename()?.split_once('_')?;
+    Some((log, id.parse().ok()?))
+}
+
+/// Returns whether a key in [`layout::LACKING`] names the record of a layer or segment.
+pub(crate) fn is_lack_record(at: &Path) -> bool {
+    layout::indexed(at).is_some() || read_lacking_segment(at).is_some()
+}
+
 impl CollectionStore {
-    /// Returns the layers of a chain that are missing or unusable.
+    /// Records that a copy could not get a layer. `entry` is the layer's key in the index.
+    pub(crate) async fn record_lacking_layer(
+        &self,
+        path: &LayerPath,
+        entry: Option<&Path>,
+    ) -> Result<(), Fault> {
+        let indexed = entry.and_then(layout::indexed);
+        let end = indexed.map_or_else(|| Hlc::at(named_end(path)), |(_, line)| line.end);
+        let at = layout::lacking_of(&path.full).join(layout::entry_name(path, end, false));
+        self.put_signed(&at, LACK_RECORD).await
+    }
+
+    /// Records that a copy could not get a segment of the log with this name.
+    pub(crate) async fn record_lacking_segment(
+        &self,
+        full: &str,
+        log: &str,
+        segment: &str,
+    ) -> Result<(), Fault> {
+        let at = layout::lacking_of(full).join(format!("{log}_{segment}"));
+        self.put_signed(&at, LACK_RECORD).await
+    }
+
+    /// Returns the newest segment that a copy could not get, and still lacks.
+    pub(crate) async fn find_lacking_segment(
+        &self,
+        full: &str,
+    ) -> Result<Option<LostLayer>, Fault> {
+        let directory = layout::lacking_of(full);
+        let records = self.default_store().list_below(&directory).await?;
+        let mut segments = Vec::from_iter(records.keys().filter_map(read_lacking_segment));
+        segments.sort_by_key(|(_, id)| id.until);
+        'segments: while let Some((name, id)) = segments.pop() {
+            let at = log::segment_key(&log::directory(full).join(name), &id);
+            for number in 0..self.stores() {
+                if self.numbered(number)?.head(&at).await?.is_some() {
+                    continue 'segments;
+                }
+            }
+            let message = format!(
+                "a part of the collected log up to {} is missing: object {at} could not be copied",
+                id.until
+            );
+            return Ok(Some(LostLayer {
+                path: LayerPath::full(full),
+                end: Hlc::at(id.until),
+                fault: Fault::corrupted(message).hint("repair the original, and copy it again"),
+            }));
+        }
+        Ok(None)
+    }
+
+    /// Returns the layers that a chain's index or a copy has recorded, with their ends.
+    async fn list_recorded_layers(
+        &self,
+        full: &str,
+    ) -> Result<BTreeMap<LayerPath, IndexLine>, Fault> {
+        let mut recorded = self.index(&layout::lacking_of(full)).await?;
+        recorded.extend(self.index(&layout::index_of(full)).await?);
+        Ok(recorded)
+    }
+
+    /// Returns the layers that a chain has, and those that it has lost. It needs no key.
+    pub(crate) async fn list_known_layers(&self, full: &str) -> Result<BTreeSet<LayerPath>, Fault> {
+        if self.is_expired(full).await? {
+            return Ok(BTreeSet::new());
+        }
+        let mut layers = BTreeSet::from_iter(self.list_recorded_layers(full).await?.into_keys());
+        match self.list_layers(full).await {
+            Ok(listed) => layers.extend(listed),
+            // Its incrementals or its log may be all that is left.
+            Err(fault) if fault.code == ErrorCode::NotFound => {
+                let has_traces = !layers.is_empty()
+                    || !self.list_incrementals(full).await?.is_empty()
+                    || !self.directories_in(&log::directory(full)).await?.is_empty();
+                if has_traces && !self.is_removed(full).await? {
+                    layers.insert(LayerPath::full(full));
+                }
+            }
+            Err(fault) => return Err(fault),
+        }
+        Ok(layers)
+    }
+
+    /// Returns the layers of a chain that are missing or unusable, and the last part of its log that
+    /// a copy could not get.
     ///
     /// # Errors
     /// The store's error.
@@ -39,8 +143,8 @@ impl CollectionStore {
         let Some(newest) = chain.last() else {
             return Ok(Vec::new());
         };
-        let directory = layout::index_of(&newest.manifest.path.full);
-        let mut indexed = self.index(&directory).await?;
+        let full = &newest.manifest.path.full;
+        let mut indexed = self.list_recorded_layers(full).await?;
         for layer in chain.all_layers() {
             indexed.remove(&layer.manifest.path);
         }
@@ -48,6 +152,7 @@ impl CollectionStore {
         for (path, fault) in chain.broken() {
             let line = indexed.remove(path);
             lost.push(LostLayer {
+                path: path.clone(),
                 end: line.map_or_else(|| Hlc::at(named_end(path)), |line| line.end),
                 fault: fault
                     .clone()
@@ -60,6 +165,7 @@ impl CollectionStore {
                 lost.push(LostLayer::missing(&path, line.end));
             }
         }
+        lost.extend(self.find_lacking_segment(full).await?);
         Ok(lost)
     }
 
@@ -78,9 +184,11 @@ impl CollectionStore {
                 );
             }
         }
-        for (path, line) in self.index(&Path::from(layout::INDEX)).await? {
-            let end = ends.entry(path.full).or_insert(line.end);
-            *end = line.end.max(*end);
+        for root in [layout::INDEX, layout::LACKING] {
+            for (path, line) in self.index(&Path::from(root)).await? {
+                let end = ends.entry(path.full).or_insert(line.end);
+                *end = line.end.max(*end);
+            }
         }
         let mut lost = Vec::new();
         for (other, end) in ends.iter().filter(|(other, _)| other.as_str() > full) {

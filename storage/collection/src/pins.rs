@@ -22,7 +22,8 @@ struct PinRecord {
 }
 
 impl CollectionStore {
-    async fn list_last_pin_records(&self) -> Result<BTreeMap<String, PinRecord>, Fault> {
+    /// Lists the records of each chain. The last one counts.
+    async fn list_pin_records(&self) -> Result<BTreeMap<String, Vec<PinRecord>>, Fault> {
         let read = |at: Path| {
             let (full, name) = layout::read_record(&at)?;
             let (number, kind) = name
@@ -44,7 +45,11 @@ impl CollectionStore {
         let mut records = Vec::from_iter(listed.into_iter().filter_map(|meta| read(meta.location)));
         // Of two that were written at once, the pin counts.
         records.sort_by_key(|(_, record)| (record.number, record.is_pin));
-        Ok(records.into_iter().collect())
+        let mut chains: BTreeMap<String, Vec<PinRecord>> = BTreeMap::new();
+        for (full, record) in records {
+            chains.entry(full).or_default().push(record);
+        }
+        Ok(chains)
     }
 
     /// Returns the pinned chains, each with the reason.
@@ -53,12 +58,10 @@ impl CollectionStore {
     /// The store's error.
     pub async fn pins(&self) -> Result<BTreeMap<String, String>, Fault> {
         let mut pins = BTreeMap::new();
-        for (full, record) in self
-            .list_last_pin_records()
-            .await?
-            .into_iter()
-            .filter(|(_, it)| it.is_pin)
-        {
+        for (full, records) in self.list_pin_records().await? {
+            let Some(record) = records.last().filter(|it| it.is_pin) else {
+                continue;
+            };
             // A damaged pin still counts.
             let body = self.get_parsed(&record.at, Ok).await?;
             let body = String::from_utf8_lossy(&body);
@@ -78,14 +81,61 @@ impl CollectionStore {
         reason: Option<&str>,
         now: Timestamp,
     ) -> Result<(), Fault> {
-        let last = self.list_last_pin_records().await?.remove(full);
-        let number = last.map_or(1, |it| it.number.saturating_add(1));
-        let kind = if reason.is_some() { "pin" } else { "unpin" };
-        let at = layout::record(layout::PINS, full, &format!("{number}.{kind}"));
+        let records = self.list_pin_records().await?.remove(full);
         let body = format!("{HEAD}\nat {now}\nreason {}\n", reason.unwrap_or_default());
-        self.default_store()
-            .put_once(&at, vec![Bytes::from(body)])
+        let earlier = records.unwrap_or_default();
+        self.add_pin_record(full, &earlier, reason.is_some(), body.into())
             .await
-            .map(drop)
+    }
+
+    async fn add_pin_record(
+        &self,
+        full: &str,
+        earlier: &[PinRecord],
+        is_pin: bool,
+        body: Bytes,
+    ) -> Result<(), Fault> {
+        let number = earlier.last().map_or(1, |it| it.number.saturating_add(1));
+        let kind = if is_pin { "pin" } else { "unpin" };
+        let at = layout::record(layout::PINS, full, &format!("{number}.{kind}"));
+        self.default_store().put_once(&at, vec![body]).await?;
+        Ok(())
+    }
+
+    async fn read_pin_records(&self, records: &[PinRecord]) -> Result<Vec<Bytes>, Fault> {
+        let mut bodies = Vec::new();
+        for record in records {
+            bodies.push(self.get_parsed(&record.at, Ok).await?);
+        }
+        Ok(bodies)
+    }
+
+    /// Passes each pin on to a copy, and its end too. Each is passed on once, so the copy can unpin
+    /// a chain. A pin that was set in the copy stays.
+    ///
+    /// # Errors
+    /// A store's error.
+    pub async fn copy_pins_to(&self, target: &Self) -> Result<(), Fault> {
+        let target = target.numbered_after(self);
+        let mut copied_chains = target.list_pin_records().await?;
+        for (full, records) in self.list_pin_records().await? {
+            let copied = copied_chains.remove(&full).unwrap_or_default();
+            let bodies = self.read_pin_records(&records).await?;
+            let copied_bodies = target.read_pin_records(&copied).await?;
+            let Some((last, body)) = records.last().zip(bodies.last()) else {
+                continue;
+            };
+            let is_due = if copied.last().is_some_and(|it| it.is_pin) {
+                copied_bodies.last().is_some_and(|it| bodies.contains(it))
+            } else {
+                last.is_pin
+            };
+            if is_due && !copied_bodies.contains(body) {
+                target
+                    .add_pin_record(&full, &copied, last.is_pin, body.clone())
+                    .await?;
+            }
+        }
+        Ok(())
     }
 }

@@ -7,9 +7,7 @@
 
 use bytes::Bytes;
 use holdfast_format::Manifest;
-use holdfast_types::{
-    ClusterId, Digest, ErrorCode, Fault, JobId, LayerPath, Locality, Tier, fail_point,
-};
+use holdfast_types::{ClusterId, ErrorCode, Fault, JobId, LayerPath, Locality, Tier, fail_point};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +15,7 @@ use tokio::sync::OnceCell;
 
 use crate::claim::Claim;
 use crate::layout;
+use crate::signed_text::{sign, strip_digest};
 use crate::store::{CollectionStore, damaged};
 
 /// The first line of a description.
@@ -37,8 +36,7 @@ impl Description {
             "{HEAD}\ncluster {}\njob {}\npath {}\ntier {}\n",
             self.cluster, self.job, self.path, self.tier
         );
-        let digest = Digest::of(text.as_bytes());
-        format!("{text}digest {digest}\n")
+        sign(&text)
     }
 
     /// Builds the error for a store that already has another layer's description.
@@ -54,14 +52,6 @@ impl Description {
              in it",
         )
     }
-}
-
-/// Returns whether any job's description is intact: its last line must be the digest of the others.
-fn is_whole(bytes: &[u8]) -> bool {
-    let lines = std::str::from_utf8(bytes).ok();
-    lines
-        .and_then(|text| text.rsplit_once("digest "))
-        .is_some_and(|(others, digest)| digest == format!("{}\n", Digest::of(others.as_bytes())))
 }
 
 /// The placements of the multi-store layers that have been read. All handles of a collection share
@@ -204,7 +194,7 @@ impl CollectionStore {
     ) -> Result<bool, Fault> {
         let key = layout::descriptor(path, number, &description.tier);
         let whole = |bytes: Bytes| {
-            if is_whole(&bytes) {
+            if strip_digest(&bytes).is_some() {
                 Ok(bytes)
             } else {
                 Err(damaged(&key, "its digest does not match"))

@@ -479,7 +479,7 @@ pub(crate) fn damaged(at: &Path, why: &str) -> Fault {
 }
 
 /// Checks that an object has the expected length.
-fn check_length(at: &Path, found: u64, expected: u64) -> Result<(), Fault> {
+pub(crate) fn check_length(at: &Path, found: u64, expected: u64) -> Result<(), Fault> {
     if found == expected {
         Ok(())
     } else {

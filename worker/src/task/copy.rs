@@ -1,11 +1,11 @@
 //! Copies chains into another collection.
 //!
 //! A span is a range of the objects that one layer lacks, or the log of one database. Spans only move
-//! bytes, and leave damaged objects behind. The finish task commits the layers in order, and reports
-//! each chain that it cannot complete.
+//! bytes, and leave damaged objects behind. The finish task copies whatever is still missing, commits
+//! the layers in order, and reports each chain that it cannot complete.
 
 use bytes::Bytes;
-use holdfast_collection::{ChainCopier, CollectionStore, LogScan, ObjectToCopy};
+use holdfast_collection::{ChainCopier, CollectionStore, LogScan, ObjectToCopy, is_damage};
 use holdfast_proto::{SpanWork, Work};
 use holdfast_source::Notes;
 use holdfast_types::{ByteCount, CopySpec, ErrorCode, Fault, KeyRange, Party, RelationId};
@@ -65,7 +65,7 @@ pub(crate) async fn catch_up_logs(shared: &Core, spec: &CopySpec) -> Result<(), 
         match both.copier(full).await {
             // The chain has just expired.
             Err(fault) if fault.code == ErrorCode::NotFound => {}
-            copier => copier?.catch_up_logs().await?,
+            copier => copier?.catch_up_logs(LogScan::Tail).await?,
         }
     }
     Ok(())
@@ -88,17 +88,6 @@ pub(super) async fn run(context: &TaskContext, spec: &CopySpec, work: &Work) -> 
         Work::Finish { .. } => Box::pin(finish(context, &both)).await,
         Work::Revert { .. } => Err(Halt::Failed(Fault::internal("a copy has nothing to undo"))),
     }
-}
-
-/// Returns whether an error concerns one object, so that the others can still be copied.
-fn is_damage(fault: &Fault) -> bool {
-    matches!(
-        fault.code,
-        ErrorCode::Corrupted
-            | ErrorCode::NotFound
-            | ErrorCode::AlreadyExists
-            | ErrorCode::Unsupported
-    )
 }
 
 /// Leaves damage for the finish task to find.
@@ -307,48 +296,73 @@ async fn copy_logs(
 }
 
 async fn finish(context: &TaskContext, both: &Collections<'_>) -> Result<(), Halt> {
-    let (spec, notes) = (both.spec, Notes::default());
-    for full in &spec.chains {
-        let committing = async {
-            let copier = both.copier(full).await?;
-            copier.copy_keys().await?;
-            let mut outcome = Ok(());
-            for path in spec.layers.iter().filter(|it| it.full == *full) {
-                outcome = copier
-                    .commit_layer(path)
-                    .await
-                    .map_err(|it| it.context(format_args!("layer {path} and those after it")));
-                if outcome.is_err() {
-                    break;
-                }
-            }
-            if spec.copies_logs && outcome.as_ref().err().is_none_or(is_damage) {
-                outcome = outcome.and(
-                    copier
-                        .catch_up_logs()
-                        .await
-                        .map_err(|it| it.context("the rest of its log")),
-                );
-            }
-            outcome
-        };
-        let reporting = async {
-            match committing.await {
-                Err(fault) if is_damage(&fault) => notes.problem(
-                    format!("chain {full} is not copied whole: {}", fault.message),
-                    fault.hint.as_deref(),
-                ),
-                other => other,
-            }
-        };
-        let doing = format!("committing the copy of {full}");
-        noting(
-            context,
-            &notes,
-            &doing,
-            context.write(&doing, LOGGED_DEADLINE, Box::pin(reporting)),
-        )
+    let notes = Notes::default();
+    let doing = "checking the target";
+    let checking = context.read(doing, STORE_DEADLINE, report_vanished_stores(both, &notes));
+    noting(context, &notes, doing, Box::pin(checking)).await?;
+    // The pins come first, so that no expiry finds a chain without its pin.
+    let recording = async {
+        both.from.record_target(&both.to).await?;
+        both.from.copy_pins_to(&both.to).await
+    };
+    context
+        .write("copying the pins", STORE_DEADLINE, Box::pin(recording))
         .await?;
+    for full in &both.spec.chains {
+        let doing = format!("committing the copy of {full}");
+        let committing = Box::pin(commit_chain(both, full, &notes));
+        let committing = context.write(&doing, LOGGED_DEADLINE, committing);
+        noting(context, &notes, &doing, committing).await?;
     }
     context.report_done(None).await
+}
+
+async fn report_vanished_stores(both: &Collections<'_>, notes: &Notes) -> Result<(), Fault> {
+    for store in both.from.find_vanished_stores(&both.to).await? {
+        notes.problem(
+            format!("the earlier copy in {store} has vanished, and a new one is written there"),
+            Some("check that its disk is mounted, and that nothing else deletes there"),
+        )?;
+    }
+    Ok(())
+}
+
+/// Completes the copy of a chain, and adds a problem for each part that stays incomplete.
+async fn commit_chain(both: &Collections<'_>, full: &str, notes: &Notes) -> Result<(), Fault> {
+    let report = |outcome: Result<(), Fault>| match outcome {
+        Err(fault) if is_damage(&fault) => notes.problem(
+            format!("chain {full} is not copied whole: {}", fault.message),
+            fault.hint.as_deref(),
+        ),
+        other => other,
+    };
+    let spec = both.spec;
+    let copier = match both.copier(full).await {
+        Ok(copier) => copier,
+        Err(fault) => return report(Err(fault)),
+    };
+    if !spec.copies_logs {
+        let mut layers = spec.layers.clone();
+        layers.retain(|path| path.full == full);
+        return report(copier.commit_layers(&layers).await);
+    }
+    let layers = copier.list_layers().await?;
+    match copier.commit_layers(&layers).await {
+        Ok(()) => report(copier.check_links().await)?,
+        failed => report(failed)?,
+    }
+    let mut copied = Box::pin(complete_logs(&copier)).await;
+    // A listing may have raced with the follower, or with another copy.
+    if copied
+        .as_ref()
+        .is_err_and(|it| it.code == ErrorCode::NotFound)
+    {
+        copied = Box::pin(complete_logs(&copier)).await;
+    }
+    report(copied.map_err(|fault| fault.context("its log")))
+}
+
+async fn complete_logs(copier: &ChainCopier) -> Result<(), Fault> {
+    copier.catch_up_logs(LogScan::Whole).await?;
+    copier.check_logs().await
 }

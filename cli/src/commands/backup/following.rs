@@ -1,6 +1,7 @@
 //! `holdfast backup --follow` without a cluster.
 
 use holdfast_client::v1;
+use holdfast_proto::wire_to_fault;
 use holdfast_types::{ErrorCode, Fault, JobKind, Millis};
 
 use crate::args::BackupArgs;
@@ -11,6 +12,15 @@ use crate::local_cluster::LocalCluster;
 
 /// The recovery point of `--follow`.
 const RECOVERY_POINT: Millis = Millis(10_000);
+
+/// The way in which a backup, and the following of its log, has ended.
+#[derive(Debug)]
+pub(super) enum FollowEnd {
+    /// The command is over.
+    Exit(Exit),
+    /// The followed chain is no longer in its collection.
+    ChainGone(Fault),
+}
 
 /// Makes `--follow` and `--recovery-point` imply each other.
 pub(super) fn resolve_options(arguments: &mut BackupArgs) {
@@ -29,9 +39,45 @@ pub(super) async fn job(cluster: &LocalCluster) -> Result<Option<v1::Job>, Fault
     Ok(jobs.find(|job| job.kind() == Some(JobKind::Follow) && !job.has_ended()))
 }
 
-/// Keeps the process running for its follow job, until the user interrupts it.
-pub(super) async fn watch(context: &Context, cluster: &LocalCluster) -> Result<Exit, Fault> {
+/// Returns the follow job that the command's state has, if `collection` still lists its chain.
+pub(super) async fn find_job_to_resume(
+    context: &Context,
+    cluster: &LocalCluster,
+    collection: &str,
+) -> Result<Option<v1::Job>, Fault> {
     let Some(job) = job(cluster).await? else {
+        return Ok(None);
+    };
+    let request = v1::ListBackupsRequest {
+        collection: collection.to_owned(),
+        ..v1::ListBackupsRequest::default()
+    };
+    let is_gone = match cluster.api().list_backups(request).await {
+        Ok(listed) => !listed.chains.iter().any(|chain| chain.subdir == job.path),
+        // The follower waits out an outage of the store.
+        Err(fault) => fault.code == ErrorCode::NotFound,
+    };
+    if !is_gone {
+        return Ok(Some(job));
+    }
+    let reason = format!("the chain {} was removed from its collection", job.path);
+    report_new_start(context, &reason);
+    Ok(None)
+}
+
+/// Tells the user why a new chain starts.
+pub(super) fn report_new_start(context: &Context, reason: &str) {
+    let text = format!("{reason}; starting a new chain with a full backup");
+    context.output.warning(&text);
+}
+
+/// Keeps the process running for its follow job, until the user interrupts it.
+pub(super) async fn watch(
+    context: &Context,
+    cluster: &LocalCluster,
+    job: Option<v1::Job>,
+) -> Result<FollowEnd, Fault> {
+    let Some(job) = job else {
         let message = "the server keeps no log for this backup, so there is nothing to follow";
         return Err(Fault::precondition(message)
             .hint("see what the server lacks with `holdfast source check`"));
@@ -41,10 +87,11 @@ pub(super) async fn watch(context: &Context, cluster: &LocalCluster) -> Result<E
         "following the log: each commit is stored within {} s; Ctrl-C stops",
         promise.unwrap_or_default()
     ));
-    if follow(context, cluster.api(), job.id, WaitCondition::Ended)
-        .await?
-        .is_some()
-    {
+    if let Some(ended) = follow(context, cluster.api(), job.id, WaitCondition::Ended).await? {
+        let fault = ended.error.map(wire_to_fault);
+        if let Some(fault) = fault.filter(|it| it.code == ErrorCode::ChainRule) {
+            return Ok(FollowEnd::ChainGone(fault));
+        }
         let message = "the chain has ended, because the server no longer keeps its log";
         return Err(Fault::new(ErrorCode::HistoryGone, message)
             .hint("run the command again without --append: it starts a new chain"));
@@ -52,5 +99,5 @@ pub(super) async fn watch(context: &Context, cluster: &LocalCluster) -> Result<E
     context
         .output
         .note("stopped following: the server keeps its log until the same command is run again");
-    Ok(Exit::Interrupted)
+    Ok(FollowEnd::Exit(Exit::Interrupted))
 }

@@ -1,41 +1,103 @@
 //! Copies a chain's layers.
 
-use bytes::Bytes;
-use futures::TryStreamExt;
 use holdfast_format::KeyInfoName;
-use holdfast_types::{Digest, ErrorCode, Fault, LayerPath};
+use holdfast_types::{ErrorCode, Fault, LayerPath};
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ChainCopier, ObjectToCopy};
+use super::{ChainCopier, FirstDamage, ObjectToCopy};
 use crate::deadline::within;
-use crate::layers::data_key;
+use crate::error::is_damage;
+use crate::expiry::is_content;
+use crate::inventory::Inventory;
 use crate::layout;
-use crate::names::{DataName, PartName};
-use crate::store::{CollectionStore, LIST_DEADLINE, damaged};
+use crate::store::{CollectionStore, LIST_DEADLINE};
 
 impl ChainCopier {
-    /// Returns the finished layers that the target lacks, in the order in which to commit them.
+    /// Returns the layers that the target should have, in the order in which to commit them. That
+    /// includes those that the first collection has lost.
     ///
     /// # Errors
     /// A store's error.
-    pub async fn missing_layers(&self) -> Result<Vec<LayerPath>, Fault> {
-        let full = self.full.as_str();
-        let mut layers = self.from.list_layers(full).await?;
-        let present = match self.to.list_layers(full).await {
-            Err(fault) if fault.code == ErrorCode::NotFound => return Ok(layers),
-            listed => BTreeSet::from_iter(listed?),
-        };
-        if self.to.is_shed(full).await? {
-            return Ok(Vec::new());
+    pub async fn list_layers(&self) -> Result<Vec<LayerPath>, Fault> {
+        let mut layers = self.from.list_known_layers(&self.full).await?;
+        if self.to.is_shed(&self.full).await? {
+            layers.retain(|path| path.incremental.is_none());
         }
-        // The entry in the index is the last object of a layer.
-        let index = layout::index_of(full);
-        let (wanted, indexed) = (self.from.index(&index).await?, self.to.index(&index).await?);
-        layers.retain(|it| {
-            !present.contains(it) || wanted.contains_key(it) && !indexed.contains_key(it)
-        });
-        Ok(layers)
+        Ok(layers.into_iter().collect())
+    }
+
+    /// Returns the layers of which the target lacks anything, in the same order. It compares
+    /// listings, at one request for a thousand objects.
+    ///
+    /// # Errors
+    /// A store's error.
+    pub async fn find_incomplete_layers(&self) -> Result<Vec<LayerPath>, Fault> {
+        let full = self.full.as_str();
+        let layers = self.list_layers().await?;
+        let mut manifests = BTreeSet::new();
+        let mut lacking = BTreeSet::new();
+        for number in 0..self.places.len() {
+            let (from, to) = self.stores(number)?;
+            for root in [Path::from(full), layout::incrementals(full)] {
+                let present = to.list_below(&root).await?;
+                for (at, meta) in from.list_below(&root).await? {
+                    if present.get(&at).is_none_or(|it| it.size != meta.size) {
+                        lacking.insert(at);
+                    }
+                }
+                let is_manifest = |at: &Path| at.filename() == Some(layout::MANIFEST);
+                manifests.extend(present.into_keys().filter(is_manifest));
+            }
+        }
+        let wanted = self.from.list_index_entries(full).await?;
+        let indexed = self.to.list_index_entries(full).await?;
+        let mut incomplete = Vec::new();
+        for path in layers {
+            let directory = layout::layer(&path);
+            let manifest = layout::manifest(&path);
+            let is_committed = manifests.contains(&manifest)
+                && !lacking.contains(&manifest)
+                && (indexed.contains_key(&path) || !wanted.contains_key(&path));
+            let is_own = |at: &Path| at.prefix_matches(&directory) && is_content(at, full);
+            // The listings may differ by objects that the layer does not need.
+            if !is_committed || lacking.iter().any(is_own) && self.lacks_objects(&path).await? {
+                incomplete.push(path);
+            }
+        }
+        Ok(incomplete)
+    }
+
+    async fn lacks_objects(&self, path: &LayerPath) -> Result<bool, Fault> {
+        if path.incremental.is_none() && !self.find_missing_keys().await?.is_empty() {
+            return Ok(true);
+        }
+        match self.missing_objects(path).await {
+            Err(fault) if is_damage(&fault) => Ok(true),
+            listed => Ok(!listed?.is_empty()),
+        }
+    }
+
+    /// Returns a layer's inventory from whichever collection still has it.
+    pub(super) async fn read_inventory(
+        &self,
+        path: &LayerPath,
+    ) -> Result<Option<Inventory>, Fault> {
+        match self.from.read_inventory(path).await {
+            Err(fault) if is_damage(&fault) => match self.to.read_inventory(path).await {
+                Err(other) if is_damage(&other) => Err(fault),
+                read => read,
+            },
+            read => read,
+        }
+    }
+
+    /// Returns whether a layer's objects are compared with their digests.
+    ///
+    /// # Errors
+    /// A store's error.
+    pub async fn checks_digests(&self, path: &LayerPath) -> Result<bool, Fault> {
+        Ok(self.is_readable || self.from.head(&layout::inventory(path)).await?.is_some())
     }
 
     /// Returns the objects of a layer that the target lacks, sorted by key.
@@ -43,137 +105,139 @@ impl ChainCopier {
     /// # Errors
     /// `Corrupted` or `NotFound` if its manifest or file list is damaged, or else a store's error.
     pub async fn missing_objects(&self, path: &LayerPath) -> Result<Vec<ObjectToCopy>, Fault> {
-        let (mut objects, mut present) = (Vec::new(), Vec::new());
+        let inventory = self.read_inventory(path).await?;
+        let mut objects = BTreeMap::new();
+        let mut present = Vec::new();
         for number in 0..self.places.len() {
             let (from, to) = self.stores(number)?;
-            present.push(BTreeMap::from_iter(to.list_content(path).await?));
-            let mut listed = from.list_descriptors(path).await?;
-            if !self.is_readable {
-                listed.extend(from.list_content(path).await?);
+            let mut there = to.list_content(path).await?;
+            there.extend(to.list_descriptors(path).await?);
+            present.push(there);
+            let mut listed = from.list_content(path).await?;
+            if let Some(inventory) = &inventory {
+                listed.retain(|at, _| inventory.objects.contains_key(at));
             }
-            objects.extend(
-                listed
-                    .into_iter()
-                    .map(|(at, length)| ObjectToCopy::listed(number, at, length)),
-            );
+            listed.extend(from.list_descriptors(path).await?);
+            for (at, length) in listed {
+                objects.insert(at.clone(), ObjectToCopy::listed(number, at, length));
+            }
         }
-        if self.is_readable {
-            objects.extend(self.read_file_list(path).await?);
-        }
-        objects.retain(|it| {
-            present.get(it.store).and_then(|there| there.get(&it.at)) != Some(&it.length.0)
-        });
-        objects.sort_by(|one, other| one.key().cmp(other.key()));
-        Ok(objects)
-    }
-
-    async fn read_file_list(&self, path: &LayerPath) -> Result<Vec<ObjectToCopy>, Fault> {
-        let (layer, mut objects) = (self.from.load_layer(path).await?, Vec::new());
-        for part in &layer.manifest.parts {
-            let (store, at) = (
-                self.from.of_store(path, part.store).await?.number(),
-                layout::parts(path).join(part.name.as_str()),
-            );
-            objects.push(ObjectToCopy {
+        for (at, stored) in inventory.unwrap_or_default().objects {
+            // The first collection may have lost it. Copying it then fails, and names it.
+            let has_it = |there: &BTreeMap<Path, u64>| there.get(&at) == Some(&stored.length.0);
+            let store = match objects.get(&at) {
+                Some(listed) => listed.store,
+                None => present.iter().position(has_it).unwrap_or_default(),
+            };
+            let object = ObjectToCopy {
                 store,
-                at,
-                length: part.length,
-                digest: Some(part.digest),
-            });
+                at: at.clone(),
+                length: stored.length,
+                digest: Some(stored.digest),
+            };
+            objects.insert(at, object);
         }
-        let mut batches = self.from.entries(&layer);
-        while let Some(entries) = batches.try_next().await? {
-            for entry in entries {
-                let store = self.from.of_member(path, entry.member).await?.number();
-                objects.push(ObjectToCopy {
-                    store,
-                    at: data_key(path, &entry),
-                    length: entry.object.length,
-                    digest: Some(entry.object.digest),
-                });
-            }
-        }
-        Ok(objects)
+        let is_missing = |it: &ObjectToCopy| {
+            present.get(it.store).and_then(|there| there.get(&it.at)) != Some(&it.length.0)
+        };
+        Ok(objects.into_values().filter(is_missing).collect())
     }
 
-    /// Copies the chain's key info, unless the target has the same or a newer one.
-    ///
-    /// # Errors
-    /// A store's error.
-    pub async fn copy_keys(&self) -> Result<(), Fault> {
+    /// Returns the chain's key info objects that are newer than all of the target's.
+    async fn find_missing_keys(&self) -> Result<Vec<Path>, Fault> {
         let directory = layout::keys(&self.full);
         let present = self.to.list_objects::<KeyInfoName>(&directory).await?;
-        let newest = present.into_iter().map(|(name, _)| name).max();
-        for (name, _) in self.from.list_objects::<KeyInfoName>(&directory).await? {
-            if Some(name) > newest {
-                self.copy_record(&directory.clone().join(name.to_string()))
-                    .await?;
-            }
-        }
-        Ok(())
+        let listed = self.from.list_objects::<KeyInfoName>(&directory).await?;
+        let newest = present.iter().map(|(name, _)| *name).max();
+        let missing = listed
+            .into_iter()
+            .filter(|it| Some(it.0) >= newest && !present.contains(it));
+        Ok(missing
+            .map(|(name, _)| directory.clone().join(name.to_string()))
+            .collect())
     }
 
-    /// Copies what a layer still lacks, and then its manifest. The target must have its parent, and
-    /// the chain's keys.
+    /// Copies the chain's key info, and completes the layers in order. If one cannot be completed,
+    /// the target records that it lacks that one and the later ones.
     ///
     /// # Errors
-    /// As [`Self::copy_objects`]. `NotFound` if the chain has expired in either collection.
-    pub async fn commit_layer(&self, path: &LayerPath) -> Result<(), Fault> {
+    /// The first damage, after all layers were tried. `NotFound` if the chain has expired in either
+    /// collection. Otherwise a store's error.
+    pub async fn commit_layers(&self, layers: &[LayerPath]) -> Result<(), Fault> {
+        for at in self.find_missing_keys().await? {
+            self.copy_record(&at).await?;
+        }
+        let entries = self.from.list_index_entries(&self.full).await?;
+        let mut damage = FirstDamage::default();
+        for path in layers {
+            let entry = entries.get(path);
+            if damage.is_clear() || self.to.has_manifest(path).await? {
+                let committed = Box::pin(self.commit_layer(path, entry)).await;
+                damage.note(committed.map_err(|it| it.context(format_args!("layer {path}"))))?;
+            }
+            if !damage.is_clear() && !self.to.has_manifest(path).await? {
+                self.to.record_lacking_layer(path, entry).await?;
+            }
+        }
+        damage.into_result()
+    }
+
+    /// Checks that the target's layers form one chain, and that it has the key info that they need.
+    ///
+    /// # Errors
+    /// The damage, or else a store's error.
+    pub async fn check_links(&self) -> Result<(), Fault> {
+        self.to.check_links(&self.full).await
+    }
+
+    /// Copies what a layer still lacks, and then its manifest. `entry` is its key in the index.
+    async fn commit_layer(&self, path: &LayerPath, entry: Option<&Path>) -> Result<(), Fault> {
         self.copy_objects(&self.missing_objects(path).await?)
             .await?;
-        let is_own = |at: &Path| layout::indexed(at).is_some_and(|(of, _)| of == *path);
-        let entries = self
-            .from
-            .list_records(&layout::index_of(&self.full), is_own)
-            .await?;
-        let mut recorded = None;
-        if let Some(entry) = entries.first() {
-            let body = self.from.get_parsed(entry, Ok).await?;
-            recorded = String::from_utf8_lossy(&body)
-                .lines()
-                .find_map(|line| line.strip_prefix("manifest ")?.parse::<Digest>().ok());
-        }
-        // An expiry removes the manifest first. While it is there, the listings have missed nothing.
-        let at = layout::manifest(path);
-        let check = |bytes: Bytes| match recorded {
-            Some(digest) if digest != Digest::of(&bytes) => {
-                Err(damaged(&at, "its digest is not the one in the index"))
-            }
-            _ => Ok(bytes),
-        };
-        let manifest = self.from.get_parsed(&at, check).await?;
         self.to.check_not_expired(&self.full).await?;
-        self.copy_record(&layout::claim(path)).await?;
-        self.to.put_once(&at, vec![manifest]).await?;
-        let mut pointers = Vec::new();
+        for at in [layout::scope(path), layout::inventory(path)] {
+            if self.to.read_signed(&at).await?.is_none()
+                && let Some(text) = self.from.read_signed(&at).await?
+            {
+                self.to.make_way(&at).await?;
+                self.to.put_signed(&at, &text).await?;
+            }
+        }
+        self.copy_manifest(path, entry).await?;
         if path.incremental.is_none() {
-            pointers = self
-                .from
-                .list_records(&Path::from(layout::LATEST), |at| {
-                    layout::points_to(at, &self.full)
-                })
-                .await?;
+            let pointers = self.from.list_below(&Path::from(layout::LATEST)).await?;
+            for at in pointers.keys() {
+                if layout::points_to(at, &self.full) {
+                    self.copy_record(at).await?;
+                }
+            }
         }
-        for at in pointers.iter().chain(&entries) {
-            self.copy_record(at).await?;
+        match entry {
+            Some(entry) => self.copy_record(entry).await,
+            None => Ok(()),
         }
-        Ok(())
+    }
+
+    async fn copy_manifest(&self, path: &LayerPath, entry: Option<&Path>) -> Result<(), Fault> {
+        let is_damaged = match self.to.read_stored_manifest(path, entry).await {
+            Ok(_) => return Ok(()),
+            Err(fault) if fault.code == ErrorCode::NotFound => false,
+            Err(fault) if is_damage(&fault) => true,
+            Err(fault) => return Err(fault),
+        };
+        // An expiry removes the manifest first. While it is there, the listings have missed nothing.
+        let manifest = self.from.read_stored_manifest(path, entry).await?;
+        self.copy_record(&layout::claim(path)).await?;
+        // The damage may be in the entry, which is then copied again.
+        if let Some(entry) = entry.filter(|_| is_damaged) {
+            self.to.make_way(entry).await?;
+        }
+        let at = layout::manifest(path);
+        self.to.put_or_replace(&at, manifest).await
     }
 }
 
 impl CollectionStore {
-    /// Lists a layer's data objects and the parts of its file list in this store, with their lengths.
-    async fn list_content(&self, path: &LayerPath) -> Result<Vec<(Path, u64)>, Fault> {
-        let (data, parts) = (layout::data(path), layout::parts(path));
-        let objects = self.list_objects::<DataName>(&data).await?.into_iter();
-        let mut found = Vec::from_iter(
-            objects.map(|(name, length)| (data.clone().join(name.to_string()), length)),
-        );
-        let objects = self.list_objects::<PartName>(&parts).await?.into_iter();
-        found.extend(objects.map(|(name, length)| (parts.clone().join(name.to_string()), length)));
-        Ok(found)
-    }
-
     /// Lists the descriptors of a layer in this store, with their lengths.
     pub(super) async fn list_descriptors(
         &self,
@@ -198,18 +262,6 @@ impl CollectionStore {
                 at.filename()
                     .is_some_and(|name| name.starts_with(layout::PART))
             })
-            .collect())
-    }
-
-    async fn list_records(
-        &self,
-        directory: &Path,
-        is_wanted: impl Fn(&Path) -> bool,
-    ) -> Result<Vec<Path>, Fault> {
-        let objects = self.list_directory(directory).await?.objects.into_iter();
-        Ok(objects
-            .filter(|meta| meta.size > 0 && is_wanted(&meta.location))
-            .map(|meta| meta.location)
             .collect())
     }
 }

@@ -1,17 +1,20 @@
 //! Copies a chain's collected log.
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use holdfast_format::{CatalogFile, Segment};
 use holdfast_types::{ByteCount, Fault, LayerPath, SegmentId};
 use object_store::path::Path;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ChainCopier, ObjectToCopy};
-use crate::log::{DATA, PointMark, directory, marks_directory};
+use super::{ChainCopier, FirstDamage, ObjectToCopy};
+use crate::error::is_damage;
+use crate::layout;
+use crate::log::{DATA, PointMark, directory, is_log_object, marks_directory, segment_key};
+use crate::lost_layers::is_lack_record;
 use crate::names::DataName;
-use crate::store::{CONCURRENCY, Purpose};
+use crate::store::CONCURRENCY;
 
 /// Up to this number, segments are written strictly in order, so that no reader sees a hole.
 const MAX_IN_ORDER: usize = 64;
@@ -36,7 +39,7 @@ impl LogToCopy {
 pub enum LogScan {
     /// All of them.
     Whole,
-    /// Those from the target's newest on. A copy leaves no hole before that.
+    /// Those from the target's newest on. Only damage leaves a hole before that.
     Tail,
 }
 
@@ -115,7 +118,8 @@ impl ChainCopier {
     /// Copies a log as far as it reaches now. `progress` gets the bytes of each step.
     ///
     /// # Errors
-    /// As [`Self::copy_objects`]. The log is then copied up to that object.
+    /// The first damage, after the rest of the log was copied. The target records each segment that
+    /// it could not get. Otherwise a store's error.
     pub async fn copy_log(
         &self,
         log: &LogToCopy,
@@ -123,58 +127,84 @@ impl ChainCopier {
         progress: &(dyn Fn(ByteCount) + Sync),
     ) -> Result<(), Fault> {
         let hours = self.missing_segments(log, scan).await?;
-        let ((from, to), data) = (
-            self.stores(log.store)?,
-            directory(&self.full).join(log.name.as_str()).join(DATA),
-        );
+        let data = directory(&self.full).join(log.name.as_str()).join(DATA);
+        let mut damage = FirstDamage::default();
         if !self.is_readable && !hours.is_empty() {
             // This listing comes after that of the segments, so it has all that they name.
-            let present = BTreeSet::from_iter(
-                to.list_objects::<DataName>(&data)
-                    .await?
-                    .into_iter()
-                    .map(|(name, _)| name.to_string()),
-            );
-            let names = from
-                .list_objects::<DataName>(&data)
-                .await?
-                .into_iter()
-                .map(|(name, length)| (name.to_string(), length));
-            let missing = names.filter(|(name, _)| !present.contains(name));
-            let missing = Vec::from_iter(missing.map(|(name, length)| {
-                ObjectToCopy::listed(log.store, data.clone().join(name), length)
-            }));
-            for objects in missing.chunks(MAX_IN_ORDER) {
-                progress(self.copy_objects(objects).await?);
-            }
+            damage.note(self.copy_log_data(log, &data, progress).await)?;
         }
         for segments in hours {
-            let (copied, to) = (Mutex::default(), &to);
+            let copied = Mutex::default();
             let at_once = if segments.len() > MAX_IN_ORDER {
                 CONCURRENCY
             } else {
                 1
             };
-            let mut copies = stream::iter(segments)
-                .map(|segment| {
-                    let (data, copied) = (&data, &copied);
-                    async move {
-                        let (bytes, named) = self.prepare_segment(&segment, data, copied).await?;
-                        if self.is_readable {
-                            to.put_once(&segment.at, vec![bytes]).await?;
-                        } else {
-                            to.put_and_compare(&segment.at, bytes, Purpose::Metadata)
-                                .await?;
-                        }
-                        Ok::<_, Fault>(ByteCount(segment.length.0 + named.0))
-                    }
-                })
-                .buffered(at_once);
-            while let Some(bytes) = copies.try_next().await? {
-                progress(bytes);
+            let copies = segments
+                .iter()
+                .map(|segment| Box::pin(self.copy_segment(log, segment, &data, &copied)));
+            let mut copies = stream::iter(Vec::from_iter(copies)).buffered(at_once);
+            while let Some(outcome) = copies.next().await {
+                progress(damage.note(outcome)?.unwrap_or_default());
             }
         }
-        Ok(())
+        if scan == LogScan::Whole {
+            // The target may have lost objects that its segments name.
+            damage.note(self.copy_log_data(log, &data, progress).await)?;
+        }
+        damage.into_result()
+    }
+
+    /// Copies the objects in a log's directory `data` that the target lacks.
+    async fn copy_log_data(
+        &self,
+        log: &LogToCopy,
+        data: &Path,
+        progress: &(dyn Fn(ByteCount) + Sync),
+    ) -> Result<(), Fault> {
+        let (from, to) = self.stores(log.store)?;
+        let present = BTreeSet::from_iter(to.list_objects::<DataName>(data).await?);
+        let mut listed = from.list_objects::<DataName>(data).await?;
+        listed.retain(|it| !present.contains(it));
+        let missing = Vec::from_iter(listed.into_iter().map(|(name, length)| {
+            ObjectToCopy::listed(log.store, data.clone().join(name.to_string()), length)
+        }));
+        let mut damage = FirstDamage::default();
+        for objects in missing.chunks(MAX_IN_ORDER) {
+            progress(
+                damage
+                    .note(self.copy_objects(objects).await)?
+                    .unwrap_or_default(),
+            );
+        }
+        damage.into_result()
+    }
+
+    /// Copies a segment after the objects that it names, and returns the bytes of all.
+    async fn copy_segment(
+        &self,
+        log: &LogToCopy,
+        segment: &ObjectToCopy,
+        data: &Path,
+        copied: &Mutex<BTreeSet<String>>,
+    ) -> Result<ByteCount, Fault> {
+        if !self.is_readable {
+            return self.copy_object(segment).await;
+        }
+        let (_, to) = self.stores(log.store)?;
+        let at = &segment.at;
+        let (bytes, named) = match self.prepare_segment(segment, data, copied).await {
+            Err(fault) if is_damage(&fault) => {
+                let name = at.filename().unwrap_or_default();
+                self.to
+                    .record_lacking_segment(&self.full, &log.name, name)
+                    .await?;
+                return Err(fault);
+            }
+            prepared => prepared?,
+        };
+        to.put_or_replace(at, bytes).await?;
+        Ok(ByteCount(segment.length.0 + named.0))
     }
 
     /// Reads a segment, and copies the objects that it names. Also returns their bytes.
@@ -216,7 +246,7 @@ impl ChainCopier {
     ///
     /// # Errors
     /// The first error of [`Self::copy_log`]. The other logs are copied all the same.
-    pub async fn catch_up_logs(&self) -> Result<(), Fault> {
+    pub async fn catch_up_logs(&self, scan: LogScan) -> Result<(), Fault> {
         let logs = self.logs().await?;
         if logs.is_empty()
             || !self.to.has_manifest(&LayerPath::full(&self.full)).await?
@@ -229,12 +259,11 @@ impl ChainCopier {
         let mut names = self.from.list_objects::<PointMark>(&directory).await?;
         let mut outcome = Ok(());
         for log in &logs {
-            match self.copy_log(log, LogScan::Tail, &|_| {}).await {
+            match self.copy_log(log, scan, &|_| {}).await {
                 Err(fault) if fault.is_retryable() => return Err(fault),
                 copied => outcome = outcome.and(copied),
             }
         }
-        outcome?;
         names.retain(|(mark, _)| matches!(mark, PointMark::Name(..)));
         if !names.is_empty() {
             let present = self.to.list_objects::<PointMark>(&directory).await?;
@@ -243,6 +272,97 @@ impl ChainCopier {
                     .await?;
             }
         }
+        outcome
+    }
+
+    /// Returns whether the target lacks objects of the chain's logs. If the chain `is_followed`,
+    /// only those count that are older than the target's newest segment.
+    ///
+    /// # Errors
+    /// A store's error.
+    pub async fn lacks_log(&self, is_followed: bool) -> Result<bool, Fault> {
+        for log in self.logs().await? {
+            let (from, to) = self.stores(log.store)?;
+            let root = directory(&self.full).join(log.name.as_str());
+            let present = to.list_below(&root).await?;
+            let (copied, missing): (Vec<_>, Vec<_>) = (from.list_below(&root).await?.into_values())
+                .filter(|meta| is_log_object(&meta.location))
+                .partition(|meta| {
+                    present
+                        .get(&meta.location)
+                        .is_some_and(|it| it.size >= meta.size)
+                });
+            let segments = copied
+                .iter()
+                .filter(|it| read_segment_id(&it.location).is_some());
+            let reached = segments.map(|meta| meta.last_modified).max();
+            if missing
+                .iter()
+                .any(|meta| !is_followed || Some(meta.last_modified) < reached)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Checks that the target's logs have no hole, which the first collection then has too.
+    ///
+    /// # Errors
+    /// `NotFound`, naming the segment after a hole. Otherwise a store's error.
+    pub async fn check_logs(&self) -> Result<(), Fault> {
+        if !self.to.has_manifest(&LayerPath::full(&self.full)).await? {
+            return Ok(());
+        }
+        // The segments that continue no other, by their start. Each must continue a layer.
+        let mut loose = BTreeMap::new();
+        for log in self.logs().await? {
+            let (_, to) = self.stores(log.store)?;
+            let root = directory(&self.full).join(log.name.as_str());
+            let keys = to.list_below(&root).await?.into_keys();
+            let mut segments = Vec::from_iter(keys.filter_map(|at| read_segment_id(&at)));
+            segments.retain(|id| id.start < id.end);
+            let ends = BTreeSet::from_iter(segments.iter().map(|id| (id.timeline, id.end)));
+            segments.retain(|id| !ends.contains(&(id.timeline, id.start)));
+            loose.extend(segments.iter().map(|id| (id.start, segment_key(&root, id))));
+        }
+        for path in self.list_layers().await? {
+            if loose.is_empty() {
+                break;
+            }
+            match self.read_inventory(&path).await {
+                Ok(Some(inventory)) => loose.retain(|it, _| !inventory.log_starts.contains(it)),
+                Err(fault) if !is_damage(&fault) => return Err(fault),
+                // Any segment may continue this layer.
+                Ok(None) | Err(_) => loose.clear(),
+            }
+        }
+        if let Some(at) = loose.values().next() {
+            let message = format!("the segment before {at} is missing");
+            return Err(Fault::not_found(message));
+        }
+        // The first collection may be a copy itself.
+        if let Some(lost) = self.from.find_lacking_segment(&self.full).await? {
+            self.copy_lack_records().await?;
+            if self.to.find_lacking_segment(&self.full).await?.is_some() {
+                return Err(lost.fault);
+            }
+        }
         Ok(())
     }
+
+    async fn copy_lack_records(&self) -> Result<(), Fault> {
+        let records = self
+            .from
+            .list_below(&layout::lacking_of(&self.full))
+            .await?;
+        for at in records.keys().filter(|at| is_lack_record(at)) {
+            self.copy_record(at).await?;
+        }
+        Ok(())
+    }
+}
+
+fn read_segment_id(at: &Path) -> Option<SegmentId> {
+    at.filename()?.parse().ok()
 }

@@ -9,6 +9,7 @@ use object_store::path::Path;
 
 use super::{ExpiryReport, is_content};
 use crate::deadline::within;
+use crate::lost_layers::is_lack_record;
 use crate::store::{CollectionStore, LIST_DEADLINE};
 use crate::{layout, log};
 
@@ -82,13 +83,21 @@ impl CollectionStore {
                 .remove_below(&root, log::is_log_object, &mut report)
                 .await?;
         }
+        default_store
+            .remove_below(&layout::lacking_of(full), is_lack_record, &mut report)
+            .await?;
         for path in self.list_incrementals(full).await?.into_iter().rev() {
             let is_own = |at: &Path| layout::indexed(at).is_some_and(|(of, _)| of == path);
             default_store
                 .remove_below(&layout::index_of(full), is_own, &mut report)
                 .await?;
             // A claim without a manifest would look like a backup in progress.
-            for at in [layout::claim(&path), layout::manifest(&path)] {
+            for at in [
+                layout::claim(&path),
+                layout::manifest(&path),
+                layout::scope(&path),
+                layout::inventory(&path),
+            ] {
                 default_store.remove_one(&at, &mut report).await?;
             }
             if !report.is_complete() {

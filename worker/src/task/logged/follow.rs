@@ -3,8 +3,10 @@
 //! # Concurrency
 //! Each database has its own loop, so a huge transaction or an error in one does not delay the
 //! others. The loops share the task's reporter. The task watches the collection for new layers,
-//! which decide the databases to follow.
+//! which decide the databases to follow. It also marks the chain as followed, and fails if the chain
+//! is gone.
 
+mod chain_guard;
 mod data_writer;
 mod database;
 mod gap_times;
@@ -33,6 +35,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
+use self::chain_guard::ChainGuard;
 use self::point_budget::PointBudget;
 use super::layer_reader::JobLayerReader;
 use crate::bounds::MANIFEST_DEADLINE;
@@ -131,11 +134,18 @@ pub(in crate::task) async fn run(
         failing: Mutex::default(),
         draining: AtomicU32::new(0),
     };
+    let full = &spec.path.full;
+    let checking = follower.store.check_followable(&spec.path);
+    context
+        .read("following the log", MANIFEST_DEADLINE, checking)
+        .await?;
     let Some(first) = follower.layer_after(name, None).await? else {
-        let message = format!("the chain {} is not in its collection", spec.path.full);
-        return Err(Fault::not_found(message).into());
+        return Err(follower.store.chain_gone_error(full).into());
     };
     let (sender, mut layers) = watch::channel(Arc::new(first));
+    let guard = ChainGuard::new(&follower, member);
+    guard.renew_mark().await?;
+    let mut guarding = Box::pin(guard.run(layers.clone()));
     let mut watching = pin!(follower.watch_layers(name, sender));
     let mut loops = FuturesUnordered::new();
     let mut followed = BTreeSet::new();
@@ -153,11 +163,15 @@ pub(in crate::task) async fn run(
                 Err(halt) => break halt,
             },
             halt = &mut watching => break halt,
+            halt = &mut guarding => break halt,
             changed = layers.changed() => changed.is_ok(),
         };
     };
     // No write may be in flight when a stopped task releases its lease.
     while context.stop.is_cancelled() && loops.next().await.is_some() {}
+    if context.stop.is_cancelled() {
+        guard.remove_mark().await;
+    }
     Err(halt)
 }
 
@@ -211,6 +225,9 @@ impl MemberFollower<'_> {
     ) -> Result<Option<BaseLayer>, Halt> {
         let loading = async {
             let newest = self.store.newest_indexed(&self.spec.path.full).await?;
+            if newest.is_none() {
+                self.store.check_followable(&self.spec.path).await?;
+            }
             match newest.filter(|(end, _)| Some(*end) > known) {
                 Some((_, path)) => self.load(name, &path).await.map(Some),
                 None => Ok(None),

@@ -1,0 +1,121 @@
+//! Proves that something is left: a chain goes only if a newer one stays that backs up the same
+//! objects, and has all its files.
+
+use holdfast_collection::is_damage;
+use holdfast_types::{Fault, fail_point};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use super::StoredChain;
+use super::contents::ChainContents;
+use super::decide::{Decision, KeepReason};
+use crate::core::Core;
+
+/// Keeps each chain that a rule would remove or cut, unless a kept one replaces it.
+pub(super) async fn keep_unreplaced(
+    core: &Core,
+    chains: &[StoredChain],
+    decisions: &mut [Decision],
+) -> Result<(), Fault> {
+    if fail_point::is_active("removes-unproven") {
+        return Ok(());
+    }
+    let mut prover = Prover::new(core);
+    let (mut kept, mut going) = (Vec::new(), Vec::new());
+    for (chain, decision) in chains.iter().zip(decisions) {
+        match decision {
+            Decision::Stays(_) => kept.push(chain),
+            Decision::Expires | Decision::Sheds(_) => going.push((chain, decision)),
+            Decision::IsFinished | Decision::IsLast(_) => {}
+        }
+    }
+    // The newest comes first, because it may have to stay, and then replaces the older ones.
+    going.sort_by(|(one, _), (other, _)| other.facts.age_order(&one.facts));
+    for (chain, decision) in going {
+        if let Some(reason) = prover.find_reason_to_keep(chain, &kept).await? {
+            *decision = Decision::Stays(reason);
+            kept.push(chain);
+        }
+    }
+    Ok(())
+}
+
+/// Compares chains, and reads each kept one only once.
+pub(super) struct Prover<'a> {
+    core: &'a Core,
+    contents: BTreeMap<String, ChainContents>,
+    /// The damage of each kept chain whose files were checked.
+    damage: BTreeMap<String, Option<Fault>>,
+}
+
+impl<'a> Prover<'a> {
+    pub(super) fn new(core: &'a Core) -> Self {
+        Self {
+            core,
+            contents: BTreeMap::new(),
+            damage: BTreeMap::new(),
+        }
+    }
+
+    /// Returns why none of the `kept` chains replaces `chain`, or `None` if one does.
+    pub(super) async fn find_reason_to_keep(
+        &mut self,
+        chain: &StoredChain,
+        kept: &[&StoredChain],
+    ) -> Result<Option<KeepReason>, Fault> {
+        let facts = &chain.facts;
+        let mut candidates = kept.to_vec();
+        candidates.retain(|other| {
+            let other = &other.facts;
+            // Any sound chain is worth more than one whose full is damaged.
+            let is_newer = other.age_order(facts).is_gt() || !facts.is_restorable;
+            other.lineage == facts.lineage && other.is_restorable && !other.is_marked && is_newer
+        });
+        candidates.sort_by(|one, other| other.facts.age_order(&one.facts));
+        let own = read_contents(self.core, chain).await?;
+        let mut reason = None;
+        for other in candidates {
+            if let Some(gap) = self.find_gap(other, &own).await? {
+                reason.get_or_insert(KeepReason::LastOf(gap));
+            } else if let Some(damage) = self.find_damage(other).await? {
+                reason.get_or_insert(KeepReason::NewerIsDamaged(damage));
+            } else {
+                return Ok(None);
+            }
+        }
+        Ok(reason.or(Some(KeepReason::Newest)))
+    }
+
+    async fn find_gap(
+        &mut self,
+        kept: &StoredChain,
+        older: &ChainContents,
+    ) -> Result<Option<String>, Fault> {
+        let contents = match self.contents.entry(kept.facts.full.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(read_contents(self.core, kept).await?),
+        };
+        Ok(contents.find_gap(older))
+    }
+
+    async fn find_damage(&mut self, kept: &StoredChain) -> Result<Option<Fault>, Fault> {
+        let full = &kept.facts.full;
+        if let Some(known) = self.damage.get(full) {
+            return Ok(known.clone());
+        }
+        let damage = match Box::pin(kept.store.check_chain_files(full)).await {
+            Ok(()) => None,
+            Err(fault) if is_damage(&fault) => {
+                Some(fault.context(format_args!("the newer chain {full} is damaged")))
+            }
+            Err(fault) => return Err(fault),
+        };
+        self.damage.insert(full.clone(), damage.clone());
+        Ok(damage)
+    }
+}
+
+async fn read_contents(core: &Core, chain: &StoredChain) -> Result<ChainContents, Fault> {
+    let key = &core.config.cluster_key;
+    Box::pin(ChainContents::read(key, &chain.store, &chain.facts.full)).await
+}

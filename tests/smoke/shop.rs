@@ -1,0 +1,133 @@
+//! A small database and its collection, for tests that damage or remove backups.
+
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_tests::{Output, Process, TestDirectory, backup_line, eventually, run};
+use holdfast_types::SegmentId;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The database `shop` with the tables `orders` and `notes`.
+pub(crate) struct Shop {
+    pub(crate) server: Server,
+    pub(crate) place: TestDirectory,
+    /// The directory of its collection.
+    pub(crate) first: String,
+    /// The file of a passphrase.
+    key_file: String,
+}
+
+impl Shop {
+    pub(crate) fn create() -> Self {
+        let server = Server::start(Options::default());
+        server.psql("postgres", "CREATE DATABASE shop");
+        server.psql(
+            "shop",
+            "CREATE TABLE orders (id serial PRIMARY KEY); CREATE TABLE notes (id int PRIMARY KEY);
+             INSERT INTO orders DEFAULT VALUES",
+        );
+        let place = TestDirectory::create();
+        let key_file = place.path("key");
+        fs::write(&key_file, "correct horse").expect("a file");
+        Self {
+            server,
+            first: place.path("first"),
+            place,
+            key_file,
+        }
+    }
+
+    /// Returns the options that open an encrypted chain.
+    pub(crate) fn key(&self) -> [&str; 2] {
+        ["--passphrase-file", &self.key_file]
+    }
+
+    /// Returns the options that start an encrypted chain.
+    pub(crate) fn new_key(&self) -> [&str; 4] {
+        [
+            "--passphrase-file",
+            &self.key_file,
+            "--kdf",
+            "pbkdf2-sha256",
+        ]
+    }
+
+    fn backup_line(&self, options: &[&str]) -> Vec<String> {
+        let (dsn, state) = (self.server.dsn("shop"), self.place.path("state"));
+        let options = [&["--database", "shop"], options].concat();
+        let line = backup_line(&dsn, &self.first, &state, &options);
+        line.into_iter().map(str::to_owned).collect()
+    }
+
+    pub(crate) fn back_up(&self, options: &[&str]) {
+        let line = self.backup_line(options);
+        run(&Vec::from_iter(line.iter().map(String::as_str))).assert_ok();
+    }
+
+    /// Starts a follower, and waits for its first segment.
+    pub(crate) async fn follow(&self) -> Process {
+        let line = self.backup_line(&["--recovery-point", "2s"]);
+        let follower = Process::start("follower", self.place.root(), line);
+        self.wait_for_segments(1).await;
+        follower
+    }
+
+    /// Writes rows until the log has this many segments with changes.
+    pub(crate) async fn wait_for_segments(&self, count: usize) {
+        eventually("the log has its segments", || async {
+            self.server
+                .psql("shop", "INSERT INTO orders DEFAULT VALUES");
+            (find_segments(&self.first).len() >= count).then_some(())
+        })
+        .await;
+    }
+
+    /// Runs a command of `backups` on the collection.
+    pub(crate) fn backups(&self, command: &str, more: &[&str]) -> Output {
+        run(&[&["backups", command, &self.first, "--local"], more].concat())
+    }
+}
+
+/// Returns the chains of a collection, oldest first.
+pub(crate) fn list_chains(collection: &str) -> Vec<String> {
+    let listed = run(&["backups", "list", collection, "--local", "--json"]).json();
+    let chains = listed["chains"].as_array().into_iter().flatten();
+    let mut names = Vec::from_iter(chains.filter_map(|it| it["subdir"].as_str().map(String::from)));
+    names.sort();
+    names
+}
+
+/// Returns the files below a directory whose names have an ending, in order.
+pub(crate) fn find_files(directory: impl AsRef<Path>, ending: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if path.is_dir() {
+            found.extend(find_files(&path, ending));
+        } else if path.to_string_lossy().ends_with(ending) {
+            found.push(path);
+        }
+    }
+    found.sort();
+    found
+}
+
+/// Returns the segments of a collection that have changes, in order.
+pub(crate) fn find_segments(collection: &str) -> Vec<PathBuf> {
+    let mut segments = find_files(collection, ".hfl");
+    segments.retain(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.parse::<SegmentId>().is_ok_and(|id| id.start < id.end)
+    });
+    segments
+}
+
+/// Asserts a command's exit code, and that it printed a text.
+#[track_caller]
+pub(crate) fn assert_ends(output: &Output, code: i32, text: &str) {
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    assert!(
+        output.code == code && printed.contains(text),
+        "exit code {}: {printed}",
+        output.code
+    );
+}

@@ -1,0 +1,122 @@
+//! Marks a chain as followed, so that no cluster removes it, and notices if it is gone all the same.
+
+use holdfast_collection::FollowerMark;
+use holdfast_types::{ErrorCode, Fault, Millis};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+use super::{BaseLayer, MemberFollower};
+use crate::bounds::STORE_DEADLINE;
+use crate::task::halt::Halt;
+
+/// The interval between two marks, in recovery points. A mark lasts for two intervals.
+const PERIODS_PER_MARK: u32 = 3;
+
+/// The shortest such interval.
+const MIN_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a stopped follower tries to remove its mark, which also lapses by itself.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Keeps the mark of one member's follower current.
+pub(super) struct ChainGuard<'a> {
+    follower: &'a MemberFollower<'a>,
+    member: u32,
+    interval: Duration,
+    /// The last mark that this lease has written.
+    mark: Mutex<Option<FollowerMark>>,
+}
+
+impl<'a> ChainGuard<'a> {
+    pub(super) fn new(follower: &'a MemberFollower<'a>, member: u32) -> Self {
+        Self {
+            follower,
+            member,
+            interval: (follower.period * PERIODS_PER_MARK).max(MIN_INTERVAL),
+            mark: Mutex::default(),
+        }
+    }
+
+    /// Checks the chain and renews the mark at each interval. Returns only when the task must end.
+    pub(super) async fn run(&self, layers: watch::Receiver<Arc<BaseLayer>>) -> Halt {
+        let follower = self.follower;
+        loop {
+            let guarding = async {
+                follower.pause(self.interval).await?;
+                let base = Arc::clone(&layers.borrow());
+                let checking = follower.store.check_followable(&base.path);
+                (follower
+                    .context
+                    .read("following the log", STORE_DEADLINE, checking))
+                .await?;
+                self.renew_mark().await
+            };
+            match guarding.await {
+                Ok(()) => {}
+                // The uploaders report an outage of the store.
+                Err(Halt::Failed(fault)) if fault.code != ErrorCode::ChainRule => {
+                    tracing::debug!(%fault, "cannot check the chain");
+                }
+                Err(halt) => return halt,
+            }
+        }
+    }
+
+    /// Writes a new mark, and removes the earlier ones. An error of the store does not end the task.
+    pub(super) async fn renew_mark(&self) -> Result<(), Halt> {
+        let context = self.follower.context;
+        let renewing = Box::pin(self.replace_marks());
+        match context
+            .write("following the log", STORE_DEADLINE, renewing)
+            .await
+        {
+            Err(Halt::Failed(fault)) => {
+                tracing::debug!(%fault, "cannot renew the mark of a follower");
+                Ok(())
+            }
+            other => other,
+        }
+    }
+
+    async fn replace_marks(&self) -> Result<(), Fault> {
+        let MemberFollower {
+            context,
+            store,
+            spec,
+            ..
+        } = self.follower;
+        let now = context.shared.env.clock.now();
+        let lifetime = u64::try_from(self.interval.as_millis() * 2).unwrap_or(u64::MAX);
+        let mark = FollowerMark {
+            full: spec.path.full.clone(),
+            until: now.plus(Millis(lifetime)),
+            job: context.lease().task.job,
+            member: self.member,
+        };
+        store.put_follower_mark(&mark).await?;
+        let known = self.mark.lock().replace(mark.clone());
+        let earlier = match known {
+            Some(last) => vec![last],
+            // Earlier leases may have left theirs.
+            None => store.list_follower_marks().await?,
+        };
+        let is_own = |it: &FollowerMark| it.job == mark.job && it.member == mark.member;
+        for other in earlier {
+            if other != mark && other.full == mark.full && (is_own(&other) || other.until < now) {
+                store.remove_follower_mark(&other).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the mark, so that the chain can be removed at once.
+    pub(super) async fn remove_mark(&self) {
+        let last = self.mark.lock().take();
+        if let Some(mark) = last {
+            let removing = self.follower.store.remove_follower_mark(&mark);
+            let _ = tokio::time::timeout(REMOVAL_TIMEOUT, removing).await;
+        }
+    }
+}
