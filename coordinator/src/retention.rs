@@ -76,6 +76,14 @@ pub(crate) async fn expire(
         });
     }
     let collection = Collection::to_read(core, &request.collection, &request.more_collections)?;
+    let named = match named {
+        Some(name) if name.eq_ignore_ascii_case("LATEST") => {
+            let store = core.open_existing(&collection).await?;
+            let resolving = store.resolve_subdir(&name);
+            Some(core.bounded("finding the newest chain", resolving).await?)
+        }
+        other => other,
+    };
     let order = ExpiryRequest {
         collection: &collection,
         rule,
