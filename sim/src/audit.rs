@@ -5,6 +5,7 @@ mod copies;
 mod followed;
 mod logged;
 mod points;
+mod removal;
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_client::{ControlApi, v1};
@@ -106,7 +107,8 @@ impl<'a> Audit<'a> {
         }
         self.restore_reported().await?;
         self.restore_copies().await?;
-        self.restore_points().await
+        self.restore_points().await?;
+        self.check_removals().await
     }
 
     /// Returns a random position inside a layer.

@@ -70,6 +70,8 @@ pub(crate) enum Mutant {
     ReleasesLogEarly,
     /// Production code lets an incremental read only the slot, although the log was collected.
     IgnoresCollectedLog,
+    /// Production code lets a chain expire without a look at the chains that stay.
+    RemovesUnproven,
 }
 
 impl Mutant {
@@ -104,7 +106,8 @@ impl Mutant {
             | Self::PausesAtOnce
             | Self::StopsUndrained
             | Self::MisplacesData
-            | Self::FiresTwice => false,
+            | Self::FiresTwice
+            | Self::RemovesUnproven => false,
         }
     }
 
@@ -114,6 +117,7 @@ impl Mutant {
         match self {
             Self::AcceptsStale => Some(Scenario::Zombie),
             Self::MisplacesData => Some(Scenario::Localities),
+            Self::RemovesUnproven => Some(Scenario::Expiry),
             Self::FiresTwice => Some(Scenario::Schedules),
             Self::LostSegments | Self::ReleasesLogEarly | Self::IgnoresCollectedLog => {
                 Some(Scenario::Follow)

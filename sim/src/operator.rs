@@ -16,6 +16,8 @@ use crate::scenario::Scenario;
 use crate::stage::{RunProgress, Stage};
 use crate::trace;
 
+/// The table that some fulls exclude. No source has it, but retention cannot know that.
+pub(crate) const EXCLUDED_TABLE: &str = "scratch_rows";
 /// The number of unfinished jobs at which operators stop submitting.
 const MAX_UNFINISHED_JOBS: usize = 5;
 /// The interval between two polls of the job list.
@@ -146,6 +148,13 @@ impl Operator {
             name: "recovery_point".to_owned(),
             values: vec![format!("{}s", RECOVERY_POINT.0 / 1_000)],
         };
+        let mut given = Vec::from_iter(follows.then_some(recovery_point));
+        if is_log && layer == Layer::Full(true) && number.is_multiple_of(3) {
+            given.push(v1::JobOption {
+                name: "exclude_tables".to_owned(),
+                values: vec![EXCLUDED_TABLE.to_owned()],
+            });
+        }
         let (source, into) = if is_log {
             (LOG_SOURCE, LOG_COLLECTION)
         } else {
@@ -159,9 +168,7 @@ impl Operator {
             more_into,
             revision_history: history,
             layer: Some(layer),
-            options: follows.then(|| v1::JobOptions {
-                given: vec![recovery_point],
-            }),
+            options: (!given.is_empty()).then_some(v1::JobOptions { given }),
             ..v1::SubmitBackupRequest::default()
         };
         let asked = trace::now();

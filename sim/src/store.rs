@@ -10,7 +10,7 @@ use futures::stream::StreamExt;
 use holdfast_store_testing::faulty::{Injection, StoreFault, StoreOp};
 use object_store::memory::InMemory;
 use object_store::path::Path;
-use object_store::{ObjectStore, PutOptions, PutPayload, PutResult, Result};
+use object_store::{ObjectStore, ObjectStoreExt, PutOptions, PutPayload, PutResult, Result};
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -255,6 +255,21 @@ impl SimStore {
         }
         keys.sort();
         keys
+    }
+
+    /// Moves objects of a bucket out of sight, or back. This counts as no write and no deletion.
+    pub(crate) async fn hide(&self, place: &str, keys: &[String], is_hidden: bool) {
+        let objects = self.lock().buckets.get(place).cloned();
+        let Some(objects) = objects else { return };
+        for key in keys {
+            let mut from = Path::from(key.as_str());
+            let mut to = Path::from(format!("hidden/{key}"));
+            if !is_hidden {
+                std::mem::swap(&mut from, &mut to);
+            }
+            let moved = objects.rename(&from, &to).await;
+            assert!(moved.is_ok(), "{place} has no object {from}");
+        }
     }
 
     /// Creates the store access for one incarnation of a host.
