@@ -341,6 +341,7 @@ async fn commit_chain(both: &Collections<'_>, full: &str, notes: &Notes) -> Resu
         Ok(copier) => copier,
         Err(fault) => return report(Err(fault)),
     };
+    // Only a schedule leaves the logs out. It has compared the chain, and named all that is missing.
     if !spec.copies_logs {
         let mut layers = spec.layers.clone();
         layers.retain(|path| path.full == full);
