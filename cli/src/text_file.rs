@@ -16,7 +16,8 @@ const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 /// Reads the first line of a file, or of standard input for `-`, without its line ending. `what`
 /// names the content in errors.
 pub(crate) async fn read_line(env: &Env, file: &str, what: &str) -> Result<String, Fault> {
-    let line = first_line(file, read_bytes(env, file, what).await?)?;
+    let text = decode_text(&place(file), read_bytes(env, file, what).await?)?;
+    let line = first_line(&with_line_feeds(text));
     if line.is_empty() {
         Err(missing(what, file))
     } else {
@@ -24,8 +25,8 @@ pub(crate) async fn read_line(env: &Env, file: &str, what: &str) -> Result<Strin
     }
 }
 
-/// Reads a passphrase from the first line, and keeps a byte-order mark, because the keys of older
-/// chains were derived with it. `is_new` means that the passphrase has not encrypted anything yet.
+/// Reads a passphrase from the first line, and keeps a byte-order mark and lone carriage returns,
+/// because the keys of older chains were derived with them. `is_new` means that the passphrase has not encrypted anything yet.
 /// A mark alone is then rejected.
 pub(crate) async fn read_passphrase(env: &Env, file: &str, is_new: bool) -> Result<String, Fault> {
     let bytes = read_bytes(env, file, "passphrase").await?;
@@ -34,7 +35,7 @@ pub(crate) async fn read_passphrase(env: &Env, file: &str, is_new: bool) -> Resu
     } else {
         ""
     };
-    let line = first_line(file, bytes)?;
+    let line = first_line(&decode_text(&place(file), bytes)?);
     if line.is_empty() && (is_new || mark.is_empty()) {
         Err(missing("passphrase", file))
     } else {
@@ -46,7 +47,7 @@ pub(crate) async fn read_passphrase(env: &Env, file: &str, is_new: bool) -> Resu
 /// strips quotation marks around a URI.
 pub(crate) async fn read_uris(env: &Env, file: &str) -> Result<Vec<String>, Fault> {
     let bytes = read_small_file(env, file).await?;
-    Ok(uris(&decode_text(&place(file), bytes)?))
+    Ok(uris(&with_line_feeds(decode_text(&place(file), bytes)?)))
 }
 
 /// Reads a file that must contain exactly one URI.
@@ -67,7 +68,8 @@ pub(crate) async fn read_uri(env: &Env, file: &str) -> Result<String, Fault> {
 /// Reads a service or password file, which PostgreSQL's own clients also read.
 pub(crate) fn read_shared(file: &str) -> io::Result<String> {
     let text = decode_shared_text("it", read_at_most(file, MAX_TEXT_FILE_BYTES)?);
-    text.map_err(|fault| io::Error::new(io::ErrorKind::InvalidData, fault))
+    text.map(with_line_feeds)
+        .map_err(|fault| io::Error::new(io::ErrorKind::InvalidData, fault))
 }
 
 /// Reads a whole file, or for `-` the first line of standard input.
@@ -99,9 +101,18 @@ async fn read_small_file(env: &Env, file: &str) -> Result<Vec<u8>, Fault> {
     }
 }
 
-fn first_line(file: &str, bytes: Vec<u8>) -> Result<String, Fault> {
-    let text = decode_text(&place(file), bytes)?;
-    Ok(text.lines().next().unwrap_or_default().to_owned())
+/// Converts a file whose lines end in carriage returns alone. In any other file, a lone one may be
+/// part of a secret.
+fn with_line_feeds(text: String) -> String {
+    if text.contains('\n') || !text.contains('\r') {
+        text
+    } else {
+        text.replace('\r', "\n")
+    }
+}
+
+fn first_line(text: &str) -> String {
+    text.lines().next().unwrap_or_default().to_owned()
 }
 
 fn uris(text: &str) -> Vec<String> {
@@ -184,6 +195,7 @@ mod tests {
             ("secret\n", "secret"),
             ("secret\r\n# a comment\r\n", "secret"),
             ("\u{feff}secret\r\n", "secret"),
+            ("secret\r# a comment\r", "secret"),
             ("two words \n", "two words "),
         ] {
             let read = read_from(content.as_bytes(), async |env: &Env, file: &str| {

@@ -7,6 +7,7 @@ mod later_log;
 use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use self::destination::Destination;
 use super::backup::{announce, print_job_notes};
@@ -50,7 +51,12 @@ struct RestoreInvocation {
 }
 
 pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result<Exit, Fault> {
-    let words = RestoreOperands::read(&arguments.words)?;
+    let mut words = RestoreOperands::read(&arguments.words)?;
+    // Only a cluster can find the collection by a name, so a lone word may be a directory.
+    let needs_collection = arguments.local || arguments.to.is_some() || words.to.is_some();
+    if needs_collection && words.from.is_none() && arguments.from.is_empty() {
+        words.from = words.what.take_if(|word| Path::new(word).is_dir());
+    }
     name_target(&mut arguments, words.what, words.subdir)?;
     let server = server_of(&mut arguments, words.to)?;
     let open = words.from.clone().filter(|_| !words.says_from);

@@ -203,6 +203,7 @@ mod tests {
         let path = path.to_string_lossy();
         for (content, password, words) in [
             (&b"\xef\xbb\xbfh:1:d:u:p\r\n"[..], Some("p"), ""),
+            (b"# c\rx:1:d:u:q\rh:1:d:u:p\r", Some("p"), ""),
             (b"# sch\xf6n\nh:1:d:u:p", Some("p"), ""),
             (b"\xff\xfeh\0:\0", None, "is not UTF-8, but UTF-16"),
         ] {

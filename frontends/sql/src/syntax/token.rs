@@ -100,7 +100,7 @@ impl Lexer<'_> {
         loop {
             self.take_while(|c| c.is_whitespace() || c == '\u{feff}');
             if self.rest().starts_with("--") {
-                self.take_while(|c| c != '\n');
+                self.take_while(|c| c != '\n' && c != '\r');
             } else if self.rest().starts_with("/*") {
                 self.skip_comment()?;
             } else {
@@ -321,6 +321,13 @@ mod tests {
         }
         assert_eq!(kinds("-- a\n /* b /* c */ d */"), [End]);
         assert_eq!(kinds("äöü"), [Word("äöü".into()), End]);
+    }
+
+    #[test]
+    fn a_comment_ends_at_any_line_end() {
+        for end in ["\n", "\r\n", "\r"] {
+            assert_eq!(kinds(&format!("-- a{end}SHOW")), kinds("SHOW"));
+        }
     }
 
     #[test]

@@ -34,7 +34,7 @@ fn token_length(sql: &str) -> Option<usize> {
     match sql.as_bytes() {
         [b'\'', ..] | [b'E', b'\'', ..] => past_quoted("'"),
         [b'"', ..] => past_quoted("\""),
-        [b'-', b'-', ..] => past(2, "\n"),
+        [b'-', b'-', ..] => Some(sql.find(['\n', '\r'])? + 1),
         [b'$', ..] => {
             let end = 1 + sql.get(1..)?.find(|letter| !is_of_word(letter))?;
             match sql.get(..=end)? {
