@@ -1,13 +1,12 @@
 //! A job's notes about unusual events, and its problems: items that it had to skip.
 
+use holdfast_types::MAX_NOTE_BYTES;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of notes per job. The oldest are kept.
 pub(crate) const MAX_JOB_NOTES: usize = 100;
 /// The maximum number of problems per job. The oldest are kept.
 pub(crate) const MAX_JOB_PROBLEMS: usize = 1000;
-/// The maximum length of a note, in bytes. Longer notes are truncated.
-pub(crate) const MAX_NOTE: usize = 600;
 
 /// An unusual event that did not stop the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +29,7 @@ pub struct Problems {
 impl JobNote {
     /// Creates a note, truncating its text if necessary.
     pub(crate) fn new(member: Option<u32>, text: &str) -> Self {
-        let kept = text.floor_char_boundary(MAX_NOTE.min(text.len()));
+        let kept = text.floor_char_boundary(MAX_NOTE_BYTES.min(text.len()));
         Self {
             member,
             text: text.get(..kept).unwrap_or_default().to_owned(),

@@ -2,7 +2,7 @@
 //! that each spelling is known in one place.
 
 use holdfast_types::{
-    AsOf, Hlc, JobKind, JobState, NEXT_STEP, OPEN_EARLY, ScheduledLayer, Timestamp,
+    AsOf, Hlc, JobKind, JobState, NEXT_STEP, OPEN_EARLY, ScheduledLayer, Timestamp, read_time_note,
 };
 
 use crate::v1;
@@ -47,7 +47,17 @@ impl v1::Job {
             .filter_map(|note| note.strip_prefix(NEXT_STEP))
     }
 
-    /// Returns the notes that are neither problems nor next steps, and that still hold.
+    /// Returns the time or position that the job's data has. A restore may give an earlier state
+    /// than was requested. Of several databases, the earliest counts.
+    #[must_use]
+    pub fn data_as_of(&self) -> String {
+        let times = self.notes.iter().filter_map(|note| read_time_note(note));
+        times
+            .min()
+            .map_or_else(|| self.as_of.clone(), |time| Hlc::at(time).to_string())
+    }
+
+    /// Returns the notes that are neither problems, next steps nor times, and that still hold.
     pub fn plain_notes(&self) -> impl Iterator<Item = &str> {
         let is_outdated =
             |note: &str| note.starts_with(OPEN_EARLY) && self.is_in(JobState::Succeeded);
@@ -55,6 +65,7 @@ impl v1::Job {
         notes
             .filter(|note| !note.starts_with(NEXT_STEP) && !self.problems.contains(note))
             .map(String::as_str)
+            .filter(|note| read_time_note(note).is_none())
             .filter(move |note| !is_outdated(note))
     }
 

@@ -100,7 +100,9 @@ pub use option_table::{JobOption, ValueKind};
 pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};
 pub use printable::printable;
-pub use restore_options::{NEXT_STEP, OPEN_EARLY, RestoreOptions};
+pub use restore_options::{
+    MAX_NOTE_BYTES, NEXT_STEP, OPEN_EARLY, RestoreOptions, read_time_note, write_time_note,
+};
 pub use role::{Role, RoleGrant};
 pub use row_sum::RowSum;
 pub use schedule::{

@@ -89,7 +89,7 @@ impl JobView {
             ("created", self.job.created.clone()),
             ("started", self.job.started.clone()),
             ("finished", self.job.finished.clone()),
-            ("as of", readable(&self.job.as_of)),
+            ("as of", readable(&self.job.data_as_of())),
             ("collection", self.job.collection.clone()),
             ("path", self.job.path.clone()),
             ("progress", self.progress_text()),
@@ -189,7 +189,7 @@ impl JobView {
                 && self.job.is_in(JobState::Succeeded) =>
             {
                 let (names, total) = (&self.job.restored, self.job.restored_total);
-                let as_of = &self.job.as_of;
+                let as_of = &self.job.data_as_of();
                 restored_objects::text(names, total, self.job.rows, as_of, &Zone::of_machine())
             }
             None => String::new(),

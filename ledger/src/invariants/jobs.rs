@@ -1,11 +1,13 @@
 //! J1 (within one state), J8, J9, J10, B2.
 
-use holdfast_types::{ControlVerb, EventOutcome, JobEvent, JobKind, JobState, Phase};
+use holdfast_types::{
+    ControlVerb, EventOutcome, JobEvent, JobKind, JobState, MAX_NOTE_BYTES, Phase,
+};
 
 use super::{InvariantId, Violations};
 use crate::file_list::FileList;
 use crate::job::{Job, MAX_JOB_ERRORS, MAX_TRANSITIONS, Transition};
-use crate::job_note::{MAX_JOB_NOTES, MAX_JOB_PROBLEMS, MAX_NOTE};
+use crate::job_note::{MAX_JOB_NOTES, MAX_JOB_PROBLEMS};
 use crate::ledger::Ledger;
 use crate::progress::member_spans;
 
@@ -45,7 +47,10 @@ pub(super) fn check(ledger: &Ledger, job: &Job, findings: &mut Violations) {
     findings.expect(
         InvariantId::B2,
         job.notes.len() <= MAX_JOB_NOTES
-            && job.notes.iter().all(|note| note.text.len() <= MAX_NOTE),
+            && job
+                .notes
+                .iter()
+                .all(|note| note.text.len() <= MAX_NOTE_BYTES),
         || format!("job {id} stores too many notes, or notes that are too long"),
     );
     let problems = &job.problems.named;
@@ -54,7 +59,7 @@ pub(super) fn check(ledger: &Ledger, job: &Job, findings: &mut Violations) {
         problems.len() <= MAX_JOB_PROBLEMS
             && problems
                 .iter()
-                .all(|problem| problem.text.len() <= MAX_NOTE),
+                .all(|problem| problem.text.len() <= MAX_NOTE_BYTES),
         || format!("job {id} stores too many problems, or problems that are too long"),
     );
     findings.expect(

@@ -1,6 +1,6 @@
 //! Notes for the user about a job that continues.
 
-use holdfast_types::Fault;
+use holdfast_types::{Fault, MAX_NOTE_BYTES};
 use parking_lot::{Mutex, MutexGuard};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ impl Notes {
     }
 
     /// Records that an object exists but is incomplete, such as a constraint that is not validated
-    /// for existing rows, or a view without its rows. This does not count as a problem.
+    /// for existing rows. This does not count as a problem.
     ///
     /// # Errors
     /// The same as [`Notes::problem`].
@@ -86,7 +86,7 @@ impl Notes {
             });
         }
         let text = match remedy {
-            Some(remedy) => format!("{what}; to fix it: {remedy}"),
+            Some(remedy) => join_remedy(&what, remedy),
             None => what,
         };
         self.push(text, is_problem);
@@ -139,9 +139,32 @@ impl Notes {
     }
 }
 
+/// Appends a remedy. If a job would cut the note, the reason is shortened instead, because a part of
+/// a statement may do something else than the whole. A remedy that leaves it too little is omitted.
+fn join_remedy(what: &str, remedy: &str) -> String {
+    const MIN_REASON_BYTES: usize = 150;
+    let remedy = format!("; to fix it: {remedy}");
+    if what.len() + remedy.len() <= MAX_NOTE_BYTES {
+        return format!("{what}{remedy}");
+    }
+    let room = MAX_NOTE_BYTES.saturating_sub(remedy.len() + '…'.len_utf8());
+    match what.get(..what.floor_char_boundary(room)) {
+        Some(start) if room >= MIN_REASON_BYTES => format!("{start}…{remedy}"),
+        _ => what.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_remedy_is_whole_or_absent() {
+        let (what, remedy) = ("é".repeat(400), "DROP INDEX i; CREATE INDEX i ON t (a);");
+        let note = join_remedy(&what, remedy);
+        assert!(note.len() <= MAX_NOTE_BYTES && note.ends_with(remedy));
+        assert_eq!(join_remedy("why", &remedy.repeat(20)), "why");
+    }
 
     #[test]
     fn a_problem_is_a_note_or_an_error() {

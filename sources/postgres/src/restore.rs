@@ -50,7 +50,7 @@ pub use finish::indexes::IndexLimits;
 pub use crate::state::RowBlock;
 pub use destination::Target;
 pub use destination::database::DatabaseRestore;
-pub(crate) use destination::fallbacks::is_rejection;
+pub(crate) use destination::fallbacks::{is_rejection, try_in_savepoint};
 pub use destination::marks::Marks;
 pub(crate) use destination::search_paths::set_path;
 pub(crate) use finish::publish::REPLACED;
@@ -68,7 +68,7 @@ pub use plan::{
     Finding, Level, RestoredDatabase, TablePlan, TargetFacts, keep_rights, limit_rights,
     spare_missing_roles,
 };
-pub(crate) use plan::{join_names, may_create_databases, usable_tablespaces};
+pub(crate) use plan::{join_names, lone_children, may_create_databases, usable_tablespaces};
 
 pub use destination::name::RestoreName;
 pub(crate) use destination::pool::run_on_sessions;

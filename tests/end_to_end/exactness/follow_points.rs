@@ -46,6 +46,7 @@ async fn a_point_has_what_the_log_lacks_and_is_never_later_than_asked() {
     let note = format!("the complete point of {point}, which is 0.001 s earlier");
     assert!(job.notes.iter().any(|it| it.contains(&note)), "{job:?}");
     assert_eq!(job.problems, Vec::<String>::new());
+    assert_eq!(job.data_as_of(), holdfast_types::Hlc::at(point).to_string());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

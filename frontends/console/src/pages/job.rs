@@ -317,7 +317,7 @@ fn task_step(step: &v1::TaskStep) -> Markup {
 
 fn details(cx: &Context, job: &v1::Job, sources: &[v1::Source]) -> Markup {
     let time = |time: &str| html! { @if !time.is_empty() { (cx.time(time)) } };
-    let as_of = match job.as_of.parse::<AsOf>() {
+    let as_of = match job.data_as_of().parse::<AsOf>() {
         Ok(AsOf::Exact(position)) => cx.time(position.wall),
         Ok(AsOf::Time(time)) => cx.time(time),
         _ => html! { (job.as_of) },

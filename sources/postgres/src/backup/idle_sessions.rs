@@ -41,13 +41,13 @@ impl IdleSessions {
         self.0.lock()
     }
 
-    /// Takes an idle session for this database and purpose, if there is one that still works. The
-    /// server may have restarted since its last use.
+    /// Takes an idle session for this database and purpose, if there is one that still works and is
+    /// up to date. The server may have restarted since its last use.
     pub(crate) async fn take(&self, database: &str, purpose: Purpose) -> Option<Session> {
         loop {
             let session = self.take_newest(database, purpose)?;
-            let answer = tokio::time::timeout(ANSWER_DEADLINE, session.execute("")).await;
-            if matches!(answer, Ok(Ok(()))) {
+            let answer = tokio::time::timeout(ANSWER_DEADLINE, session.is_up_to_date()).await;
+            if matches!(answer, Ok(Ok(true))) {
                 return Some(session);
             }
         }

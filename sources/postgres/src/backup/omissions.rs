@@ -49,13 +49,17 @@ struct Candidate {
 
 /// Selects the relations that pg_dump would lock but the role cannot fully read. If `$1` is true,
 /// selects all relations that can be excluded. Extension tables are skipped, because their
-/// extension creates them.
+/// extension creates them. In a database without an encoding, it also selects the tables with
+/// columns whose names are not ASCII.
 const CANDIDATES: &str = "
 WITH relation AS (
     SELECT c.oid, n.nspname::text AS schema, c.relname::text AS name, c.relkind IN ('r', 'p') AS is_read,
            coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true) AS may_use,
            coalesce(pg_catalog.has_table_privilege(c.oid, 'SELECT'), true) AS may_select,
-           c.relkind = 'r' AND coalesce(pg_catalog.row_security_active(c.oid), false) AS is_hidden
+           c.relkind = 'r' AND coalesce(pg_catalog.row_security_active(c.oid), false) AS is_hidden,
+           CASE WHEN pg_catalog.getdatabaseencoding() = 'SQL_ASCII' THEN ARRAY(
+               SELECT pg_catalog.convert_to(a.attname, 'SQL_ASCII') FROM pg_catalog.pg_attribute a
+               WHERE a.attrelid = c.oid AND a.attname ~ '[^[:ascii:]]') ELSE '{}' END AS foreign_columns
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
     WHERE c.relkind IN ('r', 'p', 'f', 'm', 'v', 'S') AND c.relpersistence <> 't'
       AND n.nspname !~ '^(pg_|holdfast_restore_)' AND n.nspname <> 'information_schema'
@@ -63,8 +67,8 @@ WITH relation AS (
                       WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid AND d.deptype = 'e'
                         AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND NOT coalesce(c.oid = ANY (x.extconfig), false))
 )
-SELECT oid, schema, name, may_use, may_select, is_hidden, is_read FROM relation
-WHERE $1 OR is_read AND (NOT may_use OR NOT may_select OR is_hidden) ORDER BY oid";
+SELECT oid, schema, name, may_use, may_select, is_hidden, is_read, foreign_columns FROM relation
+WHERE $1 OR is_read AND (NOT may_use OR NOT may_select OR is_hidden OR foreign_columns <> '{}') ORDER BY oid";
 
 /// Selects all partitions and inheritance descendants of the given tables, each with its root
 /// table.
@@ -123,7 +127,8 @@ impl OmittedObjects {
             },
             ..Self::default()
         };
-        if session.info().superuser && !has_patterns {
+        let has_encoding = session.info().server_encoding != "SQL_ASCII";
+        if session.info().superuser && has_encoding && !has_patterns {
             return Ok(omitted);
         }
         let target = with_partitions(session, target, database).await?;
@@ -335,6 +340,8 @@ async fn candidates(
             if findings.is_empty() && row.get(5) {
                 findings.push(relation::hidden(&schema, &name, role));
             }
+            let columns: Vec<&[u8]> = row.get(7);
+            findings.extend(refuse_column_names(&schema, &name, &columns));
         }
         (is_excluded || !findings.is_empty()).then(|| Candidate {
             oid: Oid(row.get(0)),
@@ -345,6 +352,18 @@ async fn candidates(
         })
     });
     Ok(candidates.collect())
+}
+
+/// Returns the finding for a table with a column whose name no statement can contain.
+fn refuse_column_names(schema: &str, table: &str, columns: &[&[u8]]) -> Option<Finding> {
+    let column = columns.iter().find(|name| str::from_utf8(name).is_err())?;
+    let what = format!(
+        "the name of its column {} is not valid UTF-8",
+        column.escape_ascii()
+    );
+    let mut finding = Finding::new(Severity::Blocks, format!("{schema}.{table}"), what);
+    finding.remedy = Some("rename the column".to_owned());
+    Some(finding)
 }
 
 async fn excluded_schemas(

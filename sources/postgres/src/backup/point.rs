@@ -170,8 +170,13 @@ impl DatabasePoints {
 
     async fn make_with_session(&mut self, meter: &mut Meter<'_>) -> Result<CompletePoint, Fault> {
         let control = match self.control.take() {
-            Some(session) => session,
-            None => self.server.connect(Purpose::Control).await?,
+            Some(session) if session.is_up_to_date().await? => session,
+            outdated => {
+                drop(outdated);
+                // They have the settings of an earlier session.
+                (self.definitions, self.previous) = (None, None);
+                self.server.connect(Purpose::Control).await?
+            }
         };
         let server = self.server.clone();
         let made = tokio::select! {

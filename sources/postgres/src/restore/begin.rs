@@ -57,6 +57,8 @@ impl Restorer {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<LoggedRelation>, Fault> {
+        // An earlier attempt may have ended before the notes of its selection reached the job.
+        self.forget(restore.job);
         let selection = self.selection(restore, layer_reader).await?;
         let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
         let restore = fitted.as_deref().unwrap_or(restore);

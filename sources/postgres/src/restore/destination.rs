@@ -13,6 +13,7 @@ pub(super) mod progress;
 pub(super) mod schema_editor;
 pub(super) mod search_paths;
 pub(super) mod staging;
+mod standbys;
 pub(super) mod step_batches;
 pub(super) mod test_database;
 mod timescale;
@@ -27,8 +28,8 @@ use holdfast_types::Fault;
 
 /// Additional settings for sessions that create objects. They include those that pg_restore sets.
 /// Commits are durable, because the next phase may open its session after a server crash, and would
-/// not notice that work was lost.
-const SETTINGS: &str = "SET check_function_bodies = off; SET synchronous_commit = on; \
+/// not notice that work was lost. They wait for no [standby](standbys).
+const SETTINGS: &str = "SET check_function_bodies = off; SET synchronous_commit = local; \
      SET default_tablespace = ''; RESET max_parallel_workers_per_gather;";
 
 /// The target server of a restore.
@@ -75,12 +76,20 @@ impl Target {
         }
     }
 
-    /// Opens a session for creating objects and loading rows. It keeps the usual lock timeout,
-    /// because an application may be using the database.
+    /// Opens a session for changing an application's data. Its commits wait for synchronous standbys.
     ///
     /// # Errors
     /// If the session cannot be opened.
     pub async fn session(&self, database: &str) -> Result<Session, Fault> {
+        let session = self.local_session(database).await?;
+        let sql = "SET synchronous_commit = on";
+        run(&session, "cannot set up a session", sql).await?;
+        Ok(session)
+    }
+
+    /// Opens a session for creating objects and loading rows. It keeps the usual lock timeout,
+    /// because an application may be using the database.
+    pub(crate) async fn local_session(&self, database: &str) -> Result<Session, Fault> {
         let session = self.connect(database, Purpose::Control).await?;
         run(&session, "cannot set up a session", SETTINGS).await?;
         Ok(session)

@@ -55,7 +55,7 @@ impl Restorer {
     }
 
     async fn discard_schemas(&self, database: &str, prefix: &str) -> Result<(), Fault> {
-        let session = match self.target.session(database).await {
+        let session = match self.target.local_session(database).await {
             Ok(session) => session,
             // The database was dropped, or rejects the connection for another reason.
             Err(fault) if !fault.is_retryable() => return Ok(()),

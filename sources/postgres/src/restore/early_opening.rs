@@ -61,7 +61,7 @@ impl Restorer {
         if !self.target.has_database(maintenance, &first.name).await? {
             return Ok(false);
         }
-        match self.target.session(&first.name).await {
+        match self.target.local_session(&first.name).await {
             Ok(session) => last_marks(restore, first).exist(&session).await,
             Err(fault) if fault.is_retryable() => Err(fault),
             Err(_) => Ok(false),
@@ -78,7 +78,7 @@ impl Restorer {
         let Some(first) = rest.find_first(all) else {
             return Ok(false);
         };
-        let session = self.target.session(&first.name).await?;
+        let session = self.target.local_session(&first.name).await?;
         let marks = last_marks(restore, first);
         Ok(marks.exist(&session).await? && is_whole(&marks, &session).await?)
     }

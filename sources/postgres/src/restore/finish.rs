@@ -123,6 +123,9 @@ impl Restorer {
                 .boxed()
                 .await?;
         }
+        if restore.job_options.scratch.is_none() {
+            self.target.wait_for_standbys(restore).boxed().await;
+        }
         restore.steps.clear();
         self.forget(restore.job);
         Ok(total)

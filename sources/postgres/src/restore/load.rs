@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use self::postponed_rows::{postpone, postponed};
 use super::begin::bound;
-use super::plan::condition::check_condition;
+use super::plan::condition::{check_condition, use_money_locale};
 use super::select::{SelectedDatabase, SelectedRelation, Selection};
 use super::{Destination, Restorer, lock};
 use crate::layer::catalog::{split_relation_id, to_json};
@@ -266,6 +266,7 @@ impl Restorer {
         target.freezes =
             objects == 1 && changed.is_none() && matches!(destination, Destination::New(_));
         let session = destination.session().await?;
+        use_money_locale(&session, database, layout).await?;
         check_condition(&session, &target, &layout.display_name()).await?;
         prefer_fast_compression(&session).await?;
         let forms = RowForms::read(&session, layout, &target.schema, &target.table).await?;

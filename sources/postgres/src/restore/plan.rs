@@ -244,7 +244,7 @@ impl Restorer {
         merge_findings(&mut findings, definitions.differences.iter().cloned());
         merge_findings(&mut findings, selected.without.findings());
         merge_findings(&mut findings, lone_parents(selected, definitions));
-        merge_findings(&mut findings, lone_children(selected, definitions));
+        merge_findings(&mut findings, lone_children(selected, &definitions.archive));
         merge_findings(&mut findings, subscriptions(definitions));
         let patterns = patterns::findings(restore, selected, definitions)?;
         merge_findings(&mut findings, patterns);
@@ -312,14 +312,14 @@ fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Ve
 
 /// Returns a finding for each restored table whose children by inheritance are not restored. A query
 /// of the table showed their rows too.
-fn lone_children(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Vec<Finding> {
+pub(crate) fn lone_children(selected: &SelectedDatabase, archive: &Archive) -> Vec<Finding> {
     let Some(chosen) = selected.chosen() else {
         return Vec::new();
     };
-    let by_id = definitions.archive.by_id();
+    let by_id = archive.by_id();
     let is_left =
         |it: &&Entry| !chosen.contains(&it.oid) && !selected.without.relations.contains(&it.oid);
-    let heirs = definitions.archive.entries.iter();
+    let heirs = archive.entries.iter();
     let heirs =
         heirs.filter(|heir| heir.kind() == Kind::Table && heir.definition.contains("\nINHERITS ("));
     let mut children: BTreeMap<String, Vec<&str>> = BTreeMap::new();

@@ -192,7 +192,7 @@ impl Lookups {
 }
 
 /// Returns whether creating the object runs functions on existing rows.
-fn runs_functions(entry: &Entry) -> bool {
+pub(super) fn runs_functions(entry: &Entry) -> bool {
     matches!(
         entry.kind(),
         Kind::Index | Kind::Constraint | Kind::ForeignKey

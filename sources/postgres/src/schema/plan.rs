@@ -3,7 +3,7 @@
 //! Each phase keeps the archive's order, which pg_dump derived from the dependencies in
 //! `pg_depend`.
 
-use super::lookup::{Lookup, Lookups};
+use super::lookup::{Lookup, Lookups, runs_functions};
 use super::pg_dump::archive::Archive;
 use super::pg_dump::entry::{Entry, EntryId, Kind, Section};
 use super::pg_dump::text;
@@ -71,6 +71,8 @@ pub struct Step {
     pub lookup: Lookup,
     /// Whether the object receives rows, or is needed by one that does.
     pub holds_rows: bool,
+    /// Whether the statements compute something from rows, so that an error may show their values.
+    pub reads_rows: bool,
     /// The SQL for creating the object manually, if it differs from the statements.
     pub remedy: Option<String>,
     /// The fallback for objects that can be assigned only to a superuser: create the object, then
@@ -382,6 +384,7 @@ fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> S
         sql: text::as_sent(sql),
         lookup: options.lookups.lookup(entry, definition),
         holds_rows: false,
+        reads_rows: runs_functions(entry) || entry.label == "CHECK CONSTRAINT",
         remedy: may_hold_passwords.then(|| SEE_BACKUP.to_owned()),
         ownership,
     }

@@ -1,6 +1,7 @@
 //! Sequence values. They appear in no change log and ignore snapshots, so they are read at the end
 //! of a backup. The values read are never behind those in the rows.
 
+use crate::schema::pg_dump::text;
 use crate::server::identifier::{literal, qualified, quote};
 use crate::server::layout::Oid;
 use crate::server::session::Session;
@@ -85,9 +86,11 @@ impl SequenceFacts {
     }
 }
 
-/// Lists sequences. One that has since been dropped has no privileges, and needs none.
+/// Lists sequences. One that has since been dropped has no privileges, and needs none. Two names
+/// are hex-encoded, because they may not be valid UTF-8.
 const SEQUENCES: &str = "
-SELECT c.oid, n.nspname, c.relname, s.seqincrement, tn.nspname, t.relname, a.attname,
+SELECT c.oid, n.nspname, pg_catalog.encode(pg_catalog.convert_to(c.relname, encoding.name), 'hex'), s.seqincrement,
+       tn.nspname, t.relname, pg_catalog.encode(pg_catalog.convert_to(a.attname, encoding.name), 'hex'),
        (SELECT coalesce(pg_catalog.json_agg(un.nspname || '.' || u.relname), '[]') FROM (
           SELECT f.adrelid AS oid FROM pg_catalog.pg_depend AS w JOIN pg_catalog.pg_attrdef AS f ON f.oid = w.objid
           WHERE w.classid = 'pg_catalog.pg_attrdef'::regclass AND w.refclassid = 'pg_catalog.pg_class'::regclass AND w.refobjid = c.oid
@@ -98,6 +101,7 @@ SELECT c.oid, n.nspname, c.relname, s.seqincrement, tn.nspname, t.relname, a.att
        c.relpersistence = 'u' AND pg_catalog.pg_is_in_recovery()
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 JOIN pg_catalog.pg_sequence AS s ON s.seqrelid = c.oid
+CROSS JOIN (SELECT CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END) AS encoding(name)
 LEFT JOIN pg_catalog.pg_depend AS d ON d.classid = 'pg_catalog.pg_class'::regclass AND d.objid = c.oid
   AND d.objsubid = 0 AND d.refclassid = 'pg_catalog.pg_class'::regclass AND d.deptype IN ('a', 'i')
 LEFT JOIN pg_catalog.pg_class AS t ON t.oid = d.refobjid LEFT JOIN pg_catalog.pg_namespace AS tn ON tn.oid = t.relnamespace
@@ -120,13 +124,13 @@ pub async fn list(session: &Session) -> Result<Vec<SequenceFacts>, Fault> {
         let value = SequenceValue {
             oid: row.oid(0)?,
             schema: row.text(1),
-            name: row.text(2),
+            name: text::read_hex(&row.text(2)),
             last_value: 0,
             is_called: false,
             increment: row.number(3)?,
             owned_by: row
                 .maybe(6)
-                .map(|column| (row.text(4), row.text(5), column.to_owned())),
+                .map(|column| (row.text(4), row.text(5), text::read_hex(column))),
             is_unknown: false,
             why_unknown: None,
             mode: SequenceMode::Captured,
@@ -139,7 +143,20 @@ pub async fn list(session: &Session) -> Result<Vec<SequenceFacts>, Fault> {
             is_elsewhere: row.flag(10),
         })
     };
-    rows.iter().map(facts).collect()
+    let mut sequences: Vec<SequenceFacts> = rows.iter().map(facts).collect::<Result<_, Fault>>()?;
+    // A backup omits a table whose column has such a name, and with it the column's sequence.
+    sequences.retain(|facts| {
+        let owner = facts.value.owned_by.as_ref();
+        facts.users.len() > 1 || !owner.is_some_and(|(.., column)| text::has_bytes(column))
+    });
+    match sequences.iter().find(|it| text::has_bytes(&it.value.name)) {
+        Some(facts) => Err(Fault::precondition(format!(
+            "the name of sequence {} is not valid UTF-8",
+            text::readable(&facts.display_name()).escape_debug()
+        ))
+        .hint("rename the sequence")),
+        None => Ok(sequences),
+    }
 }
 
 /// Reads the chosen sequences, except those whose values are not on this server. Unreadable ones
@@ -345,11 +362,20 @@ fn raise_statement(value: &SequenceValue) -> Option<String> {
 }
 
 impl SequenceValue {
-    /// Returns the statements that set the sequence once its table has its rows.
+    /// Returns the statements that set the sequence once its table has its rows. They also succeed
+    /// if that table is absent, or its column holds no numbers.
     pub(crate) fn statements(&self) -> String {
         let set = (!self.is_unknown).then(|| set_statement(self));
+        let raise = raise_statement(self).map(|sql| {
+            let block = format!(
+                "BEGIN EXECUTE {}; EXCEPTION WHEN invalid_schema_name OR undefined_table OR undefined_column \
+                 OR undefined_function OR cannot_coerce THEN NULL; END",
+                literal(&sql)
+            );
+            format!("DO {}", literal(&block))
+        });
         set.into_iter()
-            .chain(raise_statement(self))
+            .chain(raise)
             .map(|sql| sql + ";\n")
             .collect()
     }

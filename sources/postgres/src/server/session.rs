@@ -10,6 +10,7 @@ mod copy_out;
 mod error;
 mod locks;
 mod pinned_settings;
+mod row_values;
 mod server_info;
 mod tls;
 mod transport;
@@ -21,6 +22,7 @@ pub(crate) use error::{is_permanent_read_error, server_fault, sql_state};
 pub(crate) use locks::{LockBackoff, is_lock_timeout, name_holders};
 pub use pinned_settings::Purpose;
 pub(crate) use pinned_settings::data_settings;
+pub(crate) use row_values::hide_row_values;
 pub(crate) use server_info::NEWEST;
 pub use server_info::ServerInfo;
 pub(crate) use transport::{Channel, Stream, open};
@@ -139,10 +141,11 @@ impl Session {
     }
 
     /// Undoes the changes to this session's role, settings, temporary tables and advisory locks,
-    /// and pins it for `purpose`. It must be outside a transaction.
+    /// and pins it for `purpose`. It must be outside a transaction. Its plans are discarded, because
+    /// they may hold what an immutable function read from a table that was still empty.
     pub(crate) async fn reset(&mut self, purpose: Purpose) -> Result<(), Fault> {
         const RESET: &str = "RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; DISCARD TEMP; \
-             SELECT pg_catalog.pg_advisory_unlock_all()";
+             DISCARD PLANS; SELECT pg_catalog.pg_advisory_unlock_all()";
         self.execute(RESET).await?;
         pinned_settings::pin(self, purpose).await
     }
@@ -151,6 +154,17 @@ impl Session {
     #[must_use]
     pub fn info(&self) -> &ServerInfo {
         &self.info
+    }
+
+    /// Returns whether a new session would start with the same settings and rights. The server gives
+    /// a session those of its database and role only at login.
+    ///
+    /// # Errors
+    /// Any server error.
+    pub(crate) async fn is_up_to_date(&self) -> Result<bool, Fault> {
+        let sql = format!("SELECT {}", server_info::LOGIN_DIGEST);
+        let digest: i64 = self.query_one(&sql, &[]).await?.get(0);
+        Ok(digest == self.info.login_digest)
     }
 
     /// How names are spelt in this session's statements.

@@ -2,6 +2,7 @@
 
 use holdfast_proto::LeaseReportBody;
 use holdfast_source::{Note, Notes};
+use holdfast_types::MAX_NOTE_BYTES;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -10,10 +11,6 @@ use crate::task::halt::Halt;
 
 /// The polling interval for notes. If a worker dies, the notes since the last poll are lost.
 const NOTE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The maximum length of a note in bytes, which is as much as a job stores. Statements can be long,
-/// and the leader refuses a report of more than 1 MiB, which ends the task.
-const MAX_NOTE_BYTES: usize = 600;
 
 /// Reports the notes added since the last call. No other report of the task may be in flight.
 pub(super) async fn send_notes(context: &TaskContext, notes: &Notes) -> Result<(), Halt> {
@@ -24,7 +21,8 @@ pub(super) async fn send_notes(context: &TaskContext, notes: &Notes) -> Result<(
     context.report(&context.reporter(), report_of(noted)).await
 }
 
-/// Builds the report, truncating each text to the length that a job stores.
+/// Builds the report, truncating each text to the length that a job stores. Statements can be long,
+/// and the leader refuses a report of more than 1 MiB, which ends the task.
 fn report_of(noted: Vec<Note>) -> LeaseReportBody {
     let (mut notes, mut problems) = (Vec::new(), Vec::new());
     for note in noted {

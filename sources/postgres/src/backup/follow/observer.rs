@@ -36,7 +36,9 @@ const MAX_SEQUENCE_FAILURES: u32 = 10;
 /// The maximum number of objects, other than relations, whose names are looked up.
 const MAX_NAMES: usize = 100;
 
-const RELATIONS: &str = "SELECT c.oid, n.nspname::text, c.relname::text, c.relkind IN ('r', 'p')
+const RELATIONS: &str = "SELECT c.oid, n.nspname::text,
+  pg_catalog.convert_to(c.relname, CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END),
+  c.relkind IN ('r', 'p')
 FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p', 'f', 'v', 'm', 'S') AND c.relpersistence <> 't' AND c.oid >= 16384
   AND n.nspname !~ '^holdfast_restore_'";
@@ -248,7 +250,8 @@ impl Observer {
             let oid = Oid(row.get(0));
             let state = RelationState {
                 schema: row.get(1),
-                name: row.get(2),
+                // A sequence has the name of its column, which may not be valid UTF-8.
+                name: String::from_utf8_lossy(row.get(2)).into_owned(),
                 is_table: row.get(3),
                 stamp: stamps.relations.remove(&oid).map(|it| it.standing),
             };

@@ -205,7 +205,11 @@ async fn continue_table(
     if !CarriedColumns::are_distinct(&then.layout, layout, &written) {
         return Ok(None);
     }
-    let added = read_added_values(session, &then.layout, layout).await?;
+    // The server fails to send a value that has no form in the session's encoding.
+    let reading = read_added_values(session, &then.layout, layout);
+    let Ok(added) = session.attempt(reading).await? else {
+        return Ok(None);
+    };
     let is_unconverted = session.info().client_encoding == session.info().server_encoding
         || added.iter().all(|added| added.value.is_ascii());
     Ok(is_unconverted.then_some(Content::Carried { added }))

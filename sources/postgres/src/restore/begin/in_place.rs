@@ -49,7 +49,7 @@ impl Restorer {
         if !target.has_database(session, name).await? {
             return Ok(false);
         }
-        match target.session(name).await {
+        match target.local_session(name).await {
             Ok(session) => Marks::of(&hidden).exist(&session).await,
             Err(fault) if fault.is_retryable() => Err(fault),
             Err(_) => Ok(false),

@@ -228,6 +228,7 @@ impl WorkDatabase {
                 name: "a check constraint".to_owned(),
                 sql,
                 lookup,
+                reads_rows: mark.ends_with("/validate"),
                 ..Step::default()
             };
             if !done.contains(&step.mark) {

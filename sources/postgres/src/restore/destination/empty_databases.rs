@@ -115,7 +115,7 @@ impl Target {
     /// Returns whether the database has large objects, or non-extension tables that have ever held
     /// a row.
     async fn holds_rows(&self, database: &str) -> Result<bool, Fault> {
-        let session = self.session(database).await?;
+        let session = self.local_session(database).await?;
         let sql = format!(
             "SELECT FROM ({}) AS o WHERE o.class = 'pg_catalog.pg_largeobject_metadata'::pg_catalog.regclass \
                OR o.class = 'pg_catalog.pg_class'::pg_catalog.regclass AND EXISTS (SELECT FROM pg_catalog.pg_class AS c \
@@ -126,7 +126,7 @@ impl Target {
     }
 
     async fn names_of_objects(&self, database: &str) -> Result<BTreeSet<String>, Fault> {
-        let session = self.session(database).await?;
+        let session = self.local_session(database).await?;
         let sql = format!(
             "SELECT pg_catalog.pg_describe_object(o.class, o.oid, 0) FROM ({}) AS o LIMIT 10000",
             objects()

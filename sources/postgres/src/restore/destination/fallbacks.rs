@@ -45,6 +45,9 @@ pub(crate) enum StepFallback {
     MissingWithRows,
     /// The constraint that the step validates stays `NOT VALID`.
     NotValid,
+    /// The foreign key that the step validates stays `NOT VALID`, because a live table lacks rows
+    /// that the restored ones refer to.
+    Orphans,
     /// The step's statements are independent, so the others still run.
     Partial,
 }
@@ -151,6 +154,14 @@ impl WorkDatabase {
                 LESS,
                 format!("put back NOT VALID: {}: {reason}", step.name),
                 format!("correct the rows, then {}", step.manual_sql()),
+            ),
+            StepFallback::Orphans => (
+                REPLACED,
+                format!("put back NOT VALID: {}: {reason}", step.name),
+                format!(
+                    "put back the rows that it refers to, then {}",
+                    step.manual_sql()
+                ),
             ),
             _ => (
                 LEFT_OUT,

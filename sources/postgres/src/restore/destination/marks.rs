@@ -201,7 +201,7 @@ impl Marks {
     /// The server returns an error.
     pub async fn flush(&self, session: &Session, phase: &str) -> Result<(), Fault> {
         let sql = format!(
-            "SET synchronous_commit = on; INSERT INTO {} VALUES ({}, pg_catalog.now()::pg_catalog.text) \
+            "SET synchronous_commit = local; INSERT INTO {} VALUES ({}, pg_catalog.now()::pg_catalog.text) \
              ON CONFLICT (mark) DO UPDATE SET note = excluded.note",
             self.table(),
             literal(&format!("phase/{phase}"))

@@ -32,7 +32,7 @@ pub trait RestoreProgress: Debug + Send + Sync {
     fn problem(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault>;
 
     /// Reports an object that exists but is incomplete, such as a constraint that is not validated
-    /// for existing rows, or a view without its rows.
+    /// for existing rows.
     ///
     /// # Errors
     /// As [`RestoreProgress::problem`].

@@ -28,12 +28,12 @@ const CONTEXT: &str = "cannot prepare the definitions of the tables";
 /// they come with their extension.
 ///
 /// Functions come first, because their references name types that move later. The functions that
-/// PostgreSQL creates for a range type do not move with the type.
+/// PostgreSQL creates for a range type do not move with the type, and neither does its multirange.
 const DEPENDENCIES_QUERY: &str = "SELECT o.kind, o.schema, o.reference, o.finder FROM ( \
        SELECT CASE t.typtype WHEN 'd' THEN 'DOMAIN' ELSE 'TYPE' END AS kind, n.nspname AS schema, t.oid::pg_catalog.regtype::text AS reference, \
          'to_regtype' AS finder, t.oid AS oid, 'pg_catalog.pg_type'::pg_catalog.regclass AS class \
        FROM pg_catalog.pg_type AS t JOIN pg_catalog.pg_namespace AS n ON n.oid = t.typnamespace \
-       WHERE t.typtype IN ('e', 'd', 'r') OR t.typtype = 'c' AND EXISTS \
+       WHERE t.typtype IN ('e', 'd', 'r', 'm') OR t.typtype = 'c' AND EXISTS \
          (SELECT FROM pg_catalog.pg_class AS c WHERE c.oid = t.typrelid AND c.relkind = 'c') \
      UNION ALL SELECT CASE p.prokind WHEN 'p' THEN 'PROCEDURE' WHEN 'a' THEN 'AGGREGATE' ELSE 'FUNCTION' END, n.nspname, \
          p.oid::pg_catalog.regprocedure::text, 'to_regprocedure', p.oid, 'pg_catalog.pg_proc'::pg_catalog.regclass \
@@ -95,7 +95,7 @@ impl TableRestore {
         let maintenance = target.maintenance().await?;
         self.drop_scratch(&maintenance).await?;
         // Use the target database's locale, so that whatever would fail there also fails here.
-        let outside = target.session(&self.work_db.database).await?;
+        let outside = target.local_session(&self.work_db.database).await?;
         let facts = DatabaseFacts::capture(&outside).await?;
         let create = facts.create(&scratch, maintenance.info().major(), None);
         run(&maintenance, CONTEXT, &create).await?;

@@ -4,7 +4,7 @@ use super::marks::Marks;
 use crate::schema::expressions::uses_in_current_transaction;
 use crate::schema::{Step, Uses};
 use crate::server::identifier::literal;
-use crate::server::session::{Session, sql_state};
+use crate::server::session::{Session, hide_row_values, sql_state};
 use crate::server::text_row::{query_rows, run};
 use holdfast_types::Fault;
 
@@ -33,6 +33,11 @@ pub(crate) async fn make(
         }
         let Err(fault) = make_under(session, step, context, path).await else {
             return Ok(());
+        };
+        let fault = if step.reads_rows {
+            hide_row_values(fault)
+        } else {
+            fault
         };
         // Make the session usable again. If it is lost, so is the transaction.
         let _ = run(session, context, "ROLLBACK").await;

@@ -78,7 +78,7 @@ impl DatabaseRestore {
         {
             return Ok(());
         }
-        let session = self.work_db.target.session(name).await?;
+        let session = self.work_db.target.local_session(name).await?;
         match find_schema(&session).await? {
             Some(schema) => {
                 run(

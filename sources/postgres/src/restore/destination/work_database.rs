@@ -66,7 +66,7 @@ impl WorkDatabase {
 
     async fn open_under(&self, search_path: Option<&str>) -> Result<Session, Fault> {
         if self.name.is_none() {
-            let session = self.target.session(&self.database).await?;
+            let session = self.target.local_session(&self.database).await?;
             Target::apply_search_path(&session, search_path).await?;
             return Ok(session);
         }
@@ -198,8 +198,8 @@ impl WorkDatabase {
     }
 
     /// Runs the steps that follow rows and indexes. Foreign keys are added first and validated in
-    /// parallel at the end. If the rows violate a foreign key, it stays unvalidated and a problem
-    /// is reported, because the source had the same rows.
+    /// parallel at the end. If the rows violate a foreign key, it stays unvalidated. That is a
+    /// problem in a live database. A hidden one has only the source's rows.
     pub(crate) async fn after(
         &self,
         steps: &[OrderedStep],
@@ -223,7 +223,7 @@ impl WorkDatabase {
                 Some(split) if !facts.get(&split.table).is_some_and(|f| f.is_partitioned) => {
                     ordered.push(split.add.clone());
                     let bytes = facts.get(&split.table).map_or(0, |facts| facts.bytes);
-                    checks.push((bytes, split.validate.clone()));
+                    checks.push((&split.table, bytes, split.validate.clone()));
                 }
                 _ => ordered.push(step.step.clone()),
             }
@@ -239,20 +239,19 @@ impl WorkDatabase {
         let phase = "validating foreign keys";
         // A foreign key that could not be added has nothing to validate.
         let left_out = self.left_out(&session).await?;
-        checks.retain(|(_, step)| {
+        checks.retain(|(.., step)| {
             let added = step.mark.strip_suffix("/validate");
             !added.is_some_and(|entry| left_out.contains(&format!("{entry}/add")))
         });
-        run_in_parallel(
-            self,
-            &session,
-            limits,
-            &checks,
-            phase,
-            progress,
-            StepFallback::NotValid,
-        )
-        .await?;
+        // A transaction with several steps locks several tables. All sessions use the same table
+        // order, so they cannot deadlock.
+        checks.sort_by_key(|(table, ..)| *table);
+        let checks = Vec::from_iter(checks.into_iter().map(|(_, bytes, step)| (bytes, step)));
+        let fallback = match self.name {
+            Some(_) => StepFallback::NotValid,
+            None => StepFallback::Orphans,
+        };
+        run_in_parallel(self, &session, limits, &checks, phase, progress, fallback).await?;
         self.keep_session(session);
         Ok(())
     }

@@ -62,6 +62,7 @@ impl WorkDatabase {
         let mut settings = self.settings.for_tables();
         let mut session = self.open_to_compute(&settings).await?;
         let mut waiting = in_order(&session, views).await?;
+        let may_rename = self.may_borrow_final_name(&session).await?;
         progress.phase("materialized views", waiting.len(), 0);
         loop {
             let before = waiting.len();
@@ -76,7 +77,7 @@ impl WorkDatabase {
                     session = self.open_to_compute(&own).await?;
                     settings = own;
                 }
-                match self.refresh(&session, plan, &view).await {
+                match self.refresh(&session, plan, &view, may_rename).await {
                     Ok(()) => progress.ended(&name, 0),
                     Err(fault) if !is_final(&session, &fault).await => return Err(fault),
                     Err(fault) => {
@@ -91,8 +92,7 @@ impl WorkDatabase {
                         "REFRESH MATERIALIZED VIEW {}",
                         qualified(&view.schema, &view.name)
                     );
-                    progress
-                        .difference(&format!("left empty: {}", fault.message), Some(&remedy))?;
+                    progress.problem(&format!("left empty: {}", fault.message), Some(&remedy))?;
                 }
                 break;
             }
@@ -101,16 +101,28 @@ impl WorkDatabase {
         Ok(())
     }
 
+    /// Whether the database may take its final name for a moment. A scratch database leaves a
+    /// database of that name alone.
+    async fn may_borrow_final_name(&self, session: &Session) -> Result<bool, Fault> {
+        match (&self.name, self.test_mark) {
+            (Some(name), Some(_)) => Ok(!self.target.has_database(session, name).await?),
+            _ => Ok(true),
+        }
+    }
+
     async fn refresh(
         &self,
         session: &Session,
         plan: &Plan,
         view: &MaterializedView,
+        may_rename: bool,
     ) -> Result<(), Fault> {
         let name = qualified(&view.schema, &view.name);
         let place = (view.schema.clone(), view.name.clone());
         // The query runs as the view's owner, under the same policies as at the source.
         let refresh = format!("SET LOCAL row_security = on;\nREFRESH MATERIALIZED VIEW {name};");
+        // The view's query may use the database's name.
+        let renamed = self.under_final_name(session, &refresh);
         let step = Step {
             mark: format!("filled/{name}"),
             name: format!(
@@ -118,8 +130,8 @@ impl WorkDatabase {
                 view.schema.escape_debug(),
                 view.name.escape_debug()
             ),
-            // The view's query may use the database's name.
-            sql: self.under_final_name(session, &refresh).unwrap_or(refresh),
+            sql: renamed.filter(|_| may_rename).unwrap_or(refresh),
+            reads_rows: true,
             lookup: Lookup::under(plan.running_paths.get(&place)),
             ..Step::default()
         };

@@ -147,7 +147,9 @@ impl DatabaseRestore {
         }
         if session.info().database == self.name {
             let elsewhere = ELSEWHERE.iter().find(|name| **name != self.name);
-            session = target.session(elsewhere.unwrap_or(&"postgres")).await?;
+            session = target
+                .local_session(elsewhere.unwrap_or(&"postgres"))
+                .await?;
         }
         if self.published_name(&session).await?.is_some() {
             return self.drop_replaced(&session, progress).await;
@@ -293,7 +295,7 @@ impl crate::restore::Target {
         );
         let subscriptions = query_rows(session, context, &subscriptions).await?;
         if !subscriptions.is_empty() {
-            let inside = self.session(name).await?;
+            let inside = self.local_session(name).await?;
             for row in subscriptions {
                 let subscription = quote(&row.text(0));
                 for sql in [

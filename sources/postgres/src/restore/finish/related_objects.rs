@@ -7,7 +7,7 @@
 //! ones, the notes explain how to copy rows back.
 
 use holdfast_source::LoggedRestore;
-use holdfast_types::{Fault, NEXT_STEP, TableName, Target, with_ending};
+use holdfast_types::{Fault, MAX_NOTE_BYTES, NEXT_STEP, TableName, Target, with_ending};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::layer::name_list::list;
@@ -34,10 +34,6 @@ const NAMED: usize = 10;
 /// The maximum number of renamed tables for which next steps are suggested.
 const MAX_TABLES_WITH_NEXT_STEPS: usize = 3;
 
-/// The maximum length of a note that a job stores untruncated, in bytes. A truncated statement must
-/// not be shown.
-const LONGEST: usize = 600;
-
 /// The schemas, foreign keys and other objects related to the restored tables.
 #[derive(Debug, Default)]
 pub(super) struct RelatedObjects {
@@ -49,6 +45,8 @@ pub(super) struct RelatedObjects {
     others: Vec<DependentObject>,
     /// The requested tables that are restored under a new name.
     renamed: Vec<StagedTable>,
+    /// Whether a condition chose their rows, so that none may replace a live table.
+    has_condition: bool,
 }
 
 /// A foreign key of a table that is not restored.
@@ -120,6 +118,7 @@ impl RelatedObjects {
             keys: keys.collect(),
             others: others(definitions, &ids, &schemas),
             renamed: renamed.take(MAX_TABLES_WITH_NEXT_STEPS).cloned().collect(),
+            has_condition: database.condition.is_some(),
         })
     }
 
@@ -170,9 +169,10 @@ format!(
             ));
         }
         for renamed in &self.renamed {
-            let lines = next_steps(session, renamed).await?;
+            let lines = next_steps(session, renamed, self.has_condition).await?;
             let lines = lines.into_iter().map(|line| format!("{NEXT_STEP}{line}"));
-            let lines = lines.filter(|line| line.len() <= LONGEST);
+            // A job would cut a longer one, and a part of a statement must not be shown.
+            let lines = lines.filter(|line| line.len() <= MAX_NOTE_BYTES);
             lines.for_each(|line| notes.add(line));
         }
         Ok(())
@@ -191,7 +191,7 @@ impl Restorer {
         tables: &TableRestore,
         mut related: RelatedObjects,
     ) -> Result<(), Fault> {
-        let session = self.target.session(&database.name).await?;
+        let session = self.target.local_session(&database.name).await?;
         let there = "SELECT nspname FROM pg_catalog.pg_namespace";
         for row in query_rows(&session, CONTEXT, there).await? {
             related.schemas.remove(&row.text(0));
@@ -257,7 +257,11 @@ impl ForeignKey {
 }
 
 /// Suggests next steps for a renamed table, if a table with the original name exists.
-async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String>, Fault> {
+async fn next_steps(
+    session: &Session,
+    table: &StagedTable,
+    has_condition: bool,
+) -> Result<Vec<String>, Fault> {
     let living = qualified(&table.schema, &table.name);
     if !exists(session, "to_regclass", &living).await? {
         return Ok(Vec::new());
@@ -289,8 +293,13 @@ async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String
     );
     let columns = query_rows(session, CONTEXT, &sql).await?.into_iter();
     let columns: Vec<(String, bool)> = columns.map(|row| (row.text(0), row.flag(1))).collect();
-    let mut steps =
-        RowStatements::of(&old, &new, &columns).map_or_else(Vec::new, |it| it.describe(&old));
+    // The rows of inheritance children belong to those tables, and may repeat the parent's keys.
+    let sql = format!(
+        "SELECT FROM pg_catalog.pg_class WHERE oid IN ({living}, {restored}) AND relkind = 'r' AND relhassubclass"
+    );
+    let has_children = !query_rows(session, CONTEXT, &sql).await?.is_empty();
+    let mut steps = RowStatements::of(&old, &new, &columns, has_children)
+        .map_or_else(Vec::new, |it| it.describe(&old));
     let sql = format!(
         "SELECT k.conrelid::pg_catalog.regclass::text FROM pg_catalog.pg_constraint AS k \
          WHERE k.confrelid = {living} AND k.conrelid <> k.confrelid AND k.confdeltype IN ('c', 'n', 'd') GROUP BY 1 ORDER BY 1"
@@ -307,14 +316,16 @@ async fn next_steps(session: &Session, table: &StagedTable) -> Result<Vec<String
         ));
     }
     let sql = format!(
-        "SELECT FROM pg_catalog.pg_inherits WHERE {living} IN (inhparent, inhrelid) AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhparent = {restored})"
+        "SELECT FROM pg_catalog.pg_inherits WHERE inhrelid = {living} \
+         OR inhparent = {living} AND NOT EXISTS (SELECT FROM pg_catalog.pg_inherits WHERE inhparent = {restored})"
     );
     // A swap would take the table out of its family, or its children's rows out of it.
-    if table.schema == table.to_schema && query_rows(session, CONTEXT, &sql).await?.is_empty() {
+    let is_in_family = !query_rows(session, CONTEXT, &sql).await?.is_empty();
+    if table.schema == table.to_schema && !is_in_family && !has_condition {
         let sequences = carry_sequences(session, &living, &restored).await?;
         steps.push(format!(
-            "to swap it in for {old} (foreign keys and views of other tables will still use the \
-             old table): BEGIN; ALTER TABLE {old} RENAME TO {aside}; ALTER TABLE {new} RENAME TO \
+            "to swap it in for {old} (the old table keeps all later changes, and foreign keys and views \
+             of other tables will still use it): BEGIN; ALTER TABLE {old} RENAME TO {aside}; ALTER TABLE {new} RENAME TO \
              {name};{sequences} COMMIT;"
         ));
     }
@@ -346,7 +357,8 @@ struct RowStatements {
 
 impl RowStatements {
     /// Each column has a flag for whether it is in the primary key. Returns `None` without a key.
-    fn of(old: &str, new: &str, columns: &[(String, bool)]) -> Option<Self> {
+    fn of(old: &str, new: &str, columns: &[(String, bool)], has_children: bool) -> Option<Self> {
+        let only = if has_children { "ONLY " } else { "" };
         let list = |is_key: Option<bool>, prefix: &str| {
             let chosen = columns
                 .iter()
@@ -356,11 +368,11 @@ impl RowStatements {
         let (all, keys, others) = (list(None, ""), list(Some(true), ""), list(Some(false), ""));
         (!keys.is_empty()).then(|| Self {
             insert: format!(
-                "INSERT INTO {old} ({all}) OVERRIDING SYSTEM VALUE SELECT {all} FROM {new} ON CONFLICT ({keys}) DO NOTHING;"
+                "INSERT INTO {old} ({all}) OVERRIDING SYSTEM VALUE SELECT {all} FROM {only}{new} ON CONFLICT ({keys}) DO NOTHING;"
             ),
             update: (!others.is_empty()).then(|| {
                 format!(
-                    "UPDATE {old} AS live SET ({others}) = ROW({}) FROM {new} AS was WHERE ({}) = ({}) AND <condition>;",
+                    "UPDATE {only}{old} AS live SET ({others}) = ROW({}) FROM {only}{new} AS was WHERE ({}) = ({}) AND (<condition>);",
                     list(Some(false), "was."),
                     list(Some(true), "live."),
                     list(Some(true), "was.")
@@ -472,7 +484,7 @@ mod tests {
             let columns: Vec<_> = columns
                 .map(|(name, is_key)| ((*name).to_owned(), *is_key))
                 .collect();
-            RowStatements::of("s.t", "s.t_old", &columns)
+            RowStatements::of("s.t", "s.t_old", &columns, false)
         };
         let both = copy(&[("id", true), ("\"Total\"", false)]).expect("a key");
         assert_eq!(
@@ -484,7 +496,7 @@ mod tests {
             both.update.as_deref(),
             Some(
                 "UPDATE s.t AS live SET (\"Total\") = ROW(was.\"Total\") FROM s.t_old AS was \
-                 WHERE (live.id) = (was.id) AND <condition>;"
+                 WHERE (live.id) = (was.id) AND (<condition>);"
             )
         );
         assert_eq!(

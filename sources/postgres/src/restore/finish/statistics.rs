@@ -11,7 +11,7 @@ use crate::restore::destination::progress::RestoreProgress;
 use crate::restore::destination::step_batches::{SMALL_BYTES, in_groups};
 use crate::restore::destination::work_database::WorkDatabase;
 use crate::server::identifier::literal;
-use crate::server::session::Session;
+use crate::server::session::{Session, hide_row_values};
 use crate::server::text_row::{query_rows, run};
 
 /// Lists the tables to analyse, largest last. Partitions are analysed with their parent, unless it
@@ -126,7 +126,7 @@ async fn analyze_one(session: &Session, table: &str) -> Result<Option<Fault>, Fa
     match run(session, &context, &format!("ANALYZE {table}")).await {
         // Only a lost session ends the restore attempt. Any other error is tolerated.
         Err(fault) => match run(session, &context, "SELECT 1").await {
-            Ok(()) => Ok(Some(fault)),
+            Ok(()) => Ok(Some(hide_row_values(fault))),
             Err(_) => Err(fault),
         },
         Ok(()) => Ok(None),

@@ -11,7 +11,7 @@ use crate::server::copy::CopyWriter;
 use crate::server::event_triggers;
 use crate::server::identifier::{Spelling, literal, qualified, quote};
 use crate::server::layout::{Column, Layout};
-use crate::server::session::{Session, fault as session_fault, sql_state};
+use crate::server::session::{Session, fault as session_fault, hide_row_values, sql_state};
 use crate::server::text_row::{LONG_DEADLINE, query_rows, run};
 use crate::server::value_shape::{ValueShape, read_shapes};
 use crate::state::RowBlock;
@@ -444,7 +444,7 @@ pub(crate) fn without_values(fault: Fault) -> Fault {
         _ if state == RAISED => {
             "user-defined code rejected a row; see the server's log for its message"
         }
-        _ => return fault,
+        _ => return hide_row_values(fault),
     };
     let place = fault.message.split(':').next().unwrap_or_default();
     Fault::precondition(format!("{place}: {why} ({state})"))

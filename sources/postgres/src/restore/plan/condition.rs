@@ -9,8 +9,8 @@ use holdfast_types::Fault;
 use crate::restore::select::SelectedDatabase;
 use crate::restore::{LoadTarget, set_path};
 use crate::schema::application_path;
-use crate::server::identifier::{qualified, quote};
-use crate::server::layout::Oid;
+use crate::server::identifier::{literal, qualified, quote};
+use crate::server::layout::{Layout, Oid};
 use crate::server::session::{STATEMENT_DEADLINE, Session, sql_state};
 
 const HINT: &str = "write one expression over the table's stored columns, with constants for times, and without subqueries";
@@ -18,6 +18,36 @@ const HINT: &str = "write one expression over the table's stored columns, with c
 /// Puts a condition in parentheses that a comment at its end cannot hide.
 pub(crate) fn enclose(condition: &str) -> String {
     format!("({condition}\n)")
+}
+
+/// Lets a session read the amounts in a database's condition as the source does, if there is one.
+///
+/// # Errors
+/// `FailedPrecondition` if the table has amounts and the server lacks their locale.
+pub(crate) async fn use_money_locale(
+    session: &Session,
+    database: &SelectedDatabase,
+    layout: &Layout,
+) -> Result<(), Fault> {
+    if database.condition.is_none() {
+        return Ok(());
+    }
+    let Some(locale) = database.newest()?.catalog.facts.money_locale() else {
+        return Ok(());
+    };
+    let has_money = (layout.columns.iter()).any(|column| column.type_name.starts_with("money"));
+    match session
+        .execute(&format!("SET lc_monetary = {}", literal(&locale)))
+        .await
+    {
+        Err(fault) if fault.is_retryable() => Err(fault),
+        Err(_) if has_money => Err(Fault::precondition(format!(
+            "the server has no locale {}, in which the condition's amounts are read",
+            locale.escape_debug()
+        ))
+        .hint("install the locale, or restore the table without a condition")),
+        _ => Ok(()),
+    }
 }
 
 /// Checks the condition of a table that is ready to be loaded. `session` must be outside a transaction.
@@ -57,6 +87,7 @@ pub(crate) async fn try_condition(
     };
     for relation in &database.state.relations {
         let layout = &relation.layout;
+        use_money_locale(session, database, layout).await?;
         let columns = layout
             .columns
             .iter()

@@ -1,6 +1,6 @@
 //! Plans the outcome for a database and all its objects.
 
-use super::objects::{doubt, finding};
+use super::objects::{doubt, find_libc_locale, finding};
 use super::target_facts::TargetFacts;
 use super::trial::{try_objects, try_properties};
 use super::{Finding, Level, MISSING_ROLE};
@@ -39,14 +39,26 @@ impl RestoredDatabase<'_> {
         server: &Target,
         place: Option<String>,
     ) -> Result<Vec<Finding>, Fault> {
-        let mut findings = self.of_database(place);
-        findings.extend(self.of_objects(server, &self.archive.vital()).await?);
+        let target = &self.read_locales(server).await?;
+        let database = RestoredDatabase { target, ..*self };
+        let mut findings = database.of_database(place);
+        findings.extend(database.of_objects(server, &self.archive.vital()).await?);
         findings.extend(self.of_settings(server).await?);
         // A restore test does not apply the database's properties.
         if !self.options.is_test {
             findings.extend(try_properties(server, self).await?);
         }
         Ok(findings)
+    }
+
+    /// Returns the target's facts with the locales that the database needs and the server has.
+    pub(super) async fn read_locales(&self, server: &Target) -> Result<TargetFacts, Fault> {
+        let locale = &self.facts.locale;
+        let mut names = vec![locale.collate.clone(), locale.ctype.clone()];
+        names.extend(self.archive.entries.iter().filter_map(find_libc_locale));
+        let mut target = self.target.clone();
+        target.try_locales(server, names).await?;
+        Ok(target)
     }
 
     /// Returns the database's name as it appears in findings.

@@ -176,6 +176,18 @@ pub(super) fn names_after(text: &str, before: &[&str], stop: &[&str]) -> Vec<Str
     roles
 }
 
+/// Returns the C library's locale that a collation uses.
+pub(super) fn find_libc_locale(entry: &Entry) -> Option<String> {
+    let definition = &entry.definition;
+    if entry.label != "COLLATION" || !definition.contains("provider = libc") {
+        return None;
+    }
+    let (_, rest) = definition
+        .split_once("locale = ")
+        .or_else(|| definition.split_once("lc_collate = "))?;
+    unquote(rest)
+}
+
 fn collation(entry: &Entry, target: &TargetFacts) -> Option<Finding> {
     if entry.label != "COLLATION" {
         return None;
@@ -185,20 +197,13 @@ fn collation(entry: &Entry, target: &TargetFacts) -> Option<Finding> {
         let why = "the server was built without ICU".to_owned();
         return blocks(why, "restore into a server with ICU");
     }
-    if !entry.definition.contains("provider = libc") {
-        return None;
-    }
-    let (_, rest) = entry
-        .definition
-        .split_once("locale = ")
-        .or_else(|| entry.definition.split_once("lc_collate = "))?;
-    let locale = unquote(rest)?;
+    let locale = find_libc_locale(entry)?;
     if target.knows_locale(&locale) {
         return None;
     }
     blocks(
         format!("the server has no locale {}", locale.escape_debug()),
-        "install the locale on the server and run pg_import_system_collations",
+        "install the locale on the server and restart it",
     )
 }
 

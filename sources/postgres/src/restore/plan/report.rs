@@ -214,7 +214,7 @@ impl Restorer {
             .filter(|it| it.condition.is_some())
         {
             // The plan has reported a missing database.
-            let Ok(session) = self.target.session(&database.name).await else {
+            let Ok(session) = self.target.local_session(&database.name).await else {
                 continue;
             };
             if let Err(fault) = try_condition(&session, database).await {

@@ -99,7 +99,7 @@ impl TableRestore {
         };
         let name = self.work_db.database.as_str();
         let object = format!("database {}", name.escape_debug());
-        let session = match self.work_db.target.session(name).await {
+        let session = match self.work_db.target.local_session(name).await {
             Ok(session) => session,
             Err(fault) => {
                 plan.findings.push(match fault.code {
@@ -150,6 +150,8 @@ impl TableRestore {
         plan.findings.extend(database.of_version());
         // All definitions are prepared together, so if the server rejects one, they all fail.
         let vital: BTreeSet<EntryId> = own.entries.iter().map(|entry| entry.id).collect();
+        let target = &database.read_locales(&self.work_db.target).await?;
+        let database = RestoredDatabase { target, ..database };
         let objects = database.of_objects(&self.work_db.target, &vital);
         plan.findings.extend(objects.await?);
         let settings = database.of_settings(&self.work_db.target);

@@ -1,5 +1,8 @@
 //! The capabilities of a restore's target server.
 
+use super::trial::refusals;
+use crate::restore::Target;
+use crate::server::identifier::literal;
 use crate::server::session::Session;
 use crate::server::text_row::query_rows;
 use holdfast_types::Fault;
@@ -153,6 +156,30 @@ impl TargetFacts {
         Some(format!(
             "its tablespace {name} {why}; the default one is used"
         ))
+    }
+
+    /// Adds those of `names` that the server can load. Its catalog lists only the locales that were
+    /// installed before `initdb`.
+    pub(crate) async fn try_locales(
+        &mut self,
+        server: &Target,
+        names: impl IntoIterator<Item = String>,
+    ) -> Result<(), Fault> {
+        let unknown = BTreeSet::from_iter(names.into_iter().filter(|it| !self.knows_locale(it)));
+        let set = |name: &String| format!("SET LOCAL lc_time = {}", literal(name));
+        let statements = Vec::from_iter(unknown.iter().map(set));
+        let statements = Vec::from_iter(statements.iter().map(String::as_str));
+        for (name, refusal) in unknown
+            .into_iter()
+            .zip(refusals(server, &statements).await?)
+        {
+            match refusal {
+                None => drop(self.locales.insert(name)),
+                Some(fault) if fault.is_retryable() => return Err(fault),
+                Some(_) => {}
+            }
+        }
+        Ok(())
     }
 
     /// Whether the C library's locale is known, in any spelling of its encoding: `en_US.UTF-8`,

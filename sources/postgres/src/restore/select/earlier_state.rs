@@ -3,7 +3,7 @@
 //! That is the last whole state before that time: a complete point, the last time that the log
 //! covers, or the end of a layer. The user is always told which, and how much earlier it is.
 
-use holdfast_types::{AsOf, Fault, Millis, TimeRequest, Timestamp};
+use holdfast_types::{AsOf, Fault, Millis, TimeRequest, Timestamp, write_time_note};
 
 use super::SelectedDatabase;
 use super::log::{Extension, LogRestore};
@@ -81,6 +81,7 @@ impl LogRestore<'_> {
             ),
             Extension::Point(_) => format!("database {name}: restoring {}", state.describe()),
         });
+        self.restore.notes.add(write_time_note(state.time));
         Ok(state.extension)
     }
 
@@ -104,6 +105,7 @@ impl LogRestore<'_> {
             return Ok(None);
         };
         selected.findings = vec![finding];
+        self.restore.notes.add(write_time_note(state.time));
         Ok(Some(state.extension))
     }
 

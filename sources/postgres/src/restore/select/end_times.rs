@@ -3,7 +3,7 @@
 //! A layer has one name, but its databases end one after another, by their server's clock.
 
 use holdfast_source::{LayerReader, Notes};
-use holdfast_types::{Fault, Millis};
+use holdfast_types::{Fault, Millis, write_time_note};
 
 use super::SelectedDatabase;
 
@@ -18,7 +18,7 @@ pub(super) fn note_end_times(
     layer_reader: &dyn LayerReader,
     notes: &Notes,
 ) -> Result<(), Fault> {
-    let mut times = Vec::new();
+    let (mut times, mut earliest) = (Vec::new(), None);
     for selected in databases {
         let newest = selected.newest()?;
         let (name, ended) = (
@@ -33,7 +33,11 @@ pub(super) fn note_end_times(
             .is_some_and(|end| end != ended)
         {
             times.push(format!("{name} as of {ended}"));
+            earliest = Some(earliest.map_or(ended, |it| ended.min(it)));
         }
+    }
+    if let Some(earliest) = earliest {
+        notes.add(write_time_note(earliest));
     }
     for times in times.chunks(DATABASES_PER_NOTE) {
         notes.add(format!(

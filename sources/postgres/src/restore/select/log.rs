@@ -5,7 +5,7 @@
 //! gets an [earlier state](super::earlier_state), or is refused.
 
 use holdfast_source::{LayerReader, LogReader, LoggedRestore};
-use holdfast_types::{Fault, Hlc, Position, SegmentId, Timestamp};
+use holdfast_types::{Fault, Hlc, Position, SegmentId, Timestamp, write_time_note};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -296,6 +296,7 @@ impl LogRestore<'_> {
             "database {} is restored as of {reached}: it applied replicated transactions around {time}, and their local times are not recorded",
             database.escape_debug()
         );
+        self.restore.notes.add(write_time_note(reached));
         // The end of another database's log is no time that the user chose.
         let point = self.restore.job_options.log_point.iter();
         if point

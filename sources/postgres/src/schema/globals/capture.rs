@@ -10,6 +10,15 @@ use holdfast_types::Fault;
 /// Settings as a JSON list of `name=value`.
 const SETTINGS: &str = "array_to_json(s.setconfig)";
 
+/// The search path of the session's role in database `d`. The catalog comes first, because it
+/// follows the snapshot, and a pooler's connection may be older than the setting.
+const SEARCH_PATH: &str = "COALESCE(
+    (SELECT substr(x.setting, 13) FROM pg_catalog.pg_db_role_setting AS s, unnest(s.setconfig) AS x(setting)
+     WHERE starts_with(x.setting, 'search_path=') AND s.setdatabase IN (0, d.oid)
+       AND s.setrole IN (0, (SELECT oid FROM pg_catalog.pg_roles WHERE rolname = session_user))
+     ORDER BY s.setrole = 0, s.setdatabase = 0 LIMIT 1),
+    (SELECT reset_val FROM pg_catalog.pg_settings WHERE name = 'search_path'))";
+
 /// Builds SQL that returns an ACL as a JSON list with one string per privilege, or null for the
 /// default ACL. Each string has the grantee, the privilege and the grant option on separate lines.
 /// A line break in a role name is harmless, because the privilege and the option are always the
@@ -190,7 +199,7 @@ impl DatabaseFacts {
              t.spcname, d.datallowconn, d.datconnlimit, d.datistemplate, \
              CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN encode(convert_to(shobj_description(d.oid, 'pg_database'), 'SQL_ASCII'), 'hex') \
                ELSE shobj_description(d.oid, 'pg_database') END, {}, \
-             (SELECT reset_val FROM pg_catalog.pg_settings WHERE name = 'search_path'), \
+             {SEARCH_PATH}, \
              EXISTS (SELECT FROM pg_catalog.pg_namespace WHERE nspname = 'public'), \
              EXISTS (SELECT FROM pg_catalog.pg_description AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.objoid \
                WHERE c.classoid = 'pg_catalog.pg_namespace'::pg_catalog.regclass AND n.nspname = 'public') \
@@ -218,11 +227,11 @@ impl DatabaseFacts {
             allow_connections: row.flag(10),
             connection_limit: row.number(11)?,
             is_template: row.flag(12),
-            comment: row.maybe(13).map(|text| {
+            comment: row.maybe(13).map(|comment| {
                 if row.text(2) == "SQL_ASCII" {
-                    from_digits(text)
+                    text::read_hex(comment)
                 } else {
-                    text.to_owned()
+                    comment.to_owned()
                 }
             }),
             grants: parse_rights(row, 14)?,
@@ -235,14 +244,6 @@ impl DatabaseFacts {
             server_major,
         })
     }
-}
-
-/// Decodes text from its hex-encoded bytes.
-fn from_digits(digits: &str) -> String {
-    let pairs = digits.as_bytes().chunks(2);
-    let bytes =
-        pairs.map_while(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok());
-    text::read(&bytes.collect::<Vec<_>>())
 }
 
 async fn database_settings(session: &Session) -> Result<Vec<(Option<String>, Setting)>, Fault> {

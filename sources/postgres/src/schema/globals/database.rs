@@ -1,6 +1,7 @@
 //! The properties of a database, excluding its contents.
 
 use super::result_settings::ResultSettings;
+use crate::schema::pg_dump::money;
 use serde::{Deserialize, Serialize};
 
 /// A configuration setting.
@@ -104,5 +105,14 @@ impl DatabaseFacts {
             let common = self.settings.iter().filter(|(role, _)| role.is_none());
             ResultSettings::of_database(common.map(|(_, setting)| setting))
         })
+    }
+
+    /// Returns the locale of the database's amounts, unless it writes them as the C locale does. The
+    /// locale decides how many digits of a stored amount are decimals.
+    pub(crate) fn money_locale(&self) -> Option<String> {
+        let settings = self.result_settings();
+        let mut for_tables = settings.for_tables().into_iter();
+        let setting = for_tables.rfind(|setting| setting.name == "lc_monetary")?;
+        Some(setting.value.clone()).filter(|locale| !money::is_like_c(locale))
     }
 }

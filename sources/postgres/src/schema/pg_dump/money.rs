@@ -48,6 +48,10 @@ pub(crate) async fn unreadable_locale(
 async fn locale_unlike_c(session: &Session) -> Result<Option<String>, Fault> {
     const LOCALE: &str = "SELECT reset_val FROM pg_catalog.pg_settings WHERE name = 'lc_monetary'";
     let locale: String = session.query_one(LOCALE, &[]).await?.get(0);
-    let name = locale.split('.').next().unwrap_or_default();
-    Ok((!LIKE_C.contains(&name)).then_some(locale))
+    Ok(Some(locale).filter(|locale| !is_like_c(locale)))
+}
+
+/// Whether a locale writes amounts as `$1.50`.
+pub(crate) fn is_like_c(locale: &str) -> bool {
+    LIKE_C.contains(&locale.split('.').next().unwrap_or_default())
 }

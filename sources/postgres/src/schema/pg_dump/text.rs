@@ -46,6 +46,14 @@ pub(crate) fn read(bytes: &[u8]) -> String {
     text
 }
 
+/// Decodes text from its hex-encoded bytes.
+pub(crate) fn read_hex(digits: &str) -> String {
+    let pairs = digits.as_bytes().chunks(2);
+    let bytes =
+        pairs.map_while(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok());
+    read(&bytes.collect::<Vec<_>>())
+}
+
 /// Returns the bytes that [`read`] has decoded.
 pub(crate) fn write(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());

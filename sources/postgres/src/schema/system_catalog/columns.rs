@@ -25,7 +25,8 @@ pub(super) async fn columns(
 ) -> Result<BTreeMap<u32, Columns>, Fault> {
     let rows = session
         .query(
-            "SELECT a.attrelid, a.attnum, a.attname::text, a.atttypid, a.atttypmod,
+            "SELECT a.attrelid, a.attnum,
+                    pg_catalog.convert_to(a.attname, CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END), a.atttypid, a.atttypmod,
                     pg_catalog.format_type(a.atttypid, a.atttypmod), a.attnotnull, a.attgenerated <> '',
                     CASE WHEN a.attcollation <> t.typcollation THEN (
                         SELECT pg_catalog.quote_ident(cn.nspname) || '.' || pg_catalog.quote_ident(co.collname)
@@ -46,7 +47,8 @@ pub(super) async fn columns(
     let mut by_relation: BTreeMap<u32, Columns> = BTreeMap::new();
     for row in rows {
         let columns = by_relation.entry(row.get(0)).or_default();
-        let name: String = row.get(2);
+        // A name that is not valid UTF-8 must not keep the other tables from being read.
+        let name = String::from_utf8_lossy(row.get(2)).into_owned();
         if row.get(7) {
             columns.generated.push(name);
             continue;

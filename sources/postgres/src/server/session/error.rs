@@ -5,6 +5,7 @@ use holdfast_types::{ErrorCode, Fault};
 use std::borrow::Cow;
 use tokio_postgres::error::{DbError, SqlState};
 
+use super::row_values::{OF_USER_CODE, hide_data};
 use crate::server::dsn::Dsn;
 
 /// The driver's message for a missing password. There is no other way to detect that case.
@@ -17,6 +18,7 @@ const ASKS_FOR_PASSWORD: &str = "the server asks for a password, and none was gi
 #[must_use]
 pub fn fault(error: &tokio_postgres::Error) -> Fault {
     match error.as_db_error() {
+        Some(db) if imitates_data_error(db) => server_fault(db.code(), OF_USER_CODE),
         Some(db) => {
             let message = match detail(db) {
                 Some(detail) => Cow::Owned(format!("{}: {detail}", db.message())),
@@ -43,7 +45,7 @@ pub fn is_password_missing(fault: &Fault) -> bool {
 /// Builds a `Fault` from a SQLSTATE and its message.
 pub(crate) fn server_fault(state: &SqlState, message: &str) -> Fault {
     let message = if quotes_values(state) {
-        without_quoted(message)
+        Cow::Owned(hide_data(message))
     } else {
         Cow::Borrowed(message)
     };
@@ -139,17 +141,13 @@ fn quotes_values(state: &SqlState) -> bool {
     state.code().starts_with("22") && *state != SqlState::INVALID_PARAMETER_VALUE
 }
 
-/// Replaces the double-quoted part of a message with an ellipsis. A value may contain quotes, so
-/// the part extends to the last quote.
-fn without_quoted(message: &str) -> Cow<'_, str> {
-    let ends = message.find('"').zip(message.rfind('"'));
-    let around = ends.and_then(|(first, last)| Some((message.get(..first)?, message.get(last..)?)));
-    match around {
-        Some((before, after)) if after.len() + before.len() < message.len() => {
-            Cow::Owned(format!("{before}\"…{after}"))
-        }
-        _ => Cow::Borrowed(message),
-    }
+/// Returns whether a function raised its own text under the SQLSTATE of a value or a constraint.
+/// Holdfast's own statements raise such errors only directly in a `DO` block.
+fn imitates_data_error(error: &DbError) -> bool {
+    let raiser = error.where_().and_then(|stack| stack.lines().next());
+    error.routine() == Some("exec_stmt_raise")
+        && matches!(error.code().code().get(..2), Some("22" | "23"))
+        && !raiser.is_some_and(|it| it.contains("inline_code_block"))
 }
 
 /// Returns an error's detail if it describes objects. The details of errors about values,

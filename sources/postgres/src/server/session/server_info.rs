@@ -12,6 +12,15 @@ pub(crate) const OLDEST: u32 = 14;
 /// The newest version that the tests run against.
 pub(crate) const NEWEST: u32 = 19;
 
+/// An expression that changes with all that a session gets only at login, and with the server's
+/// configuration.
+pub(super) const LOGIN_DIGEST: &str = "pg_catalog.hashtextextended(pg_catalog.concat(
+    pg_catalog.encode(pg_catalog.timestamptz_send(pg_catalog.pg_conf_load_time()), 'hex'),
+    (SELECT pg_catalog.concat(rolname, rolsuper) FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) session_user),
+    (SELECT pg_catalog.sum(pg_catalog.hashtextextended(s.xmin::pg_catalog.text, 0)) FROM pg_catalog.pg_db_role_setting AS s
+     WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_database AS d
+         WHERE d.oid OPERATOR(pg_catalog.=) s.setdatabase AND d.datname OPERATOR(pg_catalog.<>) pg_catalog.current_database()))), 0)";
+
 /// The properties of a server and a session.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ServerInfo {
@@ -35,6 +44,8 @@ pub struct ServerInfo {
     pub page_bytes: u64,
     /// `deadlock_timeout`: how long a session waits for a lock before it looks for a deadlock.
     pub deadlock_timeout: Duration,
+    /// A digest of the settings and rights with which the session started.
+    pub login_digest: i64,
 }
 
 impl ServerInfo {
@@ -50,13 +61,14 @@ impl ServerInfo {
 pub(super) async fn read_server_info(session: &Session) -> Result<ServerInfo, Fault> {
     let row = session
         .query_one(
-            "SELECT pg_catalog.current_setting('server_version_num')::pg_catalog.int8,
+            &format!("SELECT pg_catalog.current_setting('server_version_num')::pg_catalog.int8,
                     pg_catalog.current_setting('server_encoding'),
                     pg_catalog.current_setting('client_encoding'),
                     pg_catalog.current_database()::pg_catalog.text, current_user::pg_catalog.text, pg_catalog.pg_backend_pid(),
                     pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('is_superuser')::pg_catalog.bool,
                     pg_catalog.current_setting('block_size')::pg_catalog.int8,
-                    pg_catalog.date_part('epoch', pg_catalog.current_setting('deadlock_timeout')::pg_catalog.interval)",
+                    pg_catalog.date_part('epoch', pg_catalog.current_setting('deadlock_timeout')::pg_catalog.interval),
+                    {LOGIN_DIGEST}"),
             &[],
         )
         .await?;
@@ -71,6 +83,7 @@ pub(super) async fn read_server_info(session: &Session) -> Result<ServerInfo, Fa
         superuser: row.get(7),
         page_bytes: u64::try_from(row.get::<_, i64>(8)).unwrap_or(0),
         deadlock_timeout: Duration::try_from_secs_f64(row.get(9)).unwrap_or_default(),
+        login_digest: row.get(10),
     };
     if info.major() < OLDEST {
         return Err(Fault::unsupported(format!(
