@@ -103,17 +103,11 @@ fn a_query_loads_what_it_reads_and_writes_nothing() {
     // Neither the plan nor the text names `prices`.
     let answer = backup.run(
         "query",
-        &[
-            "--json",
-            "SELECT total(), count, pg_relation_size('notes') AS notes FROM totals;",
-        ],
+        &["--json", "SELECT total(), count FROM totals;"],
         "",
     );
     answer.assert_ok();
-    assert_eq!(
-        answer.json(),
-        json!([{"total": 5050, "count": 100, "notes": 0}])
-    );
+    assert_eq!(answer.json(), json!([{"total": 5050, "count": 100}]));
     let table = query("SELECT * FROM notes ORDER BY id", &[]).stdout;
     assert!(
         table.lines().count() == 6 && table.contains("NULL") && !table.contains('\u{1b}'),

@@ -1,10 +1,12 @@
 //! Ordinary situations in which a backup tool easily gives a wrong result, fails without need, or
 //! harms the application.
 
+mod answers;
 mod collections;
 mod omissions;
 pub(crate) mod scene;
 mod schedules;
+mod targets;
 mod times;
 mod timescale;
 mod yielding;

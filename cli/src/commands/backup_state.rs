@@ -4,6 +4,7 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_postgres::export::{Contents, ScratchDatabase};
 use holdfast_source::Notes;
 use holdfast_types::{Fault, JobOption};
+use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
@@ -23,7 +24,7 @@ pub(super) struct BackupState<'a> {
     arguments: &'a StateArgs,
     pub(super) export: RemoteExport<'a>,
     pub(super) database: String,
-    pub(super) as_of: String,
+    requested_as_of: String,
     /// Whether Ctrl-C is meant for another program.
     pub(super) is_at_prompt: Cell<bool>,
     is_interrupted: Cell<bool>,
@@ -56,9 +57,10 @@ pub(super) async fn with_state(
                     Notes::default()
                 },
                 progress: StepDisplay::new(context.output, title),
+                data_time: Mutex::default(),
             },
             database: opened.database,
-            as_of: opened.as_of,
+            requested_as_of: opened.as_of,
             is_at_prompt: Cell::new(false),
             is_interrupted: Cell::new(false),
             has_problems: Cell::new(false),
@@ -136,6 +138,12 @@ async fn build_request(
 }
 
 impl BackupState<'_> {
+    /// Returns the time or position that the data has. Call it after a part was read.
+    pub(super) fn as_of(&self) -> String {
+        let time = *self.export.data_time.lock();
+        time.map_or_else(|| self.requested_as_of.clone(), |time| time.to_string())
+    }
+
     /// Clears the bar, and prints the notes so far. Problems come last, where they are noticed.
     pub(super) fn print_notes(&self) {
         self.export.progress.finish();

@@ -71,12 +71,9 @@ pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit
             }
             ExportFormat::Csv => {
                 state
-                    .with_scratch(
-                        async |scratch: &mut ScratchDatabase<'_>, contents: &Contents| {
-                            write_csv((scratch, contents), &arguments, &mut output, is_directory)
-                                .await
-                        },
-                    )
+                    .with_scratch(async |scratch: &mut ScratchDatabase<'_>, _: &Contents| {
+                        write_csv(scratch, &arguments, &mut output, is_directory).await
+                    })
                     .await?
             }
         }
@@ -88,7 +85,9 @@ pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit
         state.export.progress.finish();
         let mut text = format!(
             "exported database {} as of {} to {}",
-            state.database, state.as_of, arguments.output
+            state.database,
+            state.as_of(),
+            arguments.output
         );
         text.extend(
             roles_path
@@ -98,7 +97,7 @@ pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit
         if is_stream {
             context.output.note(text);
         } else {
-            let document = serde_json::json!({ "database": state.database, "as_of": state.as_of, "output": arguments.output, "roles": roles_path });
+            let document = serde_json::json!({ "database": state.database, "as_of": state.as_of(), "output": arguments.output, "roles": roles_path });
             context.output.result(&document, || text);
         }
         if matches!(format, ExportFormat::Directory | ExportFormat::Custom) {
@@ -164,7 +163,7 @@ async fn write_part(
 }
 
 async fn write_csv(
-    (scratch, contents): (&mut ScratchDatabase<'_>, &Contents),
+    scratch: &mut ScratchDatabase<'_>,
     arguments: &ExportArgs,
     output: &mut Destination,
     is_directory: bool,
@@ -174,27 +173,26 @@ async fn write_csv(
     } else {
         ResultStyle::Csv
     };
-    let selects = contents.list_selects();
-    if !is_directory && selects.len() != 1 {
+    let condition = arguments.condition.as_deref();
+    scratch
+        .prepare_queries(condition.unwrap_or_default())
+        .await?;
+    let tables = scratch.list_tables(style == ResultStyle::Csv).await?;
+    if !is_directory && tables.len() != 1 {
         return Err(Fault::invalid(format!(
             "a CSV file holds one table, but the choice has {}",
-            selects.len()
+            tables.len()
         ))
         .hint("select the rows with `holdfast query --format csv`"));
     }
-    let condition = arguments
-        .condition
-        .as_ref()
-        .map_or(String::new(), |it| format!(" WHERE ({it}\n)"));
-    scratch.prepare_queries(&condition).await?;
-    for (table, select) in selects {
+    for table in tables {
         let mut result = SpooledResult::create()?;
         scratch
-            .query(&(select + &condition), &mut result)
+            .read_table(&table, condition, &mut result)
             .await
-            .map_err(|fault| fault.context(format!("table {table}")))?;
+            .map_err(|fault| fault.context(format!("table {}", table.name)))?;
         if is_directory {
-            output.begin_file(&name_csv_file(&table)).await?;
+            output.begin_file(&name_csv_file(&table.name)).await?;
         }
         output
             .write_with(move |file| result.print(style, file))

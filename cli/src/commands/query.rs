@@ -91,7 +91,8 @@ pub(super) async fn open(context: &Context, arguments: OpenArgs) -> Result<Exit,
                     state.print_notes();
                     context.output.note(format!(
                         "database {} as of {} is open, read-only",
-                        state.database, state.as_of
+                        state.database,
+                        state.as_of()
                     ));
                     if let Some(psql) = psql {
                         state.is_at_prompt.set(true);

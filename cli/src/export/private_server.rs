@@ -138,7 +138,7 @@ impl ServerDirectory {
     /// Returns a command that gets neither this process's secrets nor the terminal's signals.
     fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
-        let kept = ["PATH", "LD_LIBRARY_PATH"]
+        let kept = ["PATH", "LD_LIBRARY_PATH", "LOCPATH"]
             .into_iter()
             .filter_map(|name| Some((name, std::env::var_os(name)?)));
         command

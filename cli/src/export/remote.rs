@@ -4,7 +4,8 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_client::{ControlApi, v1};
 use holdfast_source::{ExportPiece, Exporter, Notes};
-use holdfast_types::{ExportPart, Fault};
+use holdfast_types::{ExportPart, Fault, Timestamp, read_time_note};
+use parking_lot::Mutex;
 
 use crate::output::StepDisplay;
 
@@ -16,6 +17,8 @@ pub(crate) struct RemoteExport<'a> {
     /// They receive the worker's notes and problems.
     pub(crate) notes: Notes,
     pub(crate) progress: StepDisplay,
+    /// The time that the data has, once the worker has found that it is not the requested one.
+    pub(crate) data_time: Mutex<Option<Timestamp>>,
 }
 
 impl RemoteExport<'_> {
@@ -42,7 +45,12 @@ impl RemoteExport<'_> {
             chunk,
         };
         let answer = self.api.read_export(request).await?;
-        answer.notes.iter().for_each(|note| self.notes.add(note));
+        for note in &answer.notes {
+            match read_time_note(note) {
+                Some(time) => *self.data_time.lock() = Some(time),
+                None => self.notes.add(note),
+            }
+        }
         for problem in &answer.problems {
             self.notes.problem(problem, None)?;
         }

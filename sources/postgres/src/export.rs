@@ -8,6 +8,7 @@ mod archive;
 mod compression;
 mod contents;
 mod frames;
+mod restriction;
 mod rows;
 mod scratch;
 mod table_data;
@@ -15,7 +16,7 @@ mod toc;
 mod unrecorded_shapes;
 
 pub use contents::Contents;
-pub use scratch::{QueryColumn, QueryResult, ScratchDatabase, ScratchProgress};
+pub use scratch::{QueryColumn, QueryResult, ScratchDatabase, ScratchProgress, ScratchTable};
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -27,6 +28,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
+use self::restriction::Restriction;
 use crate::layer::catalog::{from_json, to_json};
 use crate::layer::large_object_chunks::Chunks;
 use crate::log::scratch_dirs::ScratchDirs;
@@ -96,7 +98,7 @@ impl PostgresExporter {
             ExportPart::Archive(format, level) => {
                 archive::write(self, database, contents, format, level)?
             }
-            ExportPart::Roles => whole(self.write_roles(database).await?),
+            ExportPart::Roles => whole(self.write_roles(database, contents).await?),
             ExportPart::Definitions => whole(to_json(contents)?),
             ExportPart::Rows(table) => {
                 let rows = rows::read(self, database, Oid(table), |block| {
@@ -145,7 +147,11 @@ impl PostgresExporter {
         .await
     }
 
-    async fn write_roles(&self, database: &SelectedDatabase) -> Result<Bytes, Fault> {
+    async fn write_roles(
+        &self,
+        database: &SelectedDatabase,
+        contents: &Contents,
+    ) -> Result<Bytes, Fault> {
         let newest = database.newest()?;
         let globals: Globals = from_json(
             &self
@@ -153,8 +159,12 @@ impl PostgresExporter {
                 .blob(newest.layer, &newest.catalog.globals)
                 .await?,
         )?;
-        let mut script = "-- Roles, memberships and tablespaces. Run this with psql; those that exist give errors.\n\
-            SET client_encoding = 'UTF8';\n".to_owned();
+        let restriction = Restriction::new(&self.env, &contents.archive.dump_version);
+        let mut script = format!(
+            "-- Roles, memberships and tablespaces. Run this with psql; those that exist give errors.\n\
+             {}SET client_encoding = 'UTF8';\n",
+            restriction.first_line
+        );
         for statement in globals.statements(
             &BTreeSet::new(),
             &BTreeSet::new(),
@@ -162,6 +172,7 @@ impl PostgresExporter {
         ) {
             script += &format!("{};\n", statement.sql);
         }
+        script += &restriction.last_line;
         Ok(text::write(&script).into())
     }
 }

@@ -173,3 +173,22 @@ async fn a_table_goes_back_to_the_member_that_has_lost_it() {
         assert_eq!(scene.sql(tables), "orders");
     }
 }
+
+#[test]
+fn a_column_name_that_is_not_utf_8_costs_only_its_table() {
+    let scene = Scene::new("SELECT");
+    scene.sql("CREATE DATABASE bytes TEMPLATE template0 ENCODING 'SQL_ASCII' LOCALE 'C'");
+    let write = |sql: &str| scene.server.psql("bytes", sql);
+    write(
+        "CREATE TABLE plain (id int PRIMARY KEY);
+         DO $$ BEGIN EXECUTE E'CREATE TABLE odd (caf\\351 serial PRIMARY KEY)'; END $$",
+    );
+    for option in ["--start-chain", "--append"] {
+        write("INSERT INTO odd DEFAULT VALUES; INSERT INTO plain SELECT count(*) FROM odd");
+        let backup = scene.types(&format!("holdfast backup $SERVER/bytes INTO ./c {option}"));
+        assert_ends(&backup, 8, "caf\\xe9");
+    }
+    let restore = scene.types("holdfast restore ./c --to $SERVER/copy");
+    assert_ends(&restore, 8, "public.odd");
+    assert_eq!(scene.server.psql("copy", "SELECT count(*) FROM plain"), "2");
+}

@@ -1,16 +1,15 @@
 //! Everything of an exported database except its rows and the data of its large objects.
 
-use crate::server::identifier::qualified;
 use futures::TryStreamExt;
 use holdfast_source::{Exporter, LayerReader, LoggedRestore};
 use holdfast_types::{ExportPart, Fault, RestoreOptions, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::layer::catalog::{DatabaseCatalog, from_json};
 use crate::restore::select::sequence_values::sequence_values;
 use crate::restore::select::{SelectedDatabase, short_lived_partitions};
-use crate::restore::{Finding, Level, select_definitions};
+use crate::restore::{Finding, Level, lone_children, select_definitions};
 use crate::schema::expressions::Expression;
 use crate::schema::globals::{DatabaseFacts, Globals};
 use crate::schema::large_objects::LargeObject;
@@ -99,30 +98,6 @@ impl Contents {
         self.archive.entries.iter().any(Entry::turns_on_escapes)
     }
 
-    /// Returns each table's name, and the statement that selects its rows. A partitioned table has
-    /// those of its partitions.
-    #[must_use]
-    pub fn list_selects(&self) -> Vec<(String, String)> {
-        let entries = self.archive.entries.iter();
-        let attached = entries
-            .clone()
-            .filter(|entry| entry.label == "TABLE ATTACH");
-        let attached = BTreeSet::from_iter(attached.map(|entry| (&entry.schema, &entry.name)));
-        let tables = entries.filter(|entry| {
-            entry.kind() == Kind::Table && !attached.contains(&(&entry.schema, &entry.name))
-        });
-        let select = |entry: &Entry| {
-            let (schema, name) = (entry.schema.as_ref()?, &entry.name);
-            let is_partitioned = entry.definition.contains("\nPARTITION BY ");
-            let only = if is_partitioned { "" } else { "ONLY " };
-            Some((
-                format!("{schema}.{name}"),
-                format!("SELECT * FROM {only}{}", qualified(schema, name)),
-            ))
-        };
-        tables.filter_map(select).collect()
-    }
-
     /// Reads what a restore would create, and notes what that lacks.
     pub(super) async fn read(
         restore: &LoggedRestore,
@@ -137,6 +112,7 @@ impl Contents {
             skip_missing_sequence_owners: true,
             ..restore.options
         };
+        let missing_children = lone_children(database, &archive);
         let (mut archive, differences) = select_definitions(archive, database, &options)?;
         let own = archive
             .entries
@@ -148,6 +124,7 @@ impl Contents {
             .iter()
             .cloned()
             .chain(database.without.findings())
+            .chain(missing_children)
             .chain(differences);
         note_findings(
             restore,

@@ -3,11 +3,15 @@
 //! It has no owners, privileges or policies, and nothing that would act by itself or on other servers:
 //! no subscriptions, user mappings, event triggers or pg_cron.
 
+mod differences;
 mod loading;
+mod needs;
 mod query;
 mod script;
+mod tables;
 
 pub use query::{QueryColumn, QueryResult};
+pub use tables::ScratchTable;
 
 use holdfast_env::Env;
 use holdfast_source::{Exporter, Notes};
@@ -17,10 +21,12 @@ use std::collections::BTreeSet;
 use super::contents::{Contents, Table};
 use crate::restore::select::skipped_objects::{CRON_SCHEMA, PG_CRON, find_cron_entries};
 use crate::restore::{
-    DatabaseRestore, IndexLimits, RestoreName, RestoreProgress, Target, TargetFacts,
-    find_reading_tables, is_rejection, limit_rights, mark_in,
+    DatabaseRestore, IndexLimits, RestoreName, RestoreProgress, Target, TargetFacts, is_rejection,
+    limit_rights, mark_in,
 };
-use crate::schema::{Archive, Entry, Kind, Lookups, Plan, PlanOptions, Section, application_path};
+use crate::schema::{
+    Archive, Entry, EntryId, Kind, Lookups, Plan, PlanOptions, Section, application_path,
+};
 use crate::server::dsn::Dsn;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::Session;
@@ -87,10 +93,10 @@ pub struct ScratchDatabase<'a> {
     /// The definitions that it gets.
     archive: Archive,
     options: PlanOptions,
-    /// The tables and materialised views that lack their rows.
+    /// The tables that lack their rows.
     empty: BTreeSet<Name>,
-    /// The tables whose generated columns may read other tables.
-    reading: BTreeSet<Name>,
+    /// Whether it has all that a restore would give it.
+    is_complete: bool,
 }
 
 impl std::fmt::Debug for ScratchDatabase<'_> {
@@ -116,7 +122,7 @@ impl<'a> ScratchDatabase<'a> {
     ) -> Result<Self, Fault> {
         let target = Target::new(env.clone(), server);
         let maintenance = target.maintenance().await?;
-        let server = TargetFacts::read(&maintenance).await?;
+        let mut server = TargetFacts::read(&maintenance).await?;
         let mut facts = contents.facts.clone();
         if server.major < facts.server_major {
             let message = format!(
@@ -132,6 +138,8 @@ impl<'a> ScratchDatabase<'a> {
             .hint("use a role with CREATEDB, on a primary"));
         }
         let locale = &mut facts.locale;
+        let names = [locale.collate.clone(), locale.ctype.clone()];
+        server.try_locales(&target, names).await?;
         if !server.knows_locale(&locale.collate) || !server.knows_locale(&locale.ctype) {
             notes.add(format!(
                 "the server has no locale {}, so text sorts and changes case as in C",
@@ -164,7 +172,6 @@ impl<'a> ScratchDatabase<'a> {
             facts,
             contents.facts.name.as_str(),
         );
-        let (empty, reading) = (list_empty(contents), BTreeSet::new());
         Ok(Self {
             export,
             contents,
@@ -174,8 +181,8 @@ impl<'a> ScratchDatabase<'a> {
             reporter: Reporter { progress, notes },
             archive,
             options,
-            empty,
-            reading,
+            empty: list_empty(contents),
+            is_complete: false,
         })
     }
 
@@ -217,12 +224,10 @@ impl<'a> ScratchDatabase<'a> {
             }
             other => other?,
         }
-        self.load_extension_tables().await?;
-        self.reading = find_reading_tables(&self.database.session().await?).await?;
-        Ok(())
+        self.load_extension_tables().await
     }
 
-    /// Creates the views and partitions that pg_dump puts after the rows, with the indexes that they need.
+    /// Creates the views and functions that pg_dump puts after the rows.
     async fn create_late_relations(&self) -> Result<(), Fault> {
         let is_relation = |entry: &&Entry| {
             matches!(
@@ -230,42 +235,40 @@ impl<'a> ScratchDatabase<'a> {
                 Kind::View | Kind::MaterializedView | Kind::Function
             ) || entry.name.ends_with(" _RETURN")
         };
-        let late = self
-            .archive
-            .entries
-            .iter()
-            .filter(|entry| entry.section == Section::After);
-        let mut needed = BTreeSet::from_iter(late.filter(is_relation).map(|entry| entry.id));
+        let entries = self.archive.entries.iter();
+        let late = entries.filter(|entry| entry.section == Section::After);
+        self.create_late_entries(late.filter(is_relation).map(|entry| entry.id).collect())
+            .await
+    }
+
+    /// Creates some of the objects that follow the rows, with those that they need.
+    async fn create_late_entries(&self, mut needed: BTreeSet<EntryId>) -> Result<(), Fault> {
+        if needed.is_empty() {
+            return Ok(());
+        }
         for entry in self.archive.entries.iter().rev() {
             if needed.contains(&entry.id) {
                 needed.extend(&entry.needs);
             }
         }
-        let entries = self
-            .archive
-            .entries
-            .iter()
-            .filter(|entry| entry.section != Section::After || needed.contains(&entry.id));
-        let plan = Plan::of(
-            &Archive {
-                entries: entries.cloned().collect(),
-                ..self.archive.clone()
-            },
-            &self.options,
-        );
-        self.database
-            .indexes(&plan, INDEX_LIMITS, &self.reporter)
+        let mut archive = self.archive.clone();
+        (archive.entries)
+            .retain(|entry| entry.section != Section::After || needed.contains(&entry.id));
+        let (plan, work_db) = (Plan::of(&archive, &self.options), &self.database.work_db);
+        work_db
+            .indexes(&plan.indexes, INDEX_LIMITS, &self.reporter)
             .await?;
-        self.database
-            .after(&plan, INDEX_LIMITS, &self.reporter)
+        // The deferred checks stay away, because rows may still follow.
+        work_db
+            .after(&plan.after, INDEX_LIMITS, &self.reporter)
             .await
     }
 
-    /// Loads all rows and builds all indexes. Returns the address for clients, whose sessions are read-only.
-    ///
-    /// # Errors
-    /// Any error of the server or the export.
-    pub async fn open_to_clients(&mut self) -> Result<Dsn, Fault> {
+    /// Gives the database all that it still lacks, in the order of a restore.
+    async fn complete(&mut self) -> Result<(), Fault> {
+        if self.is_complete {
+            return Ok(());
+        }
         self.load_all_tables().await?;
         self.load_large_objects().await?;
         self.set_sequences().await?;
@@ -279,11 +282,24 @@ impl<'a> ScratchDatabase<'a> {
         self.database
             .fill(&plan, &self.contents.matviews, INDEX_LIMITS, &self.reporter)
             .await?;
-        let (session, facts) = (self.database.session().await?, &self.contents.facts);
+        self.note_refreshed(&self.contents.matviews);
+        let session = self.database.session().await?;
         run(&session, CONTEXT, &self.database.marks().drop_statement()).await?;
+        self.is_complete = true;
+        Ok(())
+    }
+
+    /// Loads all rows and builds all indexes. Returns the address for clients, whose sessions are read-only.
+    ///
+    /// # Errors
+    /// Any error of the server or the export.
+    pub async fn open_to_clients(&mut self) -> Result<Dsn, Fault> {
+        self.note_differences("").await?;
+        Box::pin(self.complete()).await?;
+        let (session, facts) = (self.database.session().await?, &self.contents.facts);
         let alter = format!("ALTER DATABASE {} SET", quote(self.database.hidden()));
         for setting in facts.result_settings().for_tables() {
-            // The server may lack a value, such as a locale.
+            // A value that the server lacks was noted.
             drop(
                 run(
                     &session,
@@ -350,11 +366,11 @@ fn list_empty(contents: &Contents) -> BTreeSet<Name> {
         .tables
         .iter()
         .filter(|table| !is_of_cron(contents, table));
-    let views = contents.matviews.iter().filter(|view| view.is_filled);
-    let tables = tables.map(|table| (table.layout.schema.clone(), table.layout.name.clone()));
-    tables
-        .chain(views.map(|view| (view.schema.clone(), view.name.clone())))
-        .collect()
+    tables.map(name_of).collect()
+}
+
+fn name_of(table: &Table) -> Name {
+    (table.layout.schema.clone(), table.layout.name.clone())
 }
 
 /// Drops the role's scratch databases whose lock nobody holds.

@@ -2,20 +2,18 @@
 
 use holdfast_types::{ExportPart, Fault};
 
-use super::{CONTEXT, Name, ScratchDatabase};
+use super::needs::Needs;
+use super::{CONTEXT, ScratchDatabase, name_of};
 use crate::export::contents::Table;
 use crate::export::frames;
 use crate::restore::{
-    LoadTarget, RestoreProgress, exists, is_check_violation, is_rejection, load_large_objects,
-    load_noted, prefer_fast_compression,
+    LoadTarget, RestoreProgress, exists, find_reading_tables, is_check_violation, is_rejection,
+    load_large_objects, load_noted, prefer_fast_compression,
 };
+use crate::schema::Plan;
 use crate::server::identifier::qualified;
 use crate::server::session::Session;
 use crate::server::text_row::run;
-
-fn name_of(table: &Table) -> Name {
-    (table.layout.schema.clone(), table.layout.name.clone())
-}
 
 impl ScratchDatabase<'_> {
     /// Loads the tables of the extensions that exist so far.
@@ -23,22 +21,40 @@ impl ScratchDatabase<'_> {
         self.load_matching(Table::is_of_extension).await
     }
 
+    /// Loads all tables. Those whose generated columns may read others come last.
     pub(super) async fn load_all_tables(&mut self) -> Result<(), Fault> {
-        self.load_tables(|_| true).await
+        let reading = find_reading_tables(&self.database.session().await?).await?;
+        self.load_matching(|table| table.layout.generated.is_empty())
+            .await?;
+        self.load_matching(|table| !reading.contains(&name_of(table)))
+            .await?;
+        self.load_matching(|_| true).await
     }
 
-    /// Loads the tables that are wanted and still empty, and those that their generated columns may read.
-    pub(super) async fn load_tables(
+    /// Loads and builds what one statement needs.
+    pub(super) async fn load_needs(
         &mut self,
-        is_wanted: impl Fn(&Name) -> bool,
+        session: &Session,
+        needs: Needs,
     ) -> Result<(), Fault> {
-        let reading = self.reading.clone();
-        let needs_all = reading.iter().any(&is_wanted);
-        self.load_matching(|table| {
-            !reading.contains(&name_of(table)) && (needs_all || is_wanted(&name_of(table)))
-        })
-        .await?;
-        self.load_matching(|table| is_wanted(&name_of(table))).await
+        self.load_matching(|table| needs.tables.contains(&name_of(table)))
+            .await?;
+        for (schema, name) in &needs.tables {
+            analyze(session, schema, name).await?;
+        }
+        self.create_late_entries(needs.keys).await?;
+        if needs.views.is_empty() {
+            return Ok(());
+        }
+        let plan = Plan::of(&self.archive, &self.options);
+        (self.database.work_db)
+            .fill(&plan, &needs.views, &self.reporter)
+            .await?;
+        self.note_refreshed(&needs.views);
+        for view in &needs.views {
+            analyze(session, &view.schema, &view.name).await?;
+        }
+        Ok(())
     }
 
     async fn load_matching(&mut self, is_wanted: impl Fn(&Table) -> bool) -> Result<(), Fault> {
@@ -80,7 +96,8 @@ impl ScratchDatabase<'_> {
         let rows = || frames::read_rows(self.export.read(ExportPart::Rows(layout.oid.0)));
         match load_noted(session, marks, &target, &part, rows(), || None).await {
             Err(fault) if is_check_violation(&fault) => {
-                self.database.defer_checks(&part).await?;
+                // A violation that remains without checks is one of a partition's bounds.
+                while self.database.defer_checks(&part).await? {}
             }
             Err(fault) if is_rejection(&fault) => {}
             other => return other.map(drop),
@@ -92,6 +109,12 @@ impl ScratchDatabase<'_> {
             .await?
             .remove(&part)
             .unwrap_or_default();
+        if !differences.partitions.is_empty() {
+            self.reporter.warning(&format!(
+                "rows of {} moved to other partitions, because this server hashes or sorts their keys differently",
+                name.escape_debug()
+            ));
+        }
         differences.reason.map_or(Ok(()), |reason| {
             let what = format!(
                 "table {} lacks {} of its rows, which the server rejects: {reason}",
@@ -128,11 +151,28 @@ impl ScratchDatabase<'_> {
         let session = self.database.session().await?;
         for sequence in &self.contents.sequences {
             match run(&session, CONTEXT, &sequence.statements).await {
-                // Its table may be absent, or have no numbers in that column.
-                Err(fault) if !fault.is_retryable() => {}
+                Err(fault) if !fault.is_retryable() => {
+                    let name = sequence.name.escape_debug();
+                    let what = format!("sequence {name} lacks its value: {}", fault.message);
+                    self.reporter.problem(&what, None)?;
+                }
                 other => other?,
             }
         }
         Ok(())
+    }
+}
+
+/// Gathers a relation's statistics, if its types allow that. No answer depends on them.
+async fn analyze(session: &Session, schema: &str, name: &str) -> Result<(), Fault> {
+    match run(
+        session,
+        CONTEXT,
+        &format!("ANALYZE {}", qualified(schema, name)),
+    )
+    .await
+    {
+        Err(fault) if !fault.is_retryable() => Ok(()),
+        other => other,
     }
 }

@@ -1,28 +1,27 @@
-//! Runs a statement in a scratch database, and loads only the tables that it reads.
-//!
-//! Its plan names most of them, by the locks that planning takes. What its functions read shows only
-//! when it runs. So it runs again until it has touched no table that lacks its rows.
+//! Runs a statement in a scratch database, which first gets what the statement [needs](super::needs).
 
 use futures::TryStreamExt;
 use holdfast_types::Fault;
-use std::collections::BTreeSet;
 use tokio_postgres::SimpleQueryMessage;
-use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use super::{CONTEXT, Name, ScratchDatabase};
-use crate::schema::Kind;
-use crate::server::identifier::{literal, qualified};
-use crate::server::session::{Session, fault as session_fault, sql_state};
+use super::{CONTEXT, ScratchDatabase};
+use crate::server::session::{Session, fault as session_fault};
 use crate::server::sql_tokens::split_tokens;
-use crate::server::text_row::{LONG_DEADLINE, query_rows, run};
+use crate::server::text_row::run;
 
-/// Selects the relations that the transaction has locked or scanned. A failed subtransaction leaves
-/// only the latter.
-const TOUCHED: &str = "SELECT n.nspname, c.relname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
-    WHERE c.relkind IN ('r', 'm') AND c.oid >= 16384 \
-    AND (c.oid IN (SELECT relation FROM pg_catalog.pg_locks WHERE pid = pg_catalog.pg_backend_pid()) OR pg_catalog.pg_stat_get_xact_numscans(c.oid) > 0 \
-    OR EXISTS (SELECT FROM pg_catalog.pg_index AS i WHERE i.indrelid = c.oid AND pg_catalog.pg_stat_get_xact_numscans(i.indexrelid) > 0))";
+/// The settings under which a server reads each value's text back as it was.
+const EXACT_TEXT: &str =
+    "SET DateStyle = ISO; SET IntervalStyle = postgres; SET extra_float_digits = 3";
+
+/// How dates, intervals and floats are written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TextStyle {
+    /// As the source's settings say.
+    Source,
+    /// So that a server can load them.
+    Exact,
+}
 
 /// A column of a result.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,38 +52,21 @@ pub trait QueryResult {
 }
 
 impl ScratchDatabase<'_> {
-    /// Gives the database what any statement may need apart from tables. `statement` is the only one
-    /// that will run, if that is known.
+    /// Gives the database the definitions that any statement may name. `sql` is the user's part of
+    /// the statements that will run.
     ///
     /// # Errors
     /// Any error of the server or the export.
-    pub async fn prepare_queries(&mut self, statement: &str) -> Result<(), Fault> {
-        self.create_late_relations().await?;
-        let code = self.archive.entries.iter().filter(|entry| {
-            matches!(
-                entry.kind(),
-                Kind::View | Kind::MaterializedView | Kind::Function
-            )
-        });
-        let mut texts = code
-            .map(|entry| entry.definition.to_lowercase())
-            .chain([statement.to_lowercase()]);
-        if texts.any(|text| {
-            ["lo_", "loread", "largeobject"]
-                .iter()
-                .any(|word| text.contains(word))
-        }) {
-            self.load_large_objects().await?;
-        }
+    pub async fn prepare_queries(&mut self, sql: &str) -> Result<(), Fault> {
+        self.note_differences(sql).await?;
         if self.contents.has_extension("timescaledb") {
             // In its restore mode, queries do not see compressed rows.
-            self.open_to_clients().await?;
-            self.empty.clear();
+            return Box::pin(self.complete()).await;
         }
-        self.set_sequences().await
+        self.create_late_relations().await
     }
 
-    /// Runs one read-only statement.
+    /// Runs one read-only statement under the source's settings.
     ///
     /// # Errors
     /// `InvalidArgument` if the server rejects it. Any other error of the server or the export.
@@ -93,135 +75,65 @@ impl ScratchDatabase<'_> {
         statement: &str,
         result: &mut dyn QueryResult,
     ) -> Result<(), Fault> {
-        let statement = without_semicolons(statement);
-        let session = self.open_for_text().await?;
-        let prepared = session
-            .within(LONG_DEADLINE, session.client().prepare(statement))
+        self.answer(without_semicolons(statement), TextStyle::Source, result)
             .await
-            .map_err(rejected)?;
-        let columns = Vec::from_iter(prepared.columns().iter().map(describe));
-        self.load_planned(&session, statement).await?;
+    }
+
+    pub(super) async fn answer(
+        &mut self,
+        statement: &str,
+        style: TextStyle,
+        result: &mut dyn QueryResult,
+    ) -> Result<(), Fault> {
+        let mut session = self.open_for_text(style).await?;
+        self.load_for(&session, statement).await?;
         loop {
             self.reporter.progress.show("the statement");
-            result.begin(columns.clone())?;
-            run(
-                &session,
-                CONTEXT,
-                "BEGIN READ ONLY; SELECT; SAVEPOINT statement",
-            )
-            .await?;
-            let outcome = fetch(&session, statement, !columns.is_empty(), result).await;
-            let missing = self.find_missing(&session, outcome.as_ref().err()).await?;
-            run(&session, CONTEXT, "ROLLBACK").await?;
-            if missing.is_empty() {
-                return outcome.map_err(rejected);
+            let begin = "BEGIN READ ONLY; SELECT; SAVEPOINT statement";
+            run(&session, CONTEXT, begin).await?;
+            fetch(&session, statement, result).await?;
+            // An extension's function may read a table although it is declared immutable.
+            if self.is_complete || self.find_empty_locked(&session).await?.is_empty() {
+                return run(&session, CONTEXT, "ROLLBACK").await;
             }
-            self.load_relations(&session, missing).await?;
+            // The session holds locks, and its plans may hold what it has read.
+            run(&session, CONTEXT, "ROLLBACK").await?;
+            Box::pin(self.complete()).await?;
+            session = self.open_for_text(style).await?;
         }
     }
 
-    /// Opens a session with the source's settings, whose text is exact.
-    pub(super) async fn open_for_text(&self) -> Result<Session, Fault> {
-        let session = self.database.session().await?;
-        // The counts of parallel workers would not be the session's.
-        let mut sql = "SET max_parallel_workers_per_gather = 0; SET DateStyle = ISO; SET IntervalStyle = postgres; SET extra_float_digits = 3;".to_owned();
+    /// Loads what a statement needs. It runs none of the database's functions in `session`.
+    pub(super) async fn load_for(
+        &mut self,
+        session: &Session,
+        statement: &str,
+    ) -> Result<(), Fault> {
+        if self.is_complete {
+            return Ok(());
+        }
+        match self.find_needs(session, statement).await? {
+            Some(needs) => Box::pin(self.load_needs(session, needs)).await,
+            None => Box::pin(self.complete()).await,
+        }
+    }
+
+    /// Opens a session with the source's settings.
+    pub(super) async fn open_for_text(&self, style: TextStyle) -> Result<Session, Fault> {
+        let work_db = &self.database.work_db;
+        let session = work_db
+            .open_to_compute(&work_db.settings.for_tables())
+            .await?;
+        if style == TextStyle::Exact {
+            run(&session, CONTEXT, EXACT_TEXT).await?;
+        }
+        // The locks of parallel workers would not be the session's.
+        let mut sql = "SET max_parallel_workers_per_gather = 0;".to_owned();
         if self.contents.facts.locale.encoding == "SQL_ASCII" {
             sql += "SET client_encoding = 'SQL_ASCII'";
         }
         run(&session, CONTEXT, &sql).await?;
         Ok(session)
-    }
-
-    /// Loads the relations in a statement's plan, if it has one.
-    async fn load_planned(&mut self, session: &Session, statement: &str) -> Result<(), Fault> {
-        run(session, CONTEXT, "BEGIN READ ONLY; SAVEPOINT statement").await?;
-        let explain = format!("EXPLAIN {statement}");
-        let outcome = session
-            .within(LONG_DEADLINE, session.client().execute(&explain, &[]))
-            .await;
-        let missing = self.find_missing(session, outcome.as_ref().err()).await?;
-        run(session, CONTEXT, "ROLLBACK").await?;
-        self.load_relations(session, missing).await
-    }
-
-    /// Returns the relations without their rows that the statement after the savepoint has touched.
-    async fn find_missing(
-        &self,
-        session: &Session,
-        failure: Option<&Fault>,
-    ) -> Result<BTreeSet<Name>, Fault> {
-        if failure.is_some() {
-            run(session, CONTEXT, "ROLLBACK TO statement").await?;
-        }
-        let touched = query_rows(session, CONTEXT, TOUCHED)
-            .await?
-            .into_iter()
-            .map(|row| (row.text(0), row.text(1)));
-        let mut missing = BTreeSet::from_iter(touched);
-        // A materialised view without rows fails before it is scanned.
-        if let Some(fault) = failure
-            .filter(|it| sql_state(it) == Some(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.code()))
-        {
-            let views = self
-                .contents
-                .matviews
-                .iter()
-                .filter(|view| fault.message.contains(&view.name));
-            missing.extend(views.map(|view| (view.schema.clone(), view.name.clone())));
-        }
-        missing.retain(|name| self.empty.contains(name));
-        Ok(missing)
-    }
-
-    async fn load_relations(
-        &mut self,
-        session: &Session,
-        relations: BTreeSet<Name>,
-    ) -> Result<(), Fault> {
-        self.load_tables(|name| relations.contains(name)).await?;
-        for name @ (schema, own) in &relations {
-            let quoted = qualified(schema, own);
-            // What is still empty is a materialised view.
-            if self.empty.remove(name) {
-                Box::pin(self.refresh(session, &quoted)).await?;
-            }
-            run(session, CONTEXT, &format!("ANALYZE {quoted}")).await?;
-        }
-        Ok(())
-    }
-
-    async fn refresh(&mut self, session: &Session, view: &str) -> Result<(), Fault> {
-        let sql = format!(
-            "SELECT pg_catalog.pg_get_viewdef({}::pg_catalog.regclass)",
-            literal(view)
-        );
-        for row in query_rows(session, CONTEXT, &sql).await? {
-            self.load_planned(session, &row.text(0)).await?;
-        }
-        loop {
-            run(session, CONTEXT, "BEGIN; SAVEPOINT statement").await?;
-            let outcome = run(
-                session,
-                &format!("cannot refresh {view}"),
-                &format!("REFRESH MATERIALIZED VIEW {view}"),
-            )
-            .await;
-            let missing = self.find_missing(session, outcome.as_ref().err()).await?;
-            run(
-                session,
-                CONTEXT,
-                if missing.is_empty() {
-                    "COMMIT"
-                } else {
-                    "ROLLBACK"
-                },
-            )
-            .await?;
-            if missing.is_empty() {
-                return outcome;
-            }
-            self.load_relations(session, missing).await?;
-        }
     }
 }
 
@@ -244,36 +156,41 @@ fn describe(column: &tokio_postgres::Column) -> QueryColumn {
     }
 }
 
-/// Marks the server's objection to a statement as the user's to mend.
-fn rejected(fault: Fault) -> Fault {
-    if sql_state(&fault).is_some() && !fault.is_retryable() {
-        Fault::invalid(fault.message)
-    } else {
-        fault
+/// Marks the server's objection to a statement as the user's to mend. The user may see every row,
+/// so the message is whole.
+pub(super) fn rejected(error: &tokio_postgres::Error) -> Fault {
+    let fault = session_fault(error);
+    match error.as_db_error().filter(|_| !fault.is_retryable()) {
+        Some(error) => Fault::invalid(format!("{} ({})", error.message(), error.code().code())),
+        None => fault,
     }
 }
 
-/// Removes the semicolons and comments at the end of a statement.
+/// Removes the semicolons at the end of a statement, and the comments around them.
 fn without_semicolons(statement: &str) -> &str {
-    let (mut at, mut end) = (0, 0);
+    let (mut at, mut end) = (0, None);
     for token in split_tokens(statement) {
-        at += token.len();
-        if !(token == ";" || token.trim().is_empty() || token.starts_with("--")) {
-            end = at;
+        if token == ";" {
+            end = end.or(Some(at));
+        } else if !token.trim().is_empty() && !token.starts_with("--") {
+            end = None;
         }
+        at += token.len();
     }
-    statement.get(..end).unwrap_or(statement)
+    end.and_then(|end| statement.get(..end))
+        .unwrap_or(statement)
 }
 
 /// Runs a statement after the savepoint.
 async fn fetch(
     session: &Session,
     statement: &str,
-    has_columns: bool,
     result: &mut dyn QueryResult,
 ) -> Result<(), Fault> {
-    let fault = |error: tokio_postgres::Error| session_fault(&error);
-    if has_columns
+    let fault = |error: tokio_postgres::Error| rejected(&error);
+    let prepared = session.client().prepare(statement).await.map_err(fault)?;
+    result.begin(prepared.columns().iter().map(describe).collect())?;
+    if !prepared.columns().is_empty()
         && let Ok(copy) = session
             .client()
             .prepare(&format!("COPY ({statement}\n) TO STDOUT"))

@@ -5,9 +5,11 @@ use futures::TryStreamExt;
 use holdfast_types::{ExportPart, Fault};
 use std::collections::BTreeSet;
 
-use super::{CONTEXT, ScratchDatabase, is_of_cron};
+use super::query::{TextStyle, rejected};
+use super::{CONTEXT, ScratchDatabase, is_of_cron, name_of};
 use crate::export::contents::Table;
 use crate::export::frames;
+use crate::export::restriction::Restriction;
 use crate::export::table_data::{name_columns, name_destination};
 use crate::export::toc::{Data, list_entries};
 use crate::restore::RestoreProgress;
@@ -21,6 +23,10 @@ use crate::server::text_row::run;
 const SETTINGS: &str = "SET statement_timeout = 0;\nSET lock_timeout = 0;\nSET idle_in_transaction_session_timeout = 0;\n\
     SET check_function_bodies = false;\nSET xmloption = content;\nSET client_min_messages = warning;\nSET row_security = off;\n";
 
+/// Values that name objects must name their schemas too, and amounts must not depend on a locale.
+const PORTABLE_TEXT: &str =
+    "SET LOCAL search_path = ''; SET LOCAL lc_monetary = 'C'; SET LOCAL bytea_output = hex";
+
 impl ScratchDatabase<'_> {
     /// Writes the script, with the rows that meet `condition`.
     ///
@@ -32,14 +38,10 @@ impl ScratchDatabase<'_> {
         output: &mut impl AsyncFnMut(&[u8]) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         self.load_all_tables().await?;
-        let session = self.open_for_text().await?;
-        // Values that name objects must name their schemas too, and amounts must not depend on a locale.
-        run(
-            &session,
-            CONTEXT,
-            "SET search_path = ''; SET lc_monetary = 'C'; SET bytea_output = hex",
-        )
-        .await?;
+        if let Some(condition) = condition {
+            self.prepare_condition(condition).await?;
+        }
+        let session = self.open_for_text(TextStyle::Exact).await?;
         let mut entries = list_entries(self.contents);
         let triggers = BTreeSet::from_iter(
             entries
@@ -59,6 +61,8 @@ impl ScratchDatabase<'_> {
             }
             _ => 0,
         });
+        let restriction = Restriction::new(self.target.env(), &self.archive.dump_version);
+        output(restriction.first_line.as_bytes()).await?;
         output(format!("{SETTINGS}SET lc_monetary = 'C';\n").as_bytes()).await?;
         for (entry, data) in &entries {
             match data {
@@ -82,6 +86,21 @@ impl ScratchDatabase<'_> {
                 }
             }
         }
+        output(restriction.last_line.as_bytes()).await
+    }
+
+    /// Gives the database what a condition needs beside the rows of tables.
+    async fn prepare_condition(&mut self, condition: &str) -> Result<(), Fault> {
+        self.prepare_queries(condition).await?;
+        let (contents, session) = (self.contents, self.open_for_text(TextStyle::Exact).await?);
+        for table in contents
+            .tables
+            .iter()
+            .filter(|it| it.layout.filter.is_none())
+        {
+            self.load_for(&session, &select_places(table, condition))
+                .await?;
+        }
         Ok(())
     }
 
@@ -93,8 +112,7 @@ impl ScratchDatabase<'_> {
         output: &mut impl AsyncFnMut(&[u8]) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         let (layout, name) = (&table.layout, table.layout.display_name());
-        let own = (layout.schema.clone(), layout.name.clone());
-        if self.empty.contains(&own) || is_of_cron(self.contents, table) {
+        if self.empty.contains(&name_of(table)) || is_of_cron(self.contents, table) {
             return self.reporter.problem(
                 &format!(
                     "the rows of {} are missing, because the scratch database lacks the table",
@@ -108,11 +126,18 @@ impl ScratchDatabase<'_> {
             qualified(&layout.schema, &layout.name),
             name_columns(table, Spelling::Direct),
         );
+        run(session, CONTEXT, "BEGIN").await?;
         // An extension has brought rows of its own.
-        let filter = layout
-            .filter
-            .clone()
-            .or(condition.map(|it| format!("WHERE ({it}\n)")));
+        let mut filter = layout.filter.clone();
+        if let Some(condition) = condition.filter(|_| filter.is_none()) {
+            // The condition is evaluated under the source's settings.
+            let select = select_places(table, condition);
+            let choose = format!("CREATE TEMPORARY TABLE holdfast_chosen AS {select}");
+            let chosen = session.client().execute(&choose, &[]).await;
+            chosen.map_err(|error| rejected(&error).context(format!("table {name}")))?;
+            filter = Some("WHERE ctid IN (TABLE pg_temp.holdfast_chosen)".to_owned());
+        }
+        run(session, CONTEXT, PORTABLE_TEXT).await?;
         let source = match filter {
             Some(filter) => format!(
                 "(SELECT {} FROM ONLY {table_name} {filter})",
@@ -138,8 +163,15 @@ impl ScratchDatabase<'_> {
         while let Some(bytes) = rows.try_next().await.map_err(fault)? {
             output(&bytes).await?;
         }
+        run(session, CONTEXT, "ROLLBACK").await?;
         output(b"\\.\n").await
     }
+}
+
+/// Builds the statement that selects the addresses of a table's rows that meet a condition.
+fn select_places(table: &Table, condition: &str) -> String {
+    let table = qualified(&table.layout.schema, &table.layout.name);
+    format!("SELECT ctid AS place FROM ONLY {table} WHERE ({condition}\n)")
 }
 
 fn write_definition(entry: &Entry) -> String {

@@ -1,0 +1,65 @@
+//! A restore ends whatever state its target is in, and says what differs from the source.
+
+use holdfast_postgres_testing::Options;
+use holdfast_tests::eventually;
+
+use super::scene::{Scene, assert_ends};
+
+fn back_up(options: Options, sql: &str) -> Scene {
+    let scene = Scene::with(options, sql);
+    let backup = scene.types("holdfast backup $SERVER/shop INTO ./c");
+    backup.assert_ok();
+    scene
+}
+
+#[tokio::test]
+async fn an_absent_synchronous_standby_is_named_and_not_waited_for() {
+    let scene = back_up(Options::default(), "CREATE TABLE orders AS SELECT 1 AS id");
+    scene.sql("ALTER SYSTEM SET synchronous_standby_names = 'absent'");
+    scene.sql("SELECT pg_reload_conf()");
+    eventually("the setting is in force", || async {
+        (scene.sql("SHOW synchronous_standby_names") == "absent").then_some(())
+    })
+    .await;
+    let restore = scene.types("holdfast restore ./c --to $SERVER/copy");
+    assert_ends(&restore, 0, "no synchronous standby has confirmed");
+}
+
+#[test]
+fn a_view_that_stays_empty_is_a_problem_without_a_value_in_any_language() {
+    let scene = back_up(
+        Options::default().locale("de_DE").set("lc_messages", "de_DE"),
+        "CREATE TABLE cards (pin text);
+         CREATE FUNCTION refuse(text, text) RETURNS int LANGUAGE plpgsql AS 'BEGIN RAISE ''bad %'', $1 USING ERRCODE = $2; END';
+         CREATE MATERIALIZED VIEW numbers AS SELECT pin::int FROM cards;
+         CREATE MATERIALIZED VIEW zones AS SELECT now() AT TIME ZONE pin FROM cards;
+         CREATE MATERIALIZED VIEW types AS SELECT pin::regtype FROM cards;
+         CREATE MATERIALIZED VIEW raised AS SELECT refuse(pin, 'P0001') FROM cards;
+         CREATE MATERIALIZED VIEW violated AS SELECT refuse(pin, '23514') FROM cards;
+         INSERT INTO cards VALUES ('canary')",
+    );
+    let restore = scene.types("holdfast restore ./c --to $SERVER/copy");
+    assert_ends(&restore, 8, "5 problems");
+    assert!(!restore.stderr.contains("canary"), "{}", restore.stderr);
+}
+
+#[test]
+fn foreign_keys_are_validated_without_a_deadlock_and_orphans_are_a_problem() {
+    let scene = back_up(
+        Options::default().set("deadlock_timeout", "50ms"),
+        "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1);
+         DO $$ BEGIN FOR t IN 1..8 LOOP
+             EXECUTE format('CREATE TABLE t%s AS SELECT 1 AS id FROM generate_series(1, 2000)', t);
+             FOR k IN 1..12 LOOP
+                 EXECUTE format('ALTER TABLE t%s ADD CONSTRAINT %I FOREIGN KEY (id) REFERENCES parent', t, md5(t || '.' || k));
+             END LOOP;
+         END LOOP; END $$",
+    );
+    let restore = scene.types("holdfast restore ./c --to $SERVER/copy");
+    restore.assert_ok();
+    assert!(!scene.server.log().contains("deadlock detected"));
+
+    scene.sql("DROP TABLE t1; TRUNCATE parent CASCADE");
+    let restore = scene.types("holdfast restore ./c --to $SERVER/shop --table t1");
+    assert_ends(&restore, 8, "put back NOT VALID");
+}
