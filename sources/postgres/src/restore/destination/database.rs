@@ -57,6 +57,7 @@ impl DatabaseRestore {
                 search_path: Some(application_path(&facts)),
                 settings: facts.result_settings(),
                 test_mark: hidden.test_mark(),
+                joins_live_tables: false,
                 spare_sessions: Arc::default(),
             },
             facts,
@@ -77,6 +78,7 @@ impl DatabaseRestore {
     pub(crate) fn published(mut self) -> Self {
         self.work_db.database.clone_from(&self.name);
         self.work_db.name = None;
+        self.work_db.joins_live_tables = true;
         self
     }
 

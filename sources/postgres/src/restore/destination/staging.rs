@@ -113,6 +113,8 @@ impl TableRestore {
                 search_path: Some(application_path(&facts)),
                 settings: facts.result_settings(),
                 test_mark: None,
+                joins_live_tables: (tables.iter())
+                    .any(|table| table.to_schema == table.schema && table.to_name == table.name),
                 spare_sessions: Arc::default(),
             },
             hidden,

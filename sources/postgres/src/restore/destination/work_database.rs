@@ -37,6 +37,9 @@ pub(crate) struct WorkDatabase {
     pub(crate) settings: ResultSettings,
     /// The mark, if this is a scratch database of a restore test.
     pub(crate) test_mark: Option<ScratchMark>,
+    /// Whether an application will use the restored tables together with live ones. A copy beside
+    /// a live table is only for reading.
+    pub(crate) joins_live_tables: bool,
     /// The sessions that earlier phases left for later ones.
     pub(crate) spare_sessions: Arc<Mutex<Vec<Session>>>,
 }
@@ -199,7 +202,7 @@ impl WorkDatabase {
 
     /// Runs the steps that follow rows and indexes. Foreign keys are added first and validated in
     /// parallel at the end. If the rows violate a foreign key, it stays unvalidated. That is a
-    /// problem in a live database. A hidden one has only the source's rows.
+    /// problem if they join live tables.
     pub(crate) async fn after(
         &self,
         steps: &[OrderedStep],
@@ -247,9 +250,10 @@ impl WorkDatabase {
         // order, so they cannot deadlock.
         checks.sort_by_key(|(table, ..)| *table);
         let checks = Vec::from_iter(checks.into_iter().map(|(_, bytes, step)| (bytes, step)));
-        let fallback = match self.name {
-            Some(_) => StepFallback::NotValid,
-            None => StepFallback::Orphans,
+        let fallback = if self.joins_live_tables {
+            StepFallback::Orphans
+        } else {
+            StepFallback::NotValid
         };
         run_in_parallel(self, &session, limits, &checks, phase, progress, fallback).await?;
         self.keep_session(session);
