@@ -9,6 +9,7 @@
 
 mod catalog;
 mod client;
+mod comparison;
 mod earlier_state;
 mod follow;
 mod heap;

@@ -32,6 +32,8 @@ pub(crate) enum Mutant {
     FixUpReadsNow,
     /// The layer does not record that a table was truncated.
     ForgottenTruncation,
+    /// A layer that has lost a change does not compare the chain with the server.
+    SkipsComparison,
     /// A restore prefers older rows to newer ones.
     BaseRowsWin,
     /// The log is released before the layer that needs it is committed.
@@ -84,6 +86,7 @@ impl Mutant {
             | Self::NoFixUp
             | Self::FixUpReadsNow
             | Self::ForgottenTruncation
+            | Self::SkipsComparison
             | Self::BaseRowsWin
             | Self::ConfirmsEarly
             | Self::EndBeforeSnapshot

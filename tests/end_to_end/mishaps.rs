@@ -3,6 +3,7 @@
 
 mod answers;
 mod collections;
+mod comparisons;
 mod omissions;
 pub(crate) mod scene;
 mod schedules;

@@ -4,13 +4,13 @@ use holdfast_tests::eventually;
 use std::fs;
 use std::path::Path;
 
-use crate::shop::{Shop, assert_ends, find_files, list_chains};
+use crate::shop::{ShopServer, assert_ends, find_files, list_chains};
 
 const KEEP_ONE: [&str; 2] = ["--keep-fulls", "1"];
 
 #[test]
 fn the_last_backup_of_an_excluded_table_stays_and_that_of_a_dropped_one_goes() {
-    let shop = Shop::create();
+    let shop = ShopServer::create();
     let partial = ["--exclude-table", "orders"];
     for options in [&[] as &[&str], &[], &partial, &partial] {
         shop.back_up(options);
@@ -37,7 +37,7 @@ fn the_last_backup_of_an_excluded_table_stays_and_that_of_a_dropped_one_goes() {
 
 #[test]
 fn a_chain_neither_expires_nor_sheds_while_the_newer_one_lacks_a_file() {
-    let shop = Shop::create();
+    let shop = ShopServer::create();
     for options in [
         &["--start-chain"] as &[&str],
         &["--append"],
@@ -69,7 +69,7 @@ fn a_chain_neither_expires_nor_sheds_while_the_newer_one_lacks_a_file() {
 
 #[tokio::test]
 async fn a_followed_chain_is_not_removed_and_a_follower_without_its_chain_starts_anew() {
-    let shop = Shop::create();
+    let shop = ShopServer::create();
     let mut follower = shop.follow().await;
     let refused = shop.backups("remove", &["LATEST", "--apply"]);
     assert_ends(&refused, 4, "follows its log");

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The database `shop` with the tables `orders` and `notes`.
-pub(crate) struct Shop {
+pub(crate) struct ShopServer {
     pub(crate) server: Server,
     pub(crate) place: TestDirectory,
     /// The directory of its collection.
@@ -16,7 +16,7 @@ pub(crate) struct Shop {
     key_file: String,
 }
 
-impl Shop {
+impl ShopServer {
     pub(crate) fn create() -> Self {
         let server = Server::start(Options::default());
         server.psql("postgres", "CREATE DATABASE shop");

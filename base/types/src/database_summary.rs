@@ -1,6 +1,7 @@
 //! What a manifest says of a database, so that nobody needs to read its catalog for that.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 use crate::{Comparison, Timestamp};
 
@@ -10,6 +11,9 @@ pub struct DatabaseSummary {
     /// When its final snapshot was ready, by the server's clock. It has no later commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<Timestamp>,
+    /// The kinds of objects, other than tables, of which it could not read all.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lacks: BTreeSet<String>,
     /// How the chain compares with the server.
     #[serde(flatten)]
     pub comparison: Comparison,
@@ -43,6 +47,7 @@ mod tests {
     fn a_summary_and_missing_objects_share_a_definition() {
         let summary = DatabaseSummary {
             taken_at: Some(Timestamp::from_micros(9)),
+            lacks: ["sequences".to_owned()].into(),
             comparison: Comparison {
                 equal_at: Some(Timestamp::from_micros(7)),
                 mismatches: Vec::new(),

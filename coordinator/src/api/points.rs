@@ -8,7 +8,9 @@ use holdfast_collection::{CollectionStore, DatabaseLog};
 use holdfast_format::{Manifest, Segment};
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
-use holdfast_types::{BackupSpec, ErrorCode, Fault, JobSpec, PointName, SourceName, Timestamp};
+use holdfast_types::{
+    BackupSpec, ErrorCode, Fault, JobSpec, PointName, SegmentId, SourceName, Timestamp,
+};
 use std::time::Duration;
 
 use crate::core::Core;
@@ -233,7 +235,16 @@ impl WatchedLog<'_> {
                 return Ok(found);
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
-            let newest = self.log.run_from(self.position, None).await?.pop();
+            let mut listed = self.log.list_from(self.position, None).await?;
+            // After a failover, the log starts again at the end of a new layer.
+            let timeline = listed.iter().map(|id| id.timeline).max();
+            let count = listed.len();
+            listed.retain(|id| Some(id.timeline) == timeline);
+            let first = listed.iter().map(|id| id.start).min();
+            if let Some(first) = first.filter(|_| listed.len() < count) {
+                self.position = first;
+            }
+            let newest = SegmentId::run_from(self.position, listed).pop();
             let known = self.last.as_ref().map(|segment| segment.id);
             if let Some(id) = newest.filter(|id| Some(*id) != known) {
                 self.position = id.end;

@@ -7,7 +7,8 @@ use holdfast_collection::{CollectionStore, LayerScope, ScopeItem, is_damage};
 use holdfast_format::{Chain, Manifest};
 use holdfast_node::ClusterKey;
 use holdfast_types::{
-    Digest, Fault, Globals, JobOptions, LayerPath, MemberName, TableName, printable,
+    DatabaseSummary, Digest, Fault, Globals, JobOptions, LayerPath, MemberName, TableName,
+    printable,
 };
 use std::collections::BTreeSet;
 
@@ -36,6 +37,14 @@ pub(crate) fn describe_scope(
         let missing = manifest.missing_on(member).into_iter();
         let names = missing.map(|(name, _)| describe_object(&name, &member.name));
         scope.unreadable.extend(names.map(item));
+        for database in member.databases() {
+            let summary = DatabaseSummary::of_definition(&database.definition);
+            let place = describe_object(&database.name, &member.name);
+            let kinds = summary.into_iter().flat_map(|it| it.lacks);
+            scope
+                .unreadable
+                .extend(kinds.map(|kind| item(format!("some {kind} of {place}"))));
+        }
     }
     for (kind, patterns) in [
         ("databases", &options.exclude.databases),
@@ -163,14 +172,10 @@ impl ChainContents {
         gap.map(|it| describe(it, "objects that newer backups could not read"))
     }
 
+    /// Whether some layer could read an object, if it existed. It may have had another name.
     fn may_have(&self, object: &ScopeItem) -> bool {
-        match &self.names {
-            Some(names) if !object.text.is_empty() => names.in_any_layer.contains(&object.text),
-            _ => {
-                let mut layers = self.unreadable.iter();
-                self.unreadable.is_empty() || layers.any(|unreadable| !object.is_among(unreadable))
-            }
-        }
+        let mut layers = self.unreadable.iter();
+        self.unreadable.is_empty() || layers.any(|unreadable| !object.is_among(unreadable))
     }
 }
 
@@ -225,12 +230,13 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_table_is_a_gap_only_if_the_older_chain_has_it() {
+    fn an_unreadable_table_is_a_gap_unless_the_older_chain_lacks_it_too() {
         let newer = chain(&[&["t"], &["t", "u"]]);
         assert_eq!(newer.find_gap(&chain(&[&[]])), Some("t".to_owned()));
         assert_eq!(newer.find_gap(&chain(&[&["t"], &[]])), Some("t".to_owned()));
         assert_eq!(newer.find_gap(&chain(&[&["t"]])), None);
-        assert_eq!(newer.find_gap(&with_tables(&["u"], chain(&[&[]]))), None);
+        let renamed = with_tables(&["old"], chain(&[&[]]));
+        assert_eq!(newer.find_gap(&renamed), Some("t".to_owned()));
         assert_eq!(chain(&[&["t"], &[]]).find_gap(&chain(&[&[]])), None);
     }
 

@@ -377,9 +377,7 @@ fn an_encrypted_chain_needs_no_key_to_show_that_it_lacks_a_file() {
             decide().await.expires.then_some(())
         })
         .await;
-        let mut objects = std::fs::read_dir(directory.join(&chains[1]).join("data")).expect("data");
-        let object = objects.next().expect("an object").expect("its name");
-        std::fs::remove_file(object.path()).expect("removed");
+        remove_any_file(&directory.join(&chains[1]).join("data"));
         let older = decide().await;
         assert!(
             !older.expires && older.reason.contains("is missing"),
@@ -387,4 +385,14 @@ fn an_encrypted_chain_needs_no_key_to_show_that_it_lacks_a_file() {
         );
         scene.handle.shutdown().await;
     });
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the file is lost behind the store's back"
+)]
+fn remove_any_file(directory: &std::path::Path) {
+    let mut files = std::fs::read_dir(directory).expect("a directory");
+    let file = files.next().expect("a file").expect("its name");
+    std::fs::remove_file(file.path()).expect("removed");
 }

@@ -190,10 +190,18 @@ impl Health {
                         &compared.differed_at,
                         "the backup of that time has mended it, and names the tables; a restore to an earlier time says if it is affected".to_owned(),
                     );
+                    found.alert_difference(name, compared);
                 }
                 if part.incomplete_job != 0 {
+                    // The problem may be a difference, which that backup has mended.
+                    let has_differed = part.comparisons.iter().any(|it| !it.differed_at.is_empty());
+                    let state = if has_differed {
+                        "has problems"
+                    } else {
+                        "is incomplete"
+                    };
                     found.warning(
-                        format!("the newest backup of {part_name} is incomplete"),
+                        format!("the newest backup of {part_name} {state}"),
                         format!("holdfast job show {}", part.incomplete_job),
                     );
                 }

@@ -283,6 +283,7 @@ fn follow_spec(backup: &BackupSpec, hold: HoldId) -> BackupSpec {
         ..backup.clone()
     };
     spec.job_options.uses_log = false;
+    spec.job_options.compare = false;
     spec.job_options.description.clear();
     // Only a full writes the key info.
     if let Some(key) = &mut spec.encryption {

@@ -5,6 +5,7 @@ mod access;
 mod bounds;
 mod chains;
 mod compaction;
+mod comparisons;
 mod compat;
 mod connections;
 mod digests;

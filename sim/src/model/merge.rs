@@ -118,6 +118,25 @@ impl RestoreLayers {
         Ok(chain)
     }
 
+    /// Reads the catalog files of all layers, for the state at their end.
+    pub(super) async fn read_all(layer_reader: &dyn LayerReader) -> Result<Self, Fault> {
+        let mut catalogs = Vec::new();
+        for layer in 0..layer_reader.layers() {
+            for bytes in layer_reader.catalogs(layer).await? {
+                catalogs.push(Catalog::of(&bytes)?);
+            }
+        }
+        Ok(Self {
+            catalogs,
+            upto: None,
+            collected: None,
+            copies: BTreeMap::new(),
+            earlier: None,
+            database: DATABASE.to_owned(),
+            target: Target::Source,
+        })
+    }
+
     /// Selects the last whole state instead of one with `gaps`. Fails if it is earlier by more than
     /// the recovery point.
     async fn fall_back(

@@ -132,3 +132,9 @@ pub(super) fn layout(oid: Oid, name: &str) -> Layout {
         handling,
     }
 }
+
+/// Returns the number of the row that has a key.
+pub(super) fn number_of(key: &Key) -> u64 {
+    let bytes = key.parts().next().and_then(|part| part.first_chunk());
+    bytes.map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}

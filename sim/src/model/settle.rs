@@ -10,7 +10,8 @@ use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres::server::tuple::Tuple;
 use holdfast_source::{LayerWriter, LoggedBackup, Row};
 use holdfast_types::{
-    ByteCount, ErrorCode, Fault, Relation, SettledDatabase, TableName, Timestamp,
+    ByteCount, DatabaseSummary, ErrorCode, Fault, LayerEnd, Mismatch, Relation, SettledDatabase,
+    TableName, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,11 +19,12 @@ use std::time::Duration;
 
 use super::catalog::{
     Catalog, DatabasePlan, TableContent, TableEntry, Versions, decode, encode,
-    relation as relation_of,
+    relation as relation_of, relation_id,
 };
 use super::client::{ModelClient, columns, room, table_name};
+use super::comparison::ChainRows;
 use super::follow::take_over;
-use super::rows::{COLUMNS, ModelRows, key, row, tuple};
+use super::rows::{COLUMNS, ModelRows, key, number_of, row, tuple};
 use crate::bank::DATABASE;
 use crate::mutant::Mutant;
 
@@ -87,6 +89,7 @@ async fn attempt(
     planned: &BTreeMap<Oid, Arc<Layout>>,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
+    let mut chain = ChainRows::read(client, backup).await;
     // The end time is the wall time just before the final snapshot, or the last commit's time if
     // that is later.
     let mut ended_at = client.server.clock();
@@ -107,6 +110,9 @@ async fn attempt(
     }
     if client.is(Mutant::FoldByArrival) {
         shuffle_commit_order(&mut events);
+    }
+    if let Some(chain) = chain.as_mut().filter(|_| !backup.history) {
+        chain.lose_change(&mut events, f);
     }
     let history = if backup.history && plan.continues {
         Some(keep_all(client, &events)?)
@@ -147,14 +153,40 @@ async fn attempt(
     let redefined =
         redefined.filter(|(oid, entry)| definitions.get(*oid) != Some(&entry.definition));
     let redefined = redefined.map(|(oid, _)| *oid).collect();
-    let whole = replaced(planned, &snapshot_relations, &folded, &redefined);
+    let mut whole = replaced(planned, &snapshot_relations, &folded, &redefined);
     let rows = if client.is(Mutant::FixUpReadsNow) {
         Arc::unwrap_or_clone(client.server.current_rows())
     } else {
         client.server.at(f)
     };
     let truncated = folded.truncated().clone();
-    let folded = fix_up(client, folded, &whole, &snapshot_relations, &rows, f)?;
+    let lost = chain.as_ref().and_then(ChainRows::lost);
+    let mut folded = fix_up(
+        client,
+        folded,
+        &whole,
+        &snapshot_relations,
+        (&rows, lost),
+        f,
+    )?;
+    let mut summary = DatabaseSummary::default();
+    if let Some(chain) = chain.filter(|_| !client.is(Mutant::SkipsComparison)) {
+        let differing = chain.compare(&folded, truncated.keys().copied(), &rows, &whole)?;
+        let mended = LayerEnd {
+            position: f.0,
+            time: ended_at,
+        };
+        summary.comparison.equal_at = Some(ended_at);
+        summary.comparison.mismatches = Vec::from_iter(differing.iter().map(|table| Mismatch {
+            relation: relation_id(*table),
+            name: table.to_string(),
+            equal: None,
+            mended,
+            is_of_carried: false,
+        }));
+        folded = folded.overlay(new_sorter(client)?, &differing)?;
+        whole.extend(differing);
+    }
     let mut tables = BTreeMap::new();
     let mut read = 0;
     for (oid, seen) in &snapshot_relations {
@@ -209,11 +241,13 @@ async fn attempt(
     if client.is(Mutant::ConfirmsEarly) {
         client.server.confirm(backup.hold, f);
     }
+    let mut definition = Vec::new();
+    summary.append_to(&mut definition);
     let database = relation_of(
         Oid(0),
         TableName::of_database(DATABASE),
         plan.start,
-        Vec::new(),
+        definition,
     );
     let mut relations = vec![database];
     for entry in catalog.tables.values() {
@@ -348,42 +382,43 @@ fn shuffle_commit_order(events: &mut [Event]) {
     }
 }
 
-/// Rereads incomplete changed rows under the final snapshot.
+fn new_sorter(client: &ModelClient) -> Result<Sorter, Fault> {
+    let disk = Arc::clone(&client.env.disk);
+    Ok(Sorter::new(
+        KeepVersions::Last,
+        disk,
+        &room(&client.env)?,
+        MEMORY,
+    ))
+}
+
+/// Rereads incomplete changed rows under the final snapshot. A table that has lost a change may lack
+/// them.
 fn fix_up(
     client: &ModelClient,
     folded: NetChanges,
     whole: &BTreeSet<Oid>,
     snapshot_relations: &BTreeMap<Oid, SnapshotRelation>,
-    rows: &ModelRows,
+    (rows, lost): (&ModelRows, Option<Oid>),
     f: WalPosition,
 ) -> Result<NetChanges, Fault> {
-    let directory = room(&client.env)?;
-    let disk = Arc::clone(&client.env.disk);
-    let mut fixes = Sorter::new(KeepVersions::Last, disk, &directory, MEMORY);
+    let mut fixes = new_sorter(client)?;
     let mut unresolved = folded.rows();
-    while let Some(entry) = unresolved.next_unresolved(whole, &BTreeSet::new(), None)? {
+    while let Some(entry) = unresolved.next_unresolved(whole, None)? {
         let relation = entry.version.relation;
         if let Some(seen) = snapshot_relations.get(&relation)
             && client.server.is_emptied_since(relation, f)
         {
             return Err(stale_snapshot_error(&seen.layout));
         }
-        let number = entry
-            .version
-            .key
-            .parts()
-            .next()
-            .and_then(|part| part.first_chunk());
-        let number = number
-            .map(|bytes| u64::from_be_bytes(*bytes))
-            .unwrap_or_default();
+        let number = number_of(&entry.version.key);
         let found = rows.get(&relation).and_then(|rows| rows.get(&number));
         let row = match (found, &entry.op) {
             (Some(row), _) if !client.is(Mutant::NoFixUp) => {
                 tuple(number, row.balance, Some(&row.ballast), &row.extra)?
             }
             // Treat missing values as empty.
-            (_, Op::Put { row, .. }) if client.is(Mutant::NoFixUp) => {
+            (_, Op::Put { row, .. }) if client.is(Mutant::NoFixUp) || lost == Some(relation) => {
                 let extra = vec![0; row.fields().count().saturating_sub(COLUMNS)];
                 row.filled_from(&tuple(number, 0, Some(&[]), &extra)?)?
             }

@@ -163,7 +163,7 @@ async fn the_sums_of_a_point_show_that_the_log_lost_a_row() {
         }
     }
     let (_, job) = scene.run_restore(point, &[], false).await;
-    let expected = "public.victims: 0 rows were loaded, but they differ from the 1 rows";
+    let expected = "table public.victims has 0 rows, but the server had 1";
     assert!(job.problems.concat().contains(expected), "{job:?}");
 }
 

@@ -97,3 +97,19 @@ fn answers_and_conditions_follow_the_settings_of_the_source() {
     assert_eq!(scene.sql(rows), "1|1500\n1|1500");
     assert_eq!(scene.server.psql("postgres", "SELECT id FROM prices"), "1");
 }
+
+#[test]
+fn names_are_those_of_the_role_that_owns_the_tables() {
+    let scene = back_up(
+        Options::default(),
+        "CREATE ROLE app; CREATE SCHEMA AUTHORIZATION app; CREATE TABLE state AS SELECT 'stale' AS v;
+         SET ROLE app; CREATE TABLE state AS SELECT 'live' AS v; CREATE TABLE other ()",
+    );
+    let output = query(
+        &scene,
+        "SELECT v, current_setting('app.rate', true) FROM state",
+    );
+    assert_eq!(output.stdout.lines().nth(1), Some("live,"));
+    assert_ends(&output, 0, "as role app does");
+    assert_ends(&output, 0, "postgresql.conf");
+}

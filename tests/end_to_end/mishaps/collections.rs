@@ -6,6 +6,32 @@ const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, item text);
     INSERT INTO orders SELECT n, md5(n::text) FROM generate_series(1, 50000) AS n";
 
 #[test]
+fn a_chain_stays_while_a_newer_one_cannot_read_what_it_has() {
+    let scene = Scene::new(
+        "CREATE ROLE reader LOGIN REPLICATION; CREATE TABLE t (id int PRIMARY KEY); CREATE SEQUENCE s;
+         CREATE TABLE other (); GRANT SELECT ON t, s, other TO reader",
+    );
+    let address = format!("postgres://reader@127.0.0.1:{}/shop", scene.server.port());
+    let backup = || {
+        scene
+            .types(&format!("holdfast backup {address} INTO ./c"))
+            .code
+    };
+    assert_eq!(backup(), 0);
+    for loss in [
+        "REVOKE SELECT ON s FROM reader",
+        "CREATE SCHEMA closed; ALTER TABLE t SET SCHEMA closed",
+    ] {
+        scene.sql(loss);
+        assert_eq!(backup(), 8);
+    }
+    scene
+        .types("holdfast backups expire ./c --local --keep-fulls 1")
+        .assert_ok();
+    assert_eq!(scene.files("c", "MANIFEST").len(), 3);
+}
+
+#[test]
 fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
     let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
     let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));

@@ -144,8 +144,8 @@ fn each_connection_gets_its_password_from_a_command_or_a_file() {
 
 #[tokio::test]
 async fn a_table_goes_back_to_the_member_that_has_lost_it() {
-    let cluster = Cluster::start(SMALL).await;
     let scenes = [(); 2].map(|()| Scene::new("CREATE TABLE orders (id int PRIMARY KEY)"));
+    let cluster = Cluster::start(SMALL).await;
     let [kept, lost] = &scenes;
     register_servers(
         &cluster,

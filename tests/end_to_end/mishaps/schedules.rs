@@ -7,8 +7,8 @@ use super::scene::{SMALL, Scene, assert_ends};
 
 #[tokio::test]
 async fn a_manual_backup_joins_an_encrypted_schedule_or_stands_aside() {
-    let cluster = Cluster::start(SMALL).await;
     let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let cluster = Cluster::start(SMALL).await;
     register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
     scene.types("echo secret > key").assert_ok();
     let (into, key) = (scene.directory.path("c"), scene.directory.path("key"));
@@ -40,8 +40,8 @@ async fn a_manual_backup_joins_an_encrypted_schedule_or_stands_aside() {
 
 #[tokio::test]
 async fn a_recovery_point_that_snapshot_mode_cannot_keep_is_warned_of() {
-    let cluster = Cluster::start(SMALL).await;
     let scene = Scene::with(Options::default().set("wal_level", "replica"), "SELECT");
+    let cluster = Cluster::start(SMALL).await;
     register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
     let into = scene.directory.path("c");
     let line =

@@ -10,6 +10,9 @@ use super::figures::{Medians, Sample, Series, slope};
 /// The size of the large database as a multiple of the small one.
 pub(super) const GROWTH: u64 = 4;
 
+/// The collection of the large database.
+const LARGE_CHAIN: &str = "chain-large";
+
 /// Incrementals after the same changes, at both sizes.
 #[derive(Debug)]
 pub(super) struct Incremental {
@@ -25,6 +28,10 @@ pub(super) struct Chains {
     pub(super) small_full: Sample,
     pub(super) large_full: Sample,
     pub(super) incrementals: Vec<Incremental>,
+    /// Incrementals that compare all of the large database with its server.
+    pub(super) compared: Series,
+    /// Incrementals after each of its tables got a column.
+    pub(super) altered: Series,
 }
 
 /// Measures the chains. In both databases, the number of changed rows is a hundredth of the large
@@ -36,7 +43,7 @@ pub(super) async fn run(bench: &Bench<'_>, size: u64) -> Result<Chains, Fault> {
     let counts: Vec<u64> = bench.tables.iter().map(BenchTable::hundredth).collect();
     let sizes = [
         (small.as_str(), small_tables.as_slice(), "chain-small"),
-        (bench.main.as_str(), bench.tables.as_slice(), "chain-large"),
+        (bench.main.as_str(), bench.tables.as_slice(), LARGE_CHAIN),
     ];
     let mut fulls = Vec::new();
     for (database, _, collection) in sizes {
@@ -82,7 +89,34 @@ pub(super) async fn run(bench: &Bench<'_>, size: u64) -> Result<Chains, Fault> {
         small_full: fulls.next().unwrap_or_default(),
         large_full: fulls.next().unwrap_or_default(),
         incrementals,
+        compared: compare_all(bench).await?,
+        altered: add_columns(bench).await?,
     })
+}
+
+async fn compare_all(bench: &Bench<'_>) -> Result<Series, Fault> {
+    let mut series = Series::default();
+    for _ in 0..bench.rounds {
+        let sample = backup(bench, &bench.main, LARGE_CHAIN, &["--append", "--compare"]).await?;
+        series.samples.push(sample);
+    }
+    Ok(series)
+}
+
+async fn add_columns(bench: &Bench<'_>) -> Result<Series, Fault> {
+    let alter = async |action: &str| {
+        let tables = bench.tables.iter();
+        let statements =
+            Vec::from_iter(tables.map(|it| format!("ALTER TABLE {} {action}", it.name)));
+        bench.server.run_sql(Some(&bench.main), &statements).await?;
+        backup(bench, &bench.main, LARGE_CHAIN, &["--append"]).await
+    };
+    let mut series = Series::default();
+    for _ in 0..bench.rounds {
+        series.samples.push(alter("ADD added int DEFAULT 1").await?);
+        alter("DROP added").await?;
+    }
+    Ok(series)
 }
 
 /// Applies the changes once before the measured run. The first change to a page after a checkpoint

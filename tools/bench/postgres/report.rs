@@ -89,6 +89,7 @@ pub(super) fn view(measured: Measurements) -> PostgresView {
     let mut ratios = of_exports(&measured.exports);
     ratios.extend(of_imports(&measured.imports, &measured.loads));
     ratios.extend(of_chains(&measured.chains));
+    ratios.extend(of_comparisons(&measured.chains));
     ratios.extend(of_memory(
         &measured.chains,
         &measured.exports,
@@ -203,6 +204,29 @@ fn of_chains(chains: &Chains) -> Vec<Ratio> {
         ]
     });
     slopes.collect()
+}
+
+fn of_comparisons(chains: &Chains) -> Vec<Ratio> {
+    let against_full = |series: &Series, of: fn(&Sample) -> Option<f64>| {
+        Some(series.median(of)? / of(&chains.large_full)?)
+    };
+    vec![
+        ratio(
+            "comparing all tables against a full, server CPU",
+            None,
+            against_full(&chains.compared, Sample::server),
+        ),
+        ratio(
+            "incremental after ADD COLUMN against a full, bytes",
+            Some(0.02),
+            against_full(&chains.altered, Sample::stored),
+        ),
+        ratio(
+            "incremental after ADD COLUMN against a full, server CPU",
+            Some(0.3),
+            against_full(&chains.altered, Sample::server),
+        ),
+    ]
 }
 
 fn of_small(small: &SmallTablesResult) -> Vec<Ratio> {
@@ -381,6 +405,8 @@ mod tests {
                 small_full: Sample::default(),
                 large_full: Sample::default(),
                 incrementals: Vec::new(),
+                compared: Series::default(),
+                altered: Series::default(),
             },
             small: Vec::new(),
             pgbackrest: Some("not installed".to_owned()),

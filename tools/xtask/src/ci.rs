@@ -44,6 +44,13 @@ const JOBS: u32 = 2;
 const META_SEED: u32 = 1;
 /// The hunt's seeds that a change must pass. They have no follower and no race.
 const HUNT_SEEDS: [u64; 3] = [2, 6, 10];
+/// The scripts in `tests/hunt/closed/` that a change must pass. The long checks play all.
+const HUNT_SCRIPTS: [&str; 4] = [
+    "forms-of-values",
+    "points-of-scanned-tables",
+    "rules-of-incrementals",
+    "undo-of-every-kind-of-write",
+];
 /// How long the long checks hunt with new seeds.
 const HUNT_MINUTES: u32 = 20;
 /// The seconds that a statement may wait for the test build, which is slow.
@@ -146,7 +153,13 @@ fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
     steps.run("end to end", || {
         suites::run(root, &end_to_end, Length::Short)
     })?;
-    hunt(steps, root, "hunt records", "replay")?;
+    let scripts = HUNT_SCRIPTS.map(|name| format!("tests/hunt/closed/{name}.hunt"));
+    hunt(
+        steps,
+        root,
+        "hunt scripts",
+        &format!("replay {}", scripts.join(" ")),
+    )?;
     for seed in HUNT_SEEDS {
         let arguments = format!("--seed {seed} --local --groups 20 --no-shrink");
         hunt(steps, root, &format!("hunt seed {seed}"), &arguments)?;
@@ -201,6 +214,7 @@ fn run_long_checks(steps: &mut Steps, root: &Path) -> Result<()> {
         &format!("mutants --jobs {JOBS}"),
     )?;
     steps.run("exactness", exactness::run_for_ci)?;
+    hunt(steps, root, "hunt scripts", "replay")?;
     hunt(steps, root, "hunt mutants", "mutants --local --groups 40")?;
     steps.command(
         "hunt",

@@ -3,6 +3,9 @@
 use holdfast_client::v1;
 use holdfast_proto::wire_to_fault;
 use holdfast_types::{ErrorCode, Fault, JobKind, Millis};
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
 
 use crate::args::BackupArgs;
 use crate::context::Context;
@@ -12,6 +15,9 @@ use crate::local_cluster::LocalCluster;
 
 /// The recovery point of `--follow`.
 const RECOVERY_POINT: Millis = Millis(10_000);
+
+/// The interval between two looks at the incrementals of a follow job.
+const PROBLEM_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The way in which a backup, and the following of its log, has ended.
 #[derive(Debug)]
@@ -87,7 +93,12 @@ pub(super) async fn watch(
         "following the log: each commit is stored within {} s; Ctrl-C stops",
         promise.unwrap_or_default()
     ));
-    if let Some(ended) = follow(context, cluster.api(), job.id, WaitCondition::Ended).await? {
+    let ended = tokio::select! {
+        biased;
+        ended = follow(context, cluster.api(), job.id, WaitCondition::Ended) => ended?,
+        never = report_problems(context, cluster) => match never {},
+    };
+    if let Some(ended) = ended {
         let fault = ended.error.map(wire_to_fault);
         if let Some(fault) = fault.filter(|it| it.code == ErrorCode::ChainRule) {
             return Ok(FollowEnd::ChainGone(fault));
@@ -100,4 +111,33 @@ pub(super) async fn watch(
         .output
         .note("stopped following: the server keeps its log until the same command is run again");
     Ok(FollowEnd::Exit(Exit::Interrupted))
+}
+
+/// Prints the problems of the incrementals that the follow job starts, which nobody else sees.
+async fn report_problems(context: &Context, cluster: &LocalCluster) -> Infallible {
+    let mut known: Option<BTreeSet<u64>> = None;
+    loop {
+        if let Ok(listed) = cluster
+            .api()
+            .list_jobs(v1::ListJobsRequest::default())
+            .await
+        {
+            let mut ended = listed.jobs;
+            ended.retain(|job| job.kind() == Some(JobKind::Backup) && job.has_ended());
+            let is_new = |job: &&v1::Job| known.as_ref().is_some_and(|it| !it.contains(&job.id));
+            for job in ended
+                .iter()
+                .filter(is_new)
+                .filter(|it| !it.problems.is_empty())
+            {
+                // A list has only the first problems of each job.
+                let whole = cluster.api().get_job(job.id).await;
+                for problem in &whole.as_ref().unwrap_or(job).problems {
+                    context.output.warning(problem);
+                }
+            }
+            known = Some(ended.iter().map(|job| job.id).collect());
+        }
+        tokio::time::sleep(PROBLEM_INTERVAL).await;
+    }
 }

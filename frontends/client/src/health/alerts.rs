@@ -191,6 +191,17 @@ impl Problems {
         }
         self.alert(Event::Damaged, source, &subject);
     }
+
+    /// Each difference has its own key, so a later one in the same chain is sent too.
+    pub(super) fn alert_difference(&mut self, source: &str, compared: &v1::DatabaseComparison) {
+        let place = format!(
+            "{} {} {}",
+            compared.member, compared.database, compared.differed_at
+        );
+        let digest = Digest::of(place.as_bytes()).to_string();
+        let subject = format!("source/{source}/differed/{digest:.12}");
+        self.alert(Event::Damaged, source, &subject);
+    }
 }
 
 fn schedule_subject(schedule: u64) -> String {

@@ -32,6 +32,7 @@ use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
 use holdfast_types::{ErrorCode, Fault, Relation, TargetIndex};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ use attempt::settle_once;
 use changes::{ChangeCollector, WindowChanges};
 use collected_log::Reach;
 use comparison::{Difference, ParentChain};
-use doubts::Surroundings;
+use doubts::NameVersions;
 use final_snapshot::DatabaseSnapshot;
 use tokio::sync::OnceCell;
 
@@ -90,6 +91,10 @@ struct SettleContext<'a> {
     unread: Mutex<BTreeMap<Oid, UnreadRelation>>,
     /// The approximate page at which reading each relation failed before. Reading starts there.
     bad_pages: Mutex<BTreeMap<Oid, u32>>,
+    /// See [`DatabaseCatalog::lacks`].
+    lacks: Mutex<BTreeSet<String>>,
+    /// Whether a statement has waited for a final snapshot. Nothing optional is read after that.
+    is_awaited: AtomicBool,
     /// The earlier layers, once a comparison has needed them.
     chain: OnceCell<ParentChain>,
     /// The relations that an attempt has found to need a copy.
@@ -152,6 +157,8 @@ async fn settle_database(
         given_up: OnceLock::new(),
         changing: Mutex::default(),
         unread: Mutex::default(),
+        lacks: Mutex::default(),
+        is_awaited: AtomicBool::new(false),
         chain: OnceCell::new(),
         must_copy: Mutex::default(),
         differences: Mutex::default(),
@@ -241,6 +248,11 @@ impl SettleContext<'_> {
             Some(log) => (log.names.publication_for(log.plugin()), &log.names.slot),
             None => (None, ""),
         }
+    }
+
+    /// Records that the layer lacks some objects of a kind, so that it does not replace an older one.
+    fn note_lack(&self, kind: &str) {
+        self.lacks.lock().insert(kind.to_owned());
     }
 
     fn lock_changing(&self) -> MutexGuard<'_, BTreeMap<Oid, SmallRelation>> {
@@ -335,7 +347,7 @@ impl SettleContext<'_> {
         view: &DatabaseSnapshot,
         schema: String,
         changes: Option<&WindowChanges>,
-        before: &Surroundings,
+        before: &NameVersions,
     ) -> DatabaseCatalog {
         let log = self.plan.log.as_ref();
         let target = TargetIndex::of(&self.backup.target);
@@ -412,6 +424,7 @@ impl SettleContext<'_> {
             expressions: Some(view.expressions.clone()),
             left_out: Omissions::default(),
             definitions: None,
+            lacks: BTreeSet::new(),
             allowance: 0,
             mismatches: Vec::new(),
             shapes: Some(view.shapes.clone()),

@@ -102,7 +102,8 @@ SELECT c.oid,
        t.xmin::pg_catalog.text::pg_catalog.int8, n.xmin::pg_catalog.text::pg_catalog.int8, c.relfilenode, c.reltoastrelid,
        e.relation IS NOT NULL,
        pg_catalog.hashtextextended(ROW(c.relname, c.relnamespace, c.relowner, c.relfilenode, c.relnatts, c.relchecks, c.relhasrules,
-         c.relhastriggers, c.relrowsecurity, c.relforcerowsecurity, c.relispartition, c.relacl, c.reloptions)::pg_catalog.text, 0)
+         c.relhastriggers, c.relrowsecurity, c.relforcerowsecurity, c.relispartition, c.relacl, c.reloptions)::pg_catalog.text, 0),
+       g.attnum
 FROM pg_catalog.pg_class c
 LEFT JOIN pg_catalog.pg_type t ON t.oid = c.reltype AND $1 IS NULL AND c.relpersistence = 'p'
 LEFT JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
@@ -111,6 +112,8 @@ LEFT JOIN (SELECT i.indrelid, x.relfilenode::pg_catalog.int8 - 1 FROM pg_catalog
 LEFT JOIN pg_catalog.pg_publication p ON p.pubname = $1
 LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
+LEFT JOIN (SELECT attrelid, max(attnum) FROM pg_catalog.pg_attribute WHERE attgenerated <> '' AND NOT attisdropped
+           GROUP BY attrelid) AS g(relation, attnum) ON g.relation = c.oid
 LEFT JOIN form f ON f.relation = c.oid
 LEFT JOIN labels l ON l.relation = c.oid
 LEFT JOIN types y ON y.relation = c.oid
@@ -141,6 +144,7 @@ pub(crate) async fn read(
                 labels: from_json(row.get::<_, &str>(3).as_bytes())?,
                 types: from_json(row.get::<_, &str>(6).as_bytes())?,
                 key: row.get(7),
+                last_generated: row.get(14),
                 lag: None,
                 named: row.get::<_, Option<i64>>(8).map(|name_xid| NameStamp {
                     name_xid: xid_of(name_xid),

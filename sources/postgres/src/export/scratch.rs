@@ -24,9 +24,7 @@ use crate::restore::{
     DatabaseRestore, IndexLimits, RestoreName, RestoreProgress, Target, TargetFacts, is_rejection,
     limit_rights, mark_in,
 };
-use crate::schema::{
-    Archive, Entry, EntryId, Kind, Lookups, Plan, PlanOptions, Section, application_path,
-};
+use crate::schema::{Archive, Entry, EntryId, Kind, Lookups, Plan, PlanOptions, Section};
 use crate::server::dsn::Dsn;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::Session;
@@ -311,7 +309,7 @@ impl<'a> ScratchDatabase<'a> {
         }
         let path = format!(
             "SELECT pg_catalog.set_config('search_path', {}, false)",
-            literal(&application_path(facts))
+            literal(&self.query_path())
         );
         run(&session, CONTEXT, &format!("{path}; {alter} search_path FROM CURRENT; {alter} default_transaction_read_only = on")).await?;
         Ok(self.target.dsn().with_database(self.database.hidden()))

@@ -13,8 +13,8 @@ use crate::log::carry::AddedValue;
 use crate::server::plugin::Plugin;
 use bytes::Bytes;
 use holdfast_types::{
-    Fault, HeldRows, Hlc, LayerEnd, MemberEnd, Mismatch, MissingObjects, Position, Relation,
-    RelationId, RowSum, SettledDatabase, TableName, Timestamp,
+    DatabaseSummary, Fault, HeldRows, Hlc, LayerEnd, MemberEnd, Mismatch, MissingObjects, Position,
+    Relation, RelationId, RowSum, SettledDatabase, TableName, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,6 +133,9 @@ pub struct DatabaseCatalog {
     /// The objects that the target covers but the layer omits.
     #[serde(default, skip_serializing_if = "Omissions::is_nothing")]
     pub left_out: Omissions,
+    /// See [`DatabaseSummary::lacks`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lacks: BTreeSet<String>,
     /// The state that shows whether definitions changed since the previous layer. Absent in
     /// snapshot mode and in layers from older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -142,7 +145,7 @@ pub struct DatabaseCatalog {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shapes: Option<BTreeMap<Oid, ValueShape>>,
     /// The bytes of tables that comparisons may read, and have not yet.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "holdfast_types::added::is_default")]
     pub allowance: u64,
     /// The differences from the server that this layer has found and mended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -466,8 +469,9 @@ impl DatabaseCatalog {
             relation(layout.oid, name, created_at, entry.held())
         });
         let mut definition = MissingObjects(self.left_out.unread.clone()).definition();
-        let summary = holdfast_types::DatabaseSummary {
+        let summary = DatabaseSummary {
             taken_at: self.definitions.as_ref().map(|it| it.taken_at),
+            lacks: self.lacks.clone(),
             comparison: self.summarize_comparisons(),
         };
         summary.append_to(&mut definition);

@@ -32,9 +32,15 @@ pub(crate) fn keeps_form(then: Oid, now: Oid) -> bool {
 }
 
 /// Whether the layouts allow to carry a table's rows. Its stamps must allow it too.
-pub(crate) fn can_carry(then: &Layout, now: &Layout) -> bool {
+pub(crate) fn can_carry(then: &Layout, last_generated: Option<i16>, now: &Layout) -> bool {
     let attnum = |column: &Column| column.attnum;
-    let newest = then.columns.last().map_or(0, attnum);
+    // A column that is no longer generated looks like an added one, but its values were never stored.
+    let last_generated = match last_generated {
+        Some(last) => last,
+        None if then.generated.is_empty() => 0,
+        None => i16::MAX,
+    };
+    let newest = then.columns.last().map_or(0, attnum).max(last_generated);
     let has_source = |column: &Column| match then.column(column.attnum) {
         Some((_, old)) => {
             keeps_form(old.type_oid, column.type_oid) && old.as_text == column.as_text
@@ -44,10 +50,11 @@ pub(crate) fn can_carry(then: &Layout, now: &Layout) -> bool {
     then.is_tracked()
         && now.is_tracked()
         && then.file_node == now.file_node
-        && then.key_columns().map(attnum).eq(now.key_columns().map(attnum))
+        && then
+            .key_columns()
+            .map(attnum)
+            .eq(now.key_columns().map(attnum))
         && now.columns.iter().all(has_source)
-        // A column that is no longer generated has values that were never stored.
-        && then.generated.iter().all(|name| now.generated.contains(name))
 }
 
 /// Reads the values of the columns that `then` lacks, under the session's snapshot.

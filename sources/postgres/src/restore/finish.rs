@@ -325,10 +325,13 @@ impl Restorer {
             sums.entry(oid).or_default().merge(&sum);
         }
         let reporter = RestoreReporter::of(restore, &database.name);
-        // Outside a test, a table that differs is kept, and does not stop the others.
-        let report = |mismatch: Fault| match restore.job_options.scratch {
-            Some(_) => Err(mismatch),
-            None => reporter.problem(&mismatch.message, mismatch.hint.as_deref()),
+        // A table that differs is kept, and does not stop the others. A test has nothing to keep.
+        let is_test = restore.job_options.scratch.is_some() || restore.options.verify_data;
+        let report = |mismatch: Fault| {
+            if is_test {
+                return Err(mismatch);
+            }
+            reporter.problem(&mismatch.message, mismatch.hint.as_deref())
         };
         let mut total = RowSum::default();
         for relation in relations() {

@@ -195,7 +195,9 @@ async fn continue_table(
     {
         return Ok(Some(Content::Continued));
     }
-    if !stamp.can_carry_from(&then.standing) || !can_carry(&then.layout, layout) {
+    if !stamp.can_carry_from(&then.standing)
+        || !can_carry(&then.layout, then.standing.last_generated, layout)
+    {
         return Ok(None);
     }
     let written: Vec<i16> = session

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_source::LoggedFollow;
 use holdfast_types::{Fault, TargetIndex, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::FollowedServer;
 use super::base::PointBase;
@@ -234,6 +234,7 @@ async fn read_catalog(
     let shapes = read_recorded_shapes(session, relations.iter().map(|it| &it.layout)).await?;
     Ok(DatabaseCatalog {
         shapes: Some(shapes),
+        lacks: BTreeSet::new(),
         allowance: 0,
         mismatches: Vec::new(),
         version: 0,

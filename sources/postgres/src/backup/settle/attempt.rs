@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use super::changes::{self, ChangeCollector, WindowChanges};
 use super::collected_log::Reach;
-use super::doubts::Surroundings;
+use super::doubts::NameVersions;
 use super::final_snapshot::DatabaseSnapshot;
 use super::schema::SnapshotSchema;
 use super::small_tables::SmallCopies;
 use super::{SettleContext, objects, whole_tables};
 use crate::backup::omissions::{OmittedObjects, report_unknown_sequences};
 use crate::backup::{late_ddl, notes, stamps};
-use crate::layer::catalog::DatabaseCatalog;
+use crate::layer::catalog::{Content, DatabaseCatalog};
 use crate::log::changes::wait_until_flushed;
 use crate::log::hold::{HoldWait, WaitReporter};
 use crate::log::snapshot::{HeldSnapshot, clock};
@@ -49,6 +49,12 @@ pub(super) async fn settle_once(
         .write_last_objects(&view, &mut catalog, writer)
         .await?;
     if let Some(mut changes) = changes {
+        // These come last, because a table that is copied may be truncated at any time.
+        Box::pin(settling.scan_doubted(&mut attempt.held, &view, &mut changes, &mut catalog))
+            .await?;
+        if settling.must_copy.lock().len() > copied {
+            return Ok(None);
+        }
         let gathering =
             settling.gather_evidence(&mut attempt.held, &mut view, &mut catalog, &changes.touched);
         let mut evidence = Box::pin(gathering).await?;
@@ -64,6 +70,7 @@ pub(super) async fn settle_once(
     } else {
         drop(attempt);
     }
+    catalog.lacks.clone_from(&settling.lacks.lock());
     writer.catalog(catalog.encode()?).await?;
     writer.advance(None, ByteCount(read)).await?;
     Ok(Some(settling.settled(&catalog)))
@@ -75,7 +82,7 @@ struct Attempt<'a> {
     held: HeldSnapshot,
     /// The schemas and types before the snapshot was requested. No transaction that is open in it had
     /// begun then.
-    before: Surroundings,
+    before: NameVersions,
     /// The server's time before the snapshot was requested.
     asked_at: Timestamp,
     /// The server's time once the snapshot was ready.
@@ -97,10 +104,10 @@ impl<'a> Attempt<'a> {
         settling: &'a SettleContext<'a>,
         writer: &mut dyn LayerWriter,
     ) -> Result<Self, Fault> {
-        let mut before = Surroundings::default();
+        let mut before = NameVersions::default();
         if settling.plan.log.is_some() {
             let (publication, slot) = settling.hold_names();
-            before = Surroundings::of(&stamps::read(&settling.session, publication, slot).await?);
+            before = NameVersions::of(&stamps::read(&settling.session, publication, slot).await?);
         }
         let asked_at = clock(&settling.session).await?;
         let held = take_snapshot(settling).await?;
@@ -210,6 +217,9 @@ impl<'a> Attempt<'a> {
         let (notes, database) = (&settling.backup.notes, settling.plan.name.as_str());
         self.omitted.report(notes, database)?;
         Box::pin(settling.report_unseen(view, &self.omitted)).await?;
+        if view.sequences.iter().any(|it| it.is_unknown) {
+            settling.note_lack("sequences");
+        }
         report_unknown_sequences(
             notes,
             database,
@@ -342,5 +352,14 @@ async fn write_changed_rows(
         &changes.replaced,
     );
     backup.steps.begin("writing the rows that changed", 0, 0);
-    changes::write(settling, changes, catalog, writer).await
+    let bytes = changes::write(settling, changes, catalog, writer).await?;
+    // The page ranges of a table that nobody wrote to are the server's own rows.
+    let end = catalog.layer_end();
+    for entry in &mut catalog.relations {
+        let is_unchanged = entry.truncated.is_none() && entry.changes.is_none_or(|it| it.rows == 0);
+        if entry.content == Content::Base && is_unchanged {
+            entry.equal = Some(end);
+        }
+    }
+    Ok(bytes)
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::SettleContext;
-use super::doubts::Trust;
+use super::doubts::{DoubtedTable, Trust};
 use super::final_snapshot::DatabaseSnapshot;
 use super::scan::TableScan;
 use crate::backup::late_ddl::ColumnTypes;
@@ -28,7 +28,6 @@ use crate::log::scratch_dirs::ScratchDir;
 use crate::log::snapshot::{HeldSnapshot, import};
 use crate::schema::system_catalog;
 use crate::server::layout::{Layout, Oid, WalPosition};
-use crate::server::session::is_permanent_read_error;
 
 /// The maximum number of events in one batch for the fold. `BATCH_BYTES` limits their size.
 const BATCH_EVENTS: usize = 8192;
@@ -97,6 +96,8 @@ pub(super) struct WindowChanges {
     pub(super) replaced: BTreeSet<Oid>,
     /// The relations whose older rows are carried across DDL, with the values that those get.
     pub(super) carried: BTreeMap<Oid, Vec<AddedValue>>,
+    /// The tables in doubt, until they are scanned.
+    pub(super) doubted: Vec<DoubtedTable>,
     /// The scans, until their changes are in `folded`.
     pub(super) scans: Vec<TableScan>,
     /// The changes as the log has them.
@@ -328,8 +329,7 @@ impl Times {
 }
 
 impl SettleContext<'_> {
-    /// Decides which relations to copy in full, scans those in doubt, and completes the changed rows
-    /// of the others.
+    /// Decides which relations to copy in full or to scan, and completes the changed rows of the others.
     pub(super) async fn resolve(
         &self,
         log: &LogPlan,
@@ -342,24 +342,10 @@ impl SettleContext<'_> {
         let mut replaced = doubts.replaced;
         let (logged, outweighed) = self.find_outweighed(logged, &rest).await?;
         replaced.extend(outweighed);
-        let mut scans = Vec::new();
-        let mut carried = BTreeMap::new();
-        for table in &doubts.scanned {
-            match Box::pin(self.scan(held, view, table)).await {
-                Ok(scan) => {
-                    if table.trust != Trust::Whole {
-                        carried.insert(table.now.oid, scan.added.clone());
-                    }
-                    scans.push(scan);
-                }
-                Err(fault) if table.trust == Trust::Whole => self.tolerate(&fault)?,
-                // The copy says what is wrong with it.
-                Err(fault) if is_permanent_read_error(&fault) => {
-                    replaced.insert(table.now.oid);
-                }
-                Err(fault) => return Err(fault),
-            }
-        }
+        let mut doubted = doubts.scanned;
+        let untrusted = doubted.iter().filter(|it| it.trust != Trust::Whole);
+        // Their scans will find the added values.
+        let carried = BTreeMap::from_iter(untrusted.map(|it| (it.now.oid, Vec::new())));
 
         let now = BTreeMap::from_iter(view.relations.iter().map(|it| (it.oid, Arc::clone(it))));
         let env = &self.member.env;
@@ -405,13 +391,14 @@ impl SettleContext<'_> {
             ));
             replaced.insert(oid);
         }
-        scans.retain(|scan| !replaced.contains(&scan.table.now.oid));
+        doubted.retain(|table| !replaced.contains(&table.now.oid));
         Ok(WindowChanges {
             folded,
             rest,
             replaced,
             carried,
-            scans,
+            doubted,
+            scans: Vec::new(),
             logged,
             touched: doubts.touched,
         })

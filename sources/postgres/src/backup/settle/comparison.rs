@@ -15,7 +15,7 @@ use super::doubts::Trust;
 use super::evidence::Evidence;
 use super::final_snapshot::DatabaseSnapshot;
 use super::scan::TableScan;
-use super::scan_merge::{LogVerdict, ScannedChanges, SortedEntries, merge, read_chain_keys};
+use super::scan_merge::{LogAgreement, ScannedChanges, SortedEntries, merge, read_chain_keys};
 use crate::layer::catalog::{Content, DatabaseCatalog, RelationEntry};
 use crate::layer::fingerprint::TableSum;
 use crate::layer::lineage::{LayerCatalog, read_part};
@@ -171,10 +171,10 @@ impl SettleContext<'_> {
                     continue;
                 }
             };
-            let verdict = merged.counts.judge(&scan, changes.rest.tally(layout.oid));
-            self.report_scan(&scan, &merged, verdict);
+            let agreement = merged.counts.judge(&scan, changes.rest.tally(layout.oid));
+            self.report_scan(&scan, &merged, agreement);
             let has_history =
-                verdict == LogVerdict::Confirmed && scan.table.trust != Trust::OnlyKeys;
+                agreement == LogAgreement::Confirmed && scan.table.trust != Trust::OnlyKeys;
             if has_history {
                 changes.carried.remove(&layout.oid);
             } else {
@@ -226,7 +226,7 @@ impl SettleContext<'_> {
         self.member.env.blocking(merging).await
     }
 
-    fn report_scan(&self, scan: &TableScan, merged: &ScannedChanges, verdict: LogVerdict) {
+    fn report_scan(&self, scan: &TableScan, merged: &ScannedChanges, agreement: LogAgreement) {
         let layout = &scan.table.now;
         let lacking = merged.counts.lacking;
         let may_be_carried = self.backup.log.is_some() && scan.table.trust != Trust::Nothing;
@@ -237,14 +237,14 @@ impl SettleContext<'_> {
                 Scope::Period,
             );
             self.must_copy.lock().insert(layout.oid);
-        } else if verdict == LogVerdict::Wrong {
+        } else if agreement == LogAgreement::Wrong {
             self.add_difference(
                 layout,
                 "the log gives other rows than it has".to_owned(),
                 Scope::Period,
             );
             self.must_copy.lock().insert(layout.oid);
-        } else if verdict == LogVerdict::Explained && may_be_carried {
+        } else if agreement == LogAgreement::Explained && may_be_carried {
             let reason = "DDL has changed what its lines in the log mean".to_owned();
             self.add_difference(layout, reason, Scope::CarriedPoints);
         }
@@ -308,6 +308,8 @@ impl SettleContext<'_> {
                 && entry.truncated.is_none()
                 && !changed.contains_key(&oid);
             let known = self.window.parent_table(oid).and_then(|it| it.sum);
+            // On request, the objects themselves are read, which also finds lost ones.
+            let known = known.filter(|_| !self.backup.job_options.compare);
             let is_equal =
                 |sum: &_| is_unchanged && evidence.get(&oid).is_some_and(|it| it.has(sum));
             equal.extend(known.filter(is_equal).map(|sum| (oid, sum)));

@@ -184,7 +184,7 @@ impl SettleContext<'_> {
             .is_some_and(|(before, now)| now.is_near(before.xmin))
             && !then.standing.key.is_empty()
             && stamp.has_types_of(&then.standing)
-            && can_carry(&then.layout, now)
+            && can_carry(&then.layout, then.standing.last_generated, now)
     }
 
     /// Returns why the next window's lines may show old names of a table, whose stamp is `now`.
@@ -192,7 +192,7 @@ impl SettleContext<'_> {
         &self,
         table: Oid,
         now: &RelationStamp,
-        before: &Surroundings,
+        before: &NameVersions,
         version: u32,
     ) -> Option<NameLag> {
         if !before.has_all_of(now) {
@@ -202,7 +202,7 @@ impl SettleContext<'_> {
             .iter()
             .any(|fresh| (fresh / 10_000 * 10_000..*fresh).contains(&version));
         let then = self.window.planned.get(&table);
-        let is_settled = self.window.surroundings.has_all_of(now)
+        let is_settled = self.window.name_versions.has_all_of(now)
             && then.is_none_or(|it| it.standing.lag != Some(NameLag::OpenTransaction));
         // Decoding starts after a full backup.
         let is_stale = is_stale && self.window.parent.is_some();
@@ -230,13 +230,13 @@ fn list_stray_names<'a>(history: &'a WindowHistory, view: &DatabaseSnapshot) -> 
 
 /// The versions of the schemas, labels and types that a database's tables had at one moment.
 #[derive(Debug, Default)]
-pub(super) struct Surroundings {
+pub(super) struct NameVersions {
     schemas: BTreeSet<u32>,
     /// Both labels and types, by their OIDs.
     parts: BTreeSet<(String, String)>,
 }
 
-impl Surroundings {
+impl NameVersions {
     pub(super) fn of(stamps: &DatabaseStamps) -> Self {
         let mut all = Self::default();
         stamps

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
@@ -77,7 +78,7 @@ impl SettleContext<'_> {
         let skipped = Vec::from_iter(skipped.map(|it| it.layout.display_name()));
         if is_requested && !skipped.is_empty() {
             let what = format!(
-                "database {}: not compared, because they were locked, altered or unreadable: {}",
+                "database {}: not compared, because they were locked, altered or unreadable, or a statement waited for the backup: {}",
                 self.plan.name,
                 list(&skipped)
             );
@@ -131,7 +132,7 @@ impl SettleContext<'_> {
             }
         }
         for layout in tables {
-            if evidence.contains_key(&layout.oid) {
+            if evidence.contains_key(&layout.oid) || self.is_awaited.load(Ordering::Relaxed) {
                 continue;
             }
             let sink = SumSink::new(Arc::clone(layout), view.forms_of(layout));
@@ -169,6 +170,7 @@ impl SettleContext<'_> {
         view: &DatabaseSnapshot,
         group: Arc<ReadGroup>,
     ) -> Result<Evidence, Fault> {
+        self.check_nobody_waits().await?;
         let session = self.member.data(&self.plan.name).await?;
         import(&session, held.id()?).await?;
         session.execute(&session.wait_briefly()).await?;
@@ -176,10 +178,8 @@ impl SettleContext<'_> {
         session.execute("COMMIT").await?;
         self.member.idle.give_back(session);
         let rows = group.split(&self.member.env, blocks).await?;
-        self.member
-            .throttle
-            .pass(rows.iter().map(|it| it.sum.bytes.0).sum())
-            .await;
+        let bytes = rows.iter().map(|it| it.sum.bytes.0).sum();
+        self.pass_throttle(bytes, Need::Optional).await?;
         let sinks = group
             .relations
             .iter()

@@ -62,6 +62,7 @@ impl SettleContext<'_> {
 
     fn report(&self, what: &str, remedy: &str) -> Result<(), Fault> {
         let what = format!("database {}: {what}", self.plan.name.escape_debug());
+        self.note_lack("other objects");
         self.backup.notes.problem(what, Some(remedy))
     }
 

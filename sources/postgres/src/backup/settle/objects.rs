@@ -244,8 +244,10 @@ fn report_unreadable_objects(
     for (oid, fault) in failed {
         let why = &fault.message;
         let what = format!("database {database}: large object {oid} is not in the backup: {why}");
-        let remove = format!("SELECT lo_unlink({oid}); -- if nothing refers to it");
+        let remove =
+            format!("find out what refers to it; only if nothing does: SELECT lo_unlink({oid});");
         let remedy = fault.hint.as_deref().unwrap_or(&remove);
+        settling.note_lack("large objects");
         settling.backup.notes.problem(what, Some(remedy))?;
     }
     Ok(())

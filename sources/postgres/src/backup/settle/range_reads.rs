@@ -4,6 +4,10 @@
 use bytes::Bytes;
 use futures::TryStreamExt;
 use holdfast_types::Fault;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::timeout;
 
 use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
@@ -12,6 +16,16 @@ use crate::log::snapshot::{HeldSnapshot, import};
 use crate::server::copy::CopyBlocks;
 use crate::server::identifier::Spelling;
 use crate::server::layout::Layout;
+
+/// The interval between two looks for waiting statements, while a read is throttled.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Selects a row if a statement waits for the end of a transaction of this application.
+const AWAITED: &str = "
+SELECT FROM pg_catalog.pg_locks l, pg_catalog.unnest(pg_catalog.pg_blocking_pids(l.pid)) AS b(pid),
+    pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
+WHERE NOT l.granted AND l.locktype = 'virtualxid' AND d.datname = pg_catalog.current_database()
+  AND a.application_name = pg_catalog.current_setting('application_name')";
 
 /// Takes what a statement gives of a table.
 pub(super) trait RangeSink: Send + 'static {
@@ -27,7 +41,7 @@ pub(super) trait RangeSink: Send + 'static {
 pub(super) enum Need {
     /// The layer needs the rows, so it waits as for a copy.
     Required,
-    /// It gives up after a moment.
+    /// It gives up after a moment, and as soon as a statement waits for it.
     Optional,
 }
 
@@ -44,6 +58,9 @@ impl SettleContext<'_> {
         let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
         let session = self.member.data(&self.plan.name).await?;
         for range in pages::plan(heap, total, view.page_bytes) {
+            if need == Need::Optional {
+                self.check_nobody_waits().await?;
+            }
             import(&session, held.id()?).await?;
             if need == Need::Optional {
                 session.execute(&session.wait_briefly()).await?;
@@ -70,12 +87,36 @@ impl SettleContext<'_> {
             }
             session.execute("COMMIT").await?;
             // The limit on the rate must not prolong the lock.
-            self.member.throttle.pass(bytes).await;
+            self.pass_throttle(bytes, need).await?;
             self.backup.steps.moved(bytes);
             self.check_wal_budget().await?;
             held.keep(env, &self.dsn).await?;
         }
         self.member.idle.give_back(session);
         Ok(sink)
+    }
+
+    /// Waits for the limit on the rate. An optional read gives up if that keeps a statement waiting.
+    pub(super) async fn pass_throttle(&self, bytes: u64, need: Need) -> Result<(), Fault> {
+        let mut passing = pin!(self.member.throttle.pass(bytes));
+        while timeout(LOOK_INTERVAL, &mut passing).await.is_err() {
+            if need == Need::Optional {
+                self.check_nobody_waits().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails once a statement has waited for the final snapshot, as `CREATE INDEX CONCURRENTLY` does.
+    pub(super) async fn check_nobody_waits(&self) -> Result<(), Fault> {
+        if self.is_awaited.load(Ordering::Relaxed)
+            || !self.session.query(AWAITED, &[]).await?.is_empty()
+        {
+            self.is_awaited.store(true, Ordering::Relaxed);
+            return Err(Fault::unavailable(
+                "a statement of the application waits for the snapshot",
+            ));
+        }
+        Ok(())
     }
 }

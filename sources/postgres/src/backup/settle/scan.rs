@@ -7,9 +7,12 @@ use bytes::{Bytes, BytesMut};
 use holdfast_types::Fault;
 
 use super::SettleContext;
+use super::changes::WindowChanges;
 use super::doubts::{DoubtedTable, Trust};
 use super::final_snapshot::DatabaseSnapshot;
 use super::range_reads::{Need, RangeSink};
+use crate::backup::late_ddl::ColumnTypes;
+use crate::layer::catalog::DatabaseCatalog;
 use crate::log::carry::{AddedValue, read_added_values};
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{Entry, Fold, KeepVersions, NetChanges, Op, Version};
@@ -21,6 +24,7 @@ use crate::log::visibility::is_recent_condition;
 use crate::server::copy::rows_of;
 use crate::server::identifier::Spelling;
 use crate::server::layout::{Layout, WalPosition};
+use crate::server::session::is_permanent_read_error;
 use crate::server::tuple::{Field, Tuple, fields_of};
 use crate::state::new_fold;
 
@@ -35,7 +39,41 @@ pub(super) struct TableScan {
 }
 
 impl SettleContext<'_> {
-    pub(super) async fn scan(
+    /// Scans the tables in doubt. One that needs a copy after all is added to `must_copy`.
+    pub(super) async fn scan_doubted(
+        &self,
+        held: &mut HeldSnapshot,
+        view: &DatabaseSnapshot,
+        changes: &mut WindowChanges,
+        catalog: &mut DatabaseCatalog,
+    ) -> Result<(), Fault> {
+        let mut doubted = std::mem::take(&mut changes.doubted);
+        doubted.sort_by_key(|table| table.trust == Trust::Whole);
+        for table in &doubted {
+            let oid = table.now.oid;
+            let Some(entry) = catalog.relations.iter_mut().find(|it| it.layout.oid == oid) else {
+                continue;
+            };
+            match Box::pin(self.scan(held, view, table)).await {
+                Ok(scan) => {
+                    if let Some(added) = changes.carried.get_mut(&oid) {
+                        added.clone_from(&scan.added);
+                        entry.content = changes.content_of(oid);
+                    }
+                    changes.scans.push(scan);
+                }
+                Err(fault) if table.trust == Trust::Whole => self.tolerate(&fault)?,
+                // The copy says what is wrong with it.
+                Err(fault) if is_permanent_read_error(&fault) => {
+                    self.must_copy.lock().insert(oid);
+                }
+                Err(fault) => return Err(fault),
+            }
+        }
+        Ok(())
+    }
+
+    async fn scan(
         &self,
         held: &mut HeldSnapshot,
         view: &DatabaseSnapshot,
@@ -55,6 +93,7 @@ impl SettleContext<'_> {
         let session = self.member.data(&self.plan.name).await?;
         import(&session, held.id()?).await?;
         let added = read_added_values(&session, &table.then, layout).await?;
+        let types = ColumnTypes::of(&session, [layout.as_ref()]).await?;
         session.execute("COMMIT").await?;
         self.member.idle.give_back(session);
 
@@ -79,6 +118,8 @@ impl SettleContext<'_> {
             _ => Need::Required,
         };
         let sink = self.read_ranges(held, view, layout, need, sink).await?;
+        // Later DDL on a type shows in what an older snapshot reads.
+        types.check(&self.session).await?;
         Ok(TableScan {
             table: table.clone(),
             added,

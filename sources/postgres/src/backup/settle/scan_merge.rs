@@ -41,7 +41,7 @@ pub(super) struct MergeCounts {
 
 /// What a scan says about the log of its window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum LogVerdict {
+pub(super) enum LogAgreement {
     /// It gives the same rows.
     Confirmed,
     /// It gives other rows, for a reason that the table's doubt names.
@@ -51,7 +51,7 @@ pub(super) enum LogVerdict {
 }
 
 impl MergeCounts {
-    pub(super) fn judge(&self, scan: &TableScan, tally: RowTally) -> LogVerdict {
+    pub(super) fn judge(&self, scan: &TableScan, tally: RowTally) -> LogAgreement {
         let table = &scan.table;
         let are_keys_hidden =
             table.may_hide_keys && self.on_server == self.in_chain + tally.net_rows;
@@ -59,10 +59,10 @@ impl MergeCounts {
             || self.undeleted > 0 && !are_keys_hidden
             || self.misread > 0 && table.trust != Trust::OnlyKeys;
         match table.trust {
-            Trust::Nothing => LogVerdict::Explained,
-            _ if is_unexplained => LogVerdict::Wrong,
-            _ if self.undeleted + self.misread > 0 => LogVerdict::Explained,
-            _ => LogVerdict::Confirmed,
+            Trust::Nothing => LogAgreement::Explained,
+            _ if is_unexplained => LogAgreement::Wrong,
+            _ if self.undeleted + self.misread > 0 => LogAgreement::Explained,
+            _ => LogAgreement::Confirmed,
         }
     }
 }

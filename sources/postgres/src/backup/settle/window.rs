@@ -6,7 +6,7 @@ use holdfast_types::{Fault, LayerEnd, Relation, RowSum, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::doubts::Surroundings;
+use super::doubts::NameVersions;
 use super::schema::ParentSchema;
 use crate::backup::plan::{DatabasePlan, relation_plan};
 use crate::layer::catalog::{DatabaseCatalog, LargeObjectParts, RelationStamp, split_relation_id};
@@ -39,7 +39,7 @@ pub(super) struct Window {
     /// The parent layer's large objects, and the snapshot under which it read them.
     pub(super) parent_objects: Option<(LargeObjectParts, Visibility)>,
     /// The schemas and types of all known relations.
-    pub(super) surroundings: Surroundings,
+    pub(super) name_versions: NameVersions,
     /// What the parent layer knows for comparisons.
     pub(super) parent: Option<ParentState>,
 }
@@ -145,7 +145,7 @@ impl Window {
 
     fn add(&mut self, layout: Layout, standing: RelationStamp) {
         self.known.insert(layout.oid);
-        self.surroundings.add(&standing);
+        self.name_versions.add(&standing);
         if !(layout.is_tracked() || layout.is_multiset() && standing.named.is_some()) {
             return;
         }

@@ -1,12 +1,14 @@
 //! Tells the user why an answer of a scratch database may not be the source's.
 
-use holdfast_types::Fault;
+use holdfast_types::{Fault, printable};
+use std::collections::BTreeMap;
 
 use super::{CONTEXT, ScratchDatabase};
 use crate::layer::name_list::list;
 use crate::restore::{RestoreProgress, try_in_savepoint};
-use crate::schema::{Kind, MaterializedView};
-use crate::server::identifier::literal;
+use crate::schema::expressions::join_paths;
+use crate::schema::{Kind, MaterializedView, application_path};
+use crate::server::identifier::{literal, quote};
 use crate::server::text_row::run;
 
 /// The settings whose values not every server has.
@@ -17,6 +19,9 @@ const NOT_PORTABLE: [&str; 5] = [
     "timezone",
     "timezone_abbreviations",
 ];
+
+/// The item of a search path that stands for the schema with the name of the role.
+const OWN_SCHEMA: &str = "\"$user\"";
 
 impl ScratchDatabase<'_> {
     /// Reports what the scratch database cannot have of the source. `statement` is the user's SQL,
@@ -35,16 +40,54 @@ impl ScratchDatabase<'_> {
                 Kind::View | Kind::MaterializedView | Kind::Function
             )
         });
-        let mut texts = code.map(|entry| entry.definition.to_lowercase());
-        let names_database =
-            |text: &str| text.contains("current_database") || text.contains("current_catalog");
-        if names_database(&statement) || texts.any(|text| names_database(&text)) {
+        let texts = Vec::from_iter(code.map(|entry| entry.definition.to_lowercase()));
+        let is_used = |word| statement.contains(word) || texts.iter().any(|it| it.contains(word));
+        if is_used("current_database") || is_used("current_catalog") {
             self.reporter
                 .warning("current_database() gives the name of the scratch database");
+        }
+        if is_used("current_setting") || self.contents.has_extension("pg_trgm") {
+            self.reporter.warning(
+                "a backup lacks the settings of applications and extensions in postgresql.conf, so results that depend on them may differ",
+            );
+        }
+        if let Some((owner, path)) = self.find_owner_path() {
+            self.reporter.warning(&format!(
+                "names are looked up as role {} does, with the search path {}",
+                owner.escape_debug(),
+                printable(&path)
+            ));
         }
         let has_money = statement.contains("money")
             || entries().any(|entry| entry.definition.contains("\"money\""));
         self.note_missing_settings(has_money).await
+    }
+
+    /// Returns the search path for the user's statements.
+    pub(super) fn query_path(&self) -> String {
+        let own = self.find_owner_path().map(|(_, path)| path);
+        let common = application_path(&self.contents.facts);
+        join_paths(own.into_iter().chain([common]), [])
+    }
+
+    /// Returns the role that owns the most tables and its search path, if it has its own path or schema.
+    fn find_owner_path(&self) -> Option<(&str, String)> {
+        let entries = &self.contents.archive.entries;
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for table in entries.iter().filter(|entry| entry.kind() == Kind::Table) {
+            *counts.entry(table.owner.as_deref()?).or_default() += 1;
+        }
+        let (owner, _) = counts.into_iter().max_by_key(|(_, count)| *count)?;
+        let facts = &self.contents.facts;
+        let own = facts.settings.iter().find(|(role, setting)| {
+            role.as_deref() == Some(owner) && setting.name == "search_path"
+        });
+        let path = own.map_or(&facts.search_path, |(_, setting)| &setting.value);
+        let has_schema = path.contains(OWN_SCHEMA)
+            && entries
+                .iter()
+                .any(|entry| entry.schema.as_deref() == Some(owner));
+        (own.is_some() || has_schema).then(|| (owner, path.replace(OWN_SCHEMA, &quote(owner))))
     }
 
     async fn note_missing_settings(&self, has_money: bool) -> Result<(), Fault> {

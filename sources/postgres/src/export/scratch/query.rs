@@ -6,6 +6,7 @@ use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::types::Type;
 
 use super::{CONTEXT, ScratchDatabase};
+use crate::server::identifier::literal;
 use crate::server::session::{Session, fault as session_fault};
 use crate::server::sql_tokens::split_tokens;
 use crate::server::text_row::run;
@@ -128,7 +129,10 @@ impl ScratchDatabase<'_> {
             run(&session, CONTEXT, EXACT_TEXT).await?;
         }
         // The locks of parallel workers would not be the session's.
-        let mut sql = "SET max_parallel_workers_per_gather = 0;".to_owned();
+        let mut sql = format!(
+            "SET max_parallel_workers_per_gather = 0; SELECT pg_catalog.set_config('search_path', {}, false);",
+            literal(&self.query_path())
+        );
         if self.contents.facts.locale.encoding == "SQL_ASCII" {
             sql += "SET client_encoding = 'SQL_ASCII'";
         }

@@ -16,6 +16,12 @@ impl DatabaseCatalog {
         }
     }
 
+    /// Whether this layer has found a difference in a table.
+    pub(crate) fn has_mended(&self, table: Oid) -> bool {
+        let mut mismatches = self.mismatches.iter().filter(|it| !it.is_of_carried);
+        mismatches.any(|it| it.relation == self.relation_id(table))
+    }
+
     /// Returns what the manifest records.
     pub(super) fn summarize_comparisons(&self) -> Comparison {
         let tables = self

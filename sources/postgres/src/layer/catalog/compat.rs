@@ -89,6 +89,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
         sum: None,
         changes: None,
         net_rows: (version >= 4).then_some(-2),
+        equal: None,
         is_only_a_partition: false,
     };
     DatabaseCatalog {
@@ -128,6 +129,10 @@ fn catalog(version: u32) -> DatabaseCatalog {
         expressions: None,
         left_out: Omissions::default(),
         definitions: None,
+        lacks: BTreeSet::new(),
+        shapes: None,
+        allowance: 0,
+        mismatches: Vec::new(),
     }
 }
 

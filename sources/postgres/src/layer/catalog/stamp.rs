@@ -27,6 +27,9 @@ pub struct RelationStamp {
     /// key, and in layers before release 0.3.0.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub key: String,
+    /// The number of its last generated column. Older layers do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_generated: Option<i16>,
     /// Without a publication, this takes the place of `membership` for a logged table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named: Option<NameStamp>,

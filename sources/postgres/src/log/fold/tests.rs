@@ -205,7 +205,7 @@ fn fixes(
     let mut fixes = Sorter::new(KeepVersions::Last, Arc::clone(disk), DIRECTORY, 300);
     let mut unresolved = folded.rows();
     while let Some(mut entry) = unresolved
-        .next_unresolved(replaced, &BTreeSet::new(), None)
+        .next_unresolved(replaced, None)
         .expect("readable")
     {
         let row = truth[&(entry.version.relation, entry.version.key.clone())].clone();

@@ -161,6 +161,9 @@ impl UnknownObjects {
                 (None, _) if missing.contains_key(&layout.display_name()) => MISSING.to_owned(),
                 (None, _) => NEW.to_owned(),
                 (Some(_), _) if took_name => "took another table's name in the layer".to_owned(),
+                (Some(_), _) if newest.catalog.has_mended(layout.oid) => {
+                    "copied again, because it differed from the server".to_owned()
+                }
                 (Some(_), _) if is_refilled => "filled or emptied in the layer".to_owned(),
                 (Some(_), Handling::Keyed) => {
                     "altered, rewritten, or truncated in a savepoint".to_owned()

@@ -14,6 +14,8 @@ pub enum ScalarKind {
     Real,
     /// Numbers of double precision, after a header that is shorter than one of them.
     Doubles,
+    /// A `cube`. One whose corners are equal is read back as a point.
+    Cube,
     /// Text, which ends at a zero byte. A cast can store one.
     Text,
     /// XML. Its output drops a leading newline.
@@ -30,6 +32,9 @@ pub enum ScalarKind {
 
 /// The size of the header of an array with one dimension, in bytes.
 const ARRAY_HEADER: usize = 20;
+
+/// The bit in the header of a cube that has only one corner.
+const CUBE_IS_POINT: u32 = 1 << 31;
 
 /// The NaNs that the server reads from text.
 const REAL_NAN: u32 = 0x7fc0_0000;
@@ -63,7 +68,8 @@ impl ScalarKind {
     pub(super) fn of_function(name: &str) -> Option<Self> {
         match name.strip_suffix("send")?.trim_end_matches('_') {
             "LWGEOM" => Some(Self::Geometry),
-            "poly" | "cube" => Some(Self::Doubles),
+            "poly" => Some(Self::Doubles),
+            "cube" => Some(Self::Cube),
             type_name => Self::of_type(type_name),
         }
     }
@@ -91,6 +97,7 @@ impl ScalarKind {
                 let (_, numbers) = value.as_rchunks();
                 !numbers.iter().any(|it| f64::from_be_bytes(*it).is_nan())
             }
+            Self::Cube => Self::Doubles.is_ordinary(value) && as_point(value).is_none(),
             Self::Text => memchr::memchr(0, value).is_none(),
             Self::Xml => value.first() != Some(&b'\n'),
             Self::TextQuery => false,
@@ -109,6 +116,10 @@ impl ScalarKind {
             }
             (Self::Geometry, _) | (_, ValueForm::Loadable) => out.put_slice(value),
             (Self::Real, _) => out.put_u32(REAL_NAN),
+            (Self::Cube, _) => {
+                let point = as_point(value);
+                Self::Doubles.convert(point.as_deref().unwrap_or(value), form, out)?;
+            }
             (Self::Doubles, _) => {
                 let (header, numbers) = value.as_rchunks();
                 out.put_slice(header);
@@ -141,4 +152,22 @@ impl ScalarKind {
         }
         Some(())
     }
+}
+
+/// Returns the point that a cube is, if it is stored with two equal corners.
+fn as_point(cube: &[u8]) -> Option<Vec<u8>> {
+    let (header, numbers) = cube.split_first_chunk::<4>()?;
+    let header = u32::from_be_bytes(*header);
+    let (lower, upper) = numbers.split_at(numbers.len() / 2);
+    let read = |corner: &[u8]| {
+        Vec::from_iter(
+            corner
+                .as_chunks()
+                .0
+                .iter()
+                .map(|it| f64::from_be_bytes(*it)),
+        )
+    };
+    let is_point = header & CUBE_IS_POINT == 0 && !numbers.is_empty() && read(lower) == read(upper);
+    is_point.then(|| [&(header | CUBE_IS_POINT).to_be_bytes(), lower].concat())
 }

@@ -205,7 +205,11 @@ impl Chain {
             folded.truncated().contains_key(oid) && columns.get(oid) != self.columns.get(oid)
         };
         let mut changed: BTreeSet<_> = self.planned.keys().filter(altered).copied().collect();
-        changed.extend(rewritten);
+        changed.extend(
+            rewritten
+                .iter()
+                .filter(|oid| !folded.truncated().contains_key(oid)),
+        );
         let replaced = replaced(&self.planned, &at_f, &folded, &changed);
         let mut whole = State::new();
         for oid in &replaced {

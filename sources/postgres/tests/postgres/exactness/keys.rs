@@ -84,7 +84,7 @@ async fn rows_are_found_again_by_keys_of_every_kind() {
     let mut rows = folded.rows();
     let mut unresolved = 0;
     while rows
-        .next_unresolved(&BTreeSet::new(), &BTreeSet::new(), None)
+        .next_unresolved(&BTreeSet::new(), None)
         .expect("readable")
         .is_some()
     {

@@ -62,7 +62,7 @@ fn unresolved(folded: &NetChanges) -> usize {
     let mut rows = folded.rows();
     let mut count = 0;
     while rows
-        .next_unresolved(&BTreeSet::new(), &BTreeSet::new(), None)
+        .next_unresolved(&BTreeSet::new(), None)
         .expect("readable")
         .is_some()
     {

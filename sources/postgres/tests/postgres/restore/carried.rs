@@ -145,8 +145,13 @@ async fn a_key_that_was_gone_or_swapped_its_name_is_not_trusted() {
     for (number, sql) in windows.into_iter().enumerate() {
         server.psql(&database, sql);
         store.backup(&source, 2, target(), false, |_| {}).await;
-        assert!(
-            entry(&store, number + 1, "by_row").content.is_whole(),
+        let name = format!("{database}_{number}");
+        let restore = renamed(920 + number as u64, &database, &name, None);
+        let restored = store.restore(&restorer(server), &restore).await;
+        restored.expect("restored");
+        assert_eq!(
+            contents(server, &name),
+            contents(server, &database),
             "{sql}"
         );
     }

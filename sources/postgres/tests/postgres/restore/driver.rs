@@ -157,8 +157,8 @@ impl Chain {
         restore: &LoggedRestore,
     ) -> Result<RowSum, Fault> {
         let mut progress = LoadCounter::default();
-        let loaded = self.load(restorer, restore, &mut progress).await?;
-        let sum = restorer.finish(restore, self).await?;
+        let loaded = Box::pin(self.load(restorer, restore, &mut progress)).await?;
+        let sum = Box::pin(restorer.finish(restore, self)).await?;
         assert_eq!(loaded, sum.rows.0);
         Ok(sum)
     }

@@ -4,7 +4,7 @@ use holdfast_postgres::layer::catalog::{Content, DatabaseCatalog, RelationEntry}
 use holdfast_postgres::server::layout::{Handling, WholeReason};
 use holdfast_postgres_testing::Server;
 use holdfast_source::LoggedSource;
-use holdfast_types::{ErrorCode, HoldId, JobId, Target};
+use holdfast_types::{HoldId, Target};
 
 use crate::collection::Chain;
 use crate::restore::driver::LoadCounter;
@@ -73,7 +73,7 @@ async fn rows_of_types_that_are_altered_are_read_again() {
     assert!(whole(1, "moody") && whole(1, "nested"));
     assert!(whole(2, "moody") && whole(2, "nested"));
     // A new label changes no existing row.
-    assert_eq!(entry(&store, 3, "moody").content, Content::Continued);
+    assert!(entry(&store, 3, "moody").content.continues());
     assert_eq!(entry(&store, 3, "calm").content, Content::Continued);
     source.release(HoldId(1)).await.expect("released");
     for (layers, truth) in truths.iter().enumerate() {
@@ -127,12 +127,16 @@ async fn a_row_that_goes_behind_the_restores_back_is_noticed() {
         assert_eq!(loaded.expect("loaded"), 308);
         let place = hidden(server, job, &[]);
         server.psql(place.trim(), harm);
-        let fault = worker.finish(&restore, &store).await.expect_err("harmed");
-        assert_eq!(fault.code, ErrorCode::Corrupted, "{fault}");
-        assert!(
-            fault.message.contains(&format!("public.{table}")),
-            "{fault}"
+        worker.finish(&restore, &store).await.expect("kept");
+        let mut notes = restore.notes.take_all();
+        notes.retain(|note| note.is_problem);
+        let is_named =
+            matches!(&notes[..], [only] if only.text.contains(&format!("public.{table}")));
+        assert!(is_named, "{notes:?}");
+        let kept = server.psql(
+            &format!("{database}_{number}"),
+            "SELECT count(*) FROM wide1",
         );
-        worker.discard(JobId(job)).await.expect("discarded");
+        assert_eq!(kept, "1");
     }
 }

@@ -1,7 +1,7 @@
 //! Chains without a publication, whose log has only the names of tables and no replica identities.
 
 use holdfast_postgres::backup::{Limits, PostgresMember};
-use holdfast_postgres::layer::catalog::{Content, DatabaseCatalog};
+use holdfast_postgres::layer::catalog::DatabaseCatalog;
 use holdfast_postgres_testing::Server;
 use holdfast_source::LoggedSource;
 use holdfast_types::{HoldId, Target};
@@ -25,34 +25,34 @@ const HIDDEN_KEY_UPDATE: &str =
 
 /// The statements of each layer, a table, and whether that keeps its older rows.
 const WINDOWS: [(&str, &str, bool); 16] = [
-(HIDDEN_KEY_UPDATE, "t", false),
+    (HIDDEN_KEY_UPDATE, "t", true),
     ("GRANT USAGE ON SCHEMA s TO PUBLIC; UPDATE s.t SET v = 'a' WHERE id < 5; DELETE FROM s.t WHERE id = 9", "t", true),
     ("UPDATE s.u SET v = 'b' WHERE id < 5; ALTER TABLE s.u RENAME TO w", "w", true),
-    ("ALTER TABLE s.w RENAME TO u; UPDATE s.u SET v = 'c' WHERE id < 5", "u", false),
-    ("ALTER TABLE s.t RENAME TO z; UPDATE s.z SET v = 'd' WHERE id = 20; ALTER TABLE s.z RENAME TO t", "t", false),
+    ("ALTER TABLE s.w RENAME TO u; UPDATE s.u SET v = 'c' WHERE id < 5", "u", true),
+    ("ALTER TABLE s.t RENAME TO z; UPDATE s.z SET v = 'd' WHERE id = 20; ALTER TABLE s.z RENAME TO t", "t", true),
     (
         "ALTER TABLE s.t RENAME TO z; ALTER TABLE s.u RENAME TO t; DELETE FROM s.t WHERE id = 30;
          ALTER TABLE s.t RENAME TO u; ALTER TABLE s.z RENAME TO t",
         "u",
-        false,
+        true,
     ),
     // Another table deletes a row under this one's name.
     (
         "ALTER SCHEMA s RENAME TO old; CREATE SCHEMA s; CREATE TABLE s.t (LIKE old.t INCLUDING ALL);
          INSERT INTO s.t VALUES (40, 'other'); DELETE FROM s.t; DROP SCHEMA s CASCADE; ALTER SCHEMA old RENAME TO s",
         "t",
-        false,
+        true,
     ),
-    ("ALTER SCHEMA s RENAME TO old; DELETE FROM old.t WHERE id = 41; ALTER SCHEMA old RENAME TO s", "t", false),
-    ("ALTER TABLE s.t REPLICA IDENTITY NOTHING; DELETE FROM s.t WHERE id = 50; ALTER TABLE s.t REPLICA IDENTITY DEFAULT", "t", false),
+    ("ALTER SCHEMA s RENAME TO old; DELETE FROM old.t WHERE id = 41; ALTER SCHEMA old RENAME TO s", "t", true),
+    ("ALTER TABLE s.t REPLICA IDENTITY NOTHING; DELETE FROM s.t WHERE id = 50; ALTER TABLE s.t REPLICA IDENTITY DEFAULT", "t", true),
     ("ALTER TABLE s.t SET UNLOGGED; UPDATE s.t SET v = 'e'; ALTER TABLE s.t SET LOGGED", "t", false),
     ("BEGIN; TRUNCATE s.bare; ALTER TABLE s.bare SET UNLOGGED; INSERT INTO s.bare VALUES (1, 2); ALTER TABLE s.bare SET LOGGED; COMMIT", "bare", false),
     ("BEGIN; TRUNCATE s.t; ALTER TABLE s.t SET UNLOGGED; INSERT INTO s.t VALUES (1, 'f'); ALTER TABLE s.t SET LOGGED; COMMIT", "t", false),
     ("TRUNCATE s.t; INSERT INTO s.t VALUES (2, 'g'); UPDATE s.t SET v = 'h'", "t", true),
     ("TRUNCATE s.bare; INSERT INTO s.bare VALUES (3, 4)", "bare", true),
-("CREATE TABLE s.next AS SELECT id::bigint, v FROM s.u; ALTER TABLE s.next ADD PRIMARY KEY (id)", "next", false),
-// Its changes do not fit the table whose name it takes.
-("DROP TABLE s.u; ALTER TABLE s.next RENAME TO u; UPDATE s.u SET v = 'i'", "u", false),
+    ("CREATE TABLE s.next AS SELECT id::bigint, v FROM s.u; ALTER TABLE s.next ADD PRIMARY KEY (id)", "next", false),
+    // Its changes do not fit the table whose name it takes.
+    ("DROP TABLE s.u; ALTER TABLE s.next RENAME TO u; UPDATE s.u SET v = 'i'", "u", true),
 ];
 
 /// A database and its chain.
@@ -130,7 +130,7 @@ async fn a_small_table_that_may_hide_an_update_of_its_key_is_copied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hidden_update_of_a_large_tables_key_is_named() {
+async fn a_hidden_update_of_a_large_tables_key_is_found() {
     let server = Server::of_test();
     let mut scene = Scene::start(server, member(server, "surplus")).await;
     scene
@@ -140,14 +140,11 @@ async fn a_hidden_update_of_a_large_tables_key_is_named() {
         .back_up("DELETE FROM s.t WHERE id IN (-5, 7); INSERT INTO s.t VALUES (0, 'new')")
         .await;
     scene.source.release(HoldId(1)).await.expect("released");
-    assert_eq!(entry(&scene.chain, 1, "t").content, Content::Continued);
+    assert!(entry(&scene.chain, 1, "t").content.continues());
 
     let merged = scene.chain.merge(&scene.source, 1..=2).await;
     for (chain, job) in [(&scene.chain, 1021), (&merged, 1022)] {
-        let (_, problems) = scene.restore(chain, job).await;
-        let is_named =
-            matches!(&problems[..], [only] if only.contains("s.t has 2 more rows than it had"));
-        assert!(is_named, "{problems:?}");
+        assert_eq!(scene.restore(chain, job).await, (true, Vec::new()));
     }
 }
 

@@ -1,0 +1,197 @@
+//! A chain that differs from its server is noticed, marked and mended.
+
+use holdfast_tests::{Cluster, Process, eventually, holdfast_binary, register_servers};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::scene::{SMALL, Scene, assert_ends};
+
+const TABLES: &str = "CREATE EXTENSION pg_surgery; CREATE TYPE mood AS ENUM ('sad', 'glad');
+    CREATE TABLE t (id int PRIMARY KEY, v text, m mood);
+    INSERT INTO t SELECT i, 't', 'sad' FROM generate_series(1, 99) i;
+    CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO u TABLE t";
+
+/// Removes a row without a line in the log.
+const LOSE_ROW: &str =
+    "SELECT heap_force_kill('t'::regclass, ARRAY(SELECT ctid FROM t WHERE id = 7))";
+
+/// A rule of doubt, and statements that need it.
+const RULES: [(&str, &str); 5] = [
+    (
+        "trusts-names",
+        "ALTER SCHEMA public RENAME TO other; DELETE FROM other.t WHERE id = 1; ALTER SCHEMA other RENAME TO public",
+    ),
+    (
+        "trusts-new-files",
+        "ALTER TABLE t SET UNLOGGED; DELETE FROM t WHERE id = 2; ALTER TABLE t SET LOGGED",
+    ),
+    (
+        "trusts-identities",
+        "ALTER TABLE t REPLICA IDENTITY NOTHING; UPDATE t SET id = -id WHERE id = 3; ALTER TABLE t REPLICA IDENTITY DEFAULT",
+    ),
+    (
+        "ignores-labels",
+        "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'",
+    ),
+    ("forgets-added-values", "ALTER TABLE t ADD n int DEFAULT 5"),
+];
+
+const ROWS: &str = "SELECT t::text FROM t UNION ALL SELECT u::text FROM u ORDER BY 1";
+
+/// Checks that the newest backup restores what the server has now.
+#[track_caller]
+fn assert_mended(scene: &Scene, copy: &str) {
+    let restore = scene.types(&format!("holdfast restore ./c --to $SERVER/{copy}"));
+    restore.assert_ok();
+    assert_eq!(scene.server.psql(copy, ROWS), scene.sql(ROWS), "{copy}");
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn the_comparison_makes_up_for_each_rule_of_doubt() {
+    let scene = Scene::new(TABLES);
+    let backup = "HOLDFAST_SMALL_TABLE_BYTES=0 holdfast backup $SERVER/shop INTO ./c";
+    scene.types(&format!("{backup} --start-chain")).assert_ok();
+    for (rule, sql) in RULES {
+        scene.sql(sql);
+        let incremental = scene.types(&format!("HOLDFAST_FAIL_POINT={rule} {backup} --append"));
+        let words = "table public.t differed from the server";
+        assert!(
+            incremental.stderr.contains(words),
+            "{rule}: {}",
+            incremental.stderr
+        );
+        assert_eq!(incremental.code, 8, "{rule}");
+        assert_mended(&scene, &rule.replace('-', "_"));
+    }
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test]
+async fn a_change_that_is_dropped_or_altered_in_a_segment_is_mended() {
+    let scene = Scene::new(TABLES);
+    let line = format!(
+        "HOLDFAST_FAIL_POINT=drops-deletions,alters-updates {} backup {} INTO {} --recovery-point 1s --state-dir {}",
+        holdfast_binary().display(),
+        scene.server.dsn("shop"),
+        scene.directory.path("c"),
+        scene.directory.path("follower"),
+    );
+    let words = line.split(' ').map(String::from).collect();
+    let follower = Process::start_binary("env".as_ref(), "follower", scene.directory.root(), words);
+    scene.wait_for_log().await;
+    scene.sql("DELETE FROM t WHERE id = 1; UPDATE u SET v = 'new' WHERE id = 2");
+    scene.wait_for_log().await;
+    // This makes the follower take an incremental.
+    scene.sql("CREATE VIEW v AS SELECT");
+    let is_named = |table: &str| follower.log().contains(&format!("public.{table} differed"));
+    eventually("both tables are named", || async {
+        (is_named("t") && is_named("u") && scene.files("c", "MANIFEST").len() == 2).then_some(())
+    })
+    .await;
+    assert_mended(&scene, "copy");
+}
+
+#[test]
+fn a_state_between_the_last_equal_layer_and_a_difference_has_a_problem() {
+    let scene = Scene::new(TABLES);
+    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    backup("--start-chain").assert_ok();
+    let before = scene.now();
+    backup("--append --revision-history").assert_ok();
+    scene.sql(LOSE_ROW);
+    let after = scene.now();
+    scene.sql("UPDATE u SET v = 'later'");
+    assert_ends(
+        &backup("--append --revision-history"),
+        8,
+        "the chain has 99 rows, and the server has 98",
+    );
+    assert_mended(&scene, "newest");
+
+    let export = |table: &str, time| {
+        let target = format!("--table {table} --as-of {time} -o {table}{time}.dump");
+        scene.types(&format!("holdfast export ./c --local {target}"))
+    };
+    export("t", before).assert_ok();
+    export("u", after).assert_ok();
+    assert_ne!(export("t", after).code, 0);
+}
+
+#[tokio::test]
+async fn a_large_table_is_compared_on_demand_and_health_reports_the_difference() {
+    let scene = Scene::new(TABLES);
+    // This is more than a layer's allowance.
+    scene.sql(
+        "ALTER TABLE t SET (fillfactor = 10);
+         INSERT INTO t SELECT i, repeat('v', 700) FROM generate_series(100, 9000) i",
+    );
+    let cluster = Cluster::start(SMALL).await;
+    register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
+    let into = scene.directory.path("c");
+    let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
+    let backup = |more: &str| command(&format!("backup fleet INTO {into} --database shop {more}"));
+    backup("--revision-history").assert_ok();
+    let equal_at = || command("health --json").json()["comparisons"][0]["equal_at"].clone();
+    let first = equal_at();
+    assert!(first.is_string(), "{first}");
+
+    scene.sql(LOSE_ROW);
+    backup("--append").assert_ok();
+    assert_eq!(equal_at(), first);
+    assert_ends(&backup("--append --compare"), 8, "public.t differed");
+    assert_ne!(equal_at(), first);
+    backup("--append").assert_ok();
+    assert_ends(
+        &command("health"),
+        8,
+        "shop of fleet differed from the server",
+    );
+    assert_mended(&scene, "copy");
+}
+
+#[test]
+fn a_requested_comparison_finds_a_lost_object_of_an_unchanged_table() {
+    let scene = Scene::new(TABLES);
+    let backup = "HOLDFAST_SMALL_TABLE_BYTES=0 holdfast backup $SERVER/shop INTO ./c";
+    scene
+        .types(&format!("{backup} --start-chain && {backup} --append"))
+        .assert_ok();
+    std::fs::remove_file(&scene.files("c", ".hft")[0]).expect("removed");
+    let compared = scene.types(&format!("{backup} --append --compare"));
+    assert_ends(&compared, 8, "is damaged in the chain");
+    assert_mended(&scene, "copy");
+}
+
+#[tokio::test]
+async fn a_comparison_stops_for_a_statement_that_waits_for_its_snapshot() {
+    let scene = Scene::new(TABLES);
+    scene.sql(
+        "INSERT INTO t SELECT i, repeat('v', 1000) FROM generate_series(100, 30000) i;
+         CREATE TABLE other (n int)",
+    );
+    let cluster = Cluster::start(SMALL).await;
+    register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
+    let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
+    let backup = format!(
+        "backup fleet INTO {} --database shop",
+        scene.directory.path("c")
+    );
+    command(&backup).assert_ok();
+    // At this rate, the comparison takes half a minute.
+    let member = format!("--member m0={}", scene.server.dsn("postgres"));
+    command(&format!("source update fleet {member} --max-rate-mib 1")).assert_ok();
+    let has_ended = AtomicBool::new(false);
+    let compared = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            scene.sql("CREATE INDEX i ON other (n)");
+            while !has_ended.load(Ordering::Relaxed) {
+                scene.sql("SELECT pg_sleep(3)");
+                scene.sql("REINDEX INDEX CONCURRENTLY i");
+            }
+        });
+        let compared = command(&format!("{backup} --append --compare"));
+        has_ended.store(true, Ordering::Relaxed);
+        compared
+    });
+    assert_ends(&compared, 8, "public.t");
+}
