@@ -2,6 +2,7 @@
 
 pub(crate) mod backslashes;
 pub mod copy;
+pub(crate) mod database_lock;
 pub mod dsn;
 pub(crate) mod event_triggers;
 pub mod identifier;

@@ -25,7 +25,8 @@ pub(super) async fn look_after(
             return Err(lost(&names.slot, &state));
         }
         wal_budget::check(member, &session, hold, &names, None).await?;
-        if let Err(fault) = unpublish_keyless_tables(member, &database.name, &names).await {
+        if let Err(fault) = unpublish_keyless_tables(member, &session, &database.name, &names).await
+        {
             tracing::warn!(database = %database.name, %fault, "cannot maintain a publication");
         }
         statuses.push(status_of(member, &session, names.slot, state).await?);
@@ -60,10 +61,11 @@ pub(crate) async fn all(
 /// The next layer copies them in full.
 async fn unpublish_keyless_tables(
     member: &PostgresMember,
+    control: &Session,
     database: &str,
     names: &HoldNames,
 ) -> Result<(), Fault> {
-    let session = member.control(database).await?;
+    let session = control.connect_another(member.control(database)).await?;
     for table in hold::unpublish_unidentified(&session, &names.publication).await? {
         tracing::warn!(
             database,

@@ -68,7 +68,9 @@ pub(crate) async fn advance(
             continue;
         }
         let moving = async {
-            let own = member.control(&database.name).await?;
+            let own = session
+                .connect_another(member.control(&database.name))
+                .await?;
             hold::advance(&own, &names.slot, upto).await
         };
         // One inaccessible database must not stop the other slots from advancing. The next layer
@@ -131,7 +133,10 @@ async fn release_one(
         // The slot can be dropped from any database, and only the slot uses server resources.
         return hold::drop_slot(session, &names.slot).await;
     }
-    let released = match member.control(&database.name).await {
+    let released = match session
+        .connect_another(member.control(&database.name))
+        .await
+    {
         Ok(session) => hold::release(&session, &names).await,
         // The database was dropped with all its contents, or its files are damaged. Only its slot
         // still uses server resources.

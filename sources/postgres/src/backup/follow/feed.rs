@@ -101,7 +101,8 @@ impl Feed {
         let _turn = member.connecting.lock().await;
         let (slot, name) = (names.slot.as_str(), base.facts.name.as_str());
         let (dsn, plugin) = (member.dsn.with_database(name), base.plugin());
-        let mut sender = ReplicationSession::connect(&member.env, &dsn).await?;
+        let connecting = ReplicationSession::connect(&member.env, &dsn);
+        let mut sender = control.connect_another(connecting).await?;
         let now = sender.identify().await?;
         let then = SystemIdentity {
             system_id: base.system_id,
@@ -122,7 +123,8 @@ impl Feed {
         let free: i64 = control.query_one(FREE_SENDERS, &[]).await?.get(0);
         let transport = if free < SPARE_SENDERS || matches_all(control).await? {
             drop(sender);
-            Transport::Sql(Session::connect(&member.env, &dsn, Purpose::Data).await?)
+            let connecting = Session::connect(&member.env, &dsn, Purpose::Data);
+            Transport::Sql(control.connect_another(connecting).await?)
         } else {
             wait_until_free(control, slot).await?;
             let stream = LogStream::start(

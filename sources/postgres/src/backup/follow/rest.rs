@@ -8,21 +8,12 @@ use holdfast_types::Fault;
 use std::time::Duration;
 
 use super::feed::Feed;
+use crate::server::database_lock::CHECK_INTERVAL;
 use crate::server::session::Session;
-
-/// The interval at which a follower looks whether it is in the way. New connections wait behind such
-/// a statement, and it waits 5 s for the others to leave.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout ends the transaction of a frozen follower.
 const LOCK_DATABASE: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '10s';
     SELECT FROM pg_catalog.pg_get_object_address('database', ARRAY[pg_catalog.current_database()::text], '{}')";
-
-/// Finds a statement that drops, renames, copies or moves the database. The follower's next
-/// connection waits for its end.
-const DATABASE_IS_WANTED: &str = "SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.objid
-    WHERE l.locktype = 'object' AND l.classid = 'pg_catalog.pg_database'::pg_catalog.regclass
-      AND l.mode IN ('ShareLock', 'AccessExclusiveLock') AND d.datname = pg_catalog.current_database()";
 
 /// Keeps the feed alive for `duration`. `control` must be outside a transaction.
 ///
@@ -39,7 +30,7 @@ pub(super) async fn rest(
         control.execute(LOCK_DATABASE).await?;
         let pause = left.min(CHECK_INTERVAL);
         feed.keep_alive_during(tokio::time::sleep(pause)).await?;
-        if !control.query(DATABASE_IS_WANTED, &[]).await?.is_empty() {
+        if control.is_database_wanted().await? {
             feed.release_slot(control).await?;
             let message = "a statement needs the database for itself, and the follower yields";
             return Err(Fault::unavailable(message));

@@ -299,3 +299,23 @@ async fn a_limit_on_transactions_does_not_end_an_exported_snapshot() {
         .await
         .expect("it is there still");
 }
+
+#[tokio::test]
+async fn a_session_gives_way_if_another_must_wait_behind_a_copy_of_the_database() {
+    let server = Server::of_test();
+    let database = server.create_database("wanted");
+    let (env, dsn) = (env(), dsn(server, &database));
+    let connect = || Session::connect(&env, &dsn, Purpose::Control);
+    let first = connect().await.expect("a session");
+    let sql = format!("CREATE DATABASE {database}_copy TEMPLATE {database}");
+    let copying = tokio::task::spawn_blocking(move || server.try_psql("postgres", &sql));
+    let is_locked = "SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.objid
+        WHERE l.mode = 'ShareLock' AND d.datname = current_database()";
+    while first.query(is_locked, &[]).await.expect("locks").is_empty() {
+        assert!(!copying.is_finished());
+    }
+    let second = first.connect_another(connect()).await;
+    assert_eq!(second.expect_err("it yields").code, ErrorCode::Unavailable);
+    drop(first);
+    copying.await.expect("no panic").expect("a copy");
+}
