@@ -14,7 +14,7 @@ mod restore_test;
 mod view;
 
 pub(crate) use alter::alter;
-pub(crate) use backup_request::{former_rings, make_request, open_keys};
+pub(crate) use backup_request::{additions_of, former_rings, make_request, open_keys};
 pub(crate) use chain_end::{ChainEnds, ends_chain};
 pub(crate) use control::control;
 pub(crate) use create::{create, is_there};

@@ -20,8 +20,8 @@ type CachedSpec = (Bytes, SpecInputs);
 /// seals.
 type SpecInputs = (Vec<Timestamp>, Vec<MemberRecord>, Seals);
 
-/// The current cluster key, the sealed URIs and the sealed data key. A new key changes them.
-type Seals = (String, Option<SealedBytes>, Option<SealedBytes>);
+/// The current cluster key, the sealed URIs and the sealed data keys. A new key changes them.
+type Seals = (String, Option<SealedBytes>, Vec<SealedBytes>);
 
 /// The cache of encoded specifications.
 #[derive(Debug, Default)]
@@ -41,8 +41,8 @@ impl SpecCache {
             .collect();
         let source = job.spec().source().and_then(|name| ledger.source(name));
         let members = source.map_or(&[][..], |source| &source.members);
-        let data_key = job.spec().encryption().map(|it| it.sealed.clone());
-        let seals = (key.id(), job.spec().access().sealed.clone(), data_key);
+        let data_keys = Vec::from_iter(job.spec().chain_keys().map(|it| it.sealed.clone()));
+        let seals = (key.id(), job.spec().access().sealed.clone(), data_keys);
         let mut specs = self.0.lock();
         if let Some((spec, (connections, reached, sealed))) = specs.get(&job.id())
             && *connections == changed

@@ -20,7 +20,7 @@ use holdfast_types::{
 use crate::api::path_of;
 use crate::core::Core;
 
-pub(crate) use backup::{identify, is_alone, open_by_any, submit_scheduled, writer};
+pub(crate) use backup::{Additions, identify, is_alone, open_by_any, submit_scheduled, writer};
 pub(crate) use compaction::submit_due_compaction;
 pub(crate) use copy::{read_copy_target, submit_copy};
 pub(crate) use restore::{
@@ -175,6 +175,6 @@ pub(crate) async fn submit_backup(
     if let Some(v1::submit_backup_request::Layer::Compact(_)) = &request.layer {
         return compaction::submit_compaction(core, request).await;
     }
-    let accepted = submit_scheduled(core, request, Vec::new()).await?;
+    let accepted = submit_scheduled(core, request, Additions::default()).await?;
     Ok(accepted.response)
 }

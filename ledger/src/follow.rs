@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 
 use holdfast_types::{
-    BackupSpec, DatabaseName, HoldId, HoldUse, JobId, JobSpec, LargeChange, LogGap, Timestamp,
-    added,
+    BackupSpec, DatabaseName, Hlc, HoldId, HoldUse, JobId, JobOptions, JobSpec, LargeChange,
+    LayerPath, LogGap, Millis, ParentLayer, Timestamp, added, incremental_subdir,
 };
 use serde::{Deserialize, Serialize};
 
+use crate::LayerRecord;
 use crate::job::Job;
 use crate::job_body::JobBody;
 use crate::ledger::Ledger;
+
+/// The time resolution of a directory's name.
+const NAME_STEP: Millis = Millis(10);
 
 /// The progress of a follow job. Its size depends on the number of databases, and not on the
 /// amount of log. The collection lists the segments.
@@ -92,5 +96,33 @@ impl Ledger {
             let is_live = !job.state.is_terminal() && !job.cannot_succeed();
             is_live && job.follows().is_some_and(|(_, own)| own == hold)
         })
+    }
+}
+
+/// Returns an incremental on `parent` that has the options and the key of a follow job.
+#[must_use]
+pub fn layer_for_follower(
+    follower: &BackupSpec,
+    parent: &LayerRecord,
+    now: Timestamp,
+    description: String,
+) -> BackupSpec {
+    let end = now.max(parent.end.wall.plus(NAME_STEP));
+    let own = incremental_subdir(parent.end.wall, end);
+    BackupSpec {
+        path: LayerPath::incremental(follower.path.full.clone(), own),
+        parent: Some(ParentLayer {
+            path: parent.path.clone(),
+            manifest: parent.manifest,
+            end: parent.end,
+        }),
+        end: Hlc::at(end),
+        job_options: JobOptions {
+            recovery_point: None,
+            point_budget: None,
+            description,
+            ..follower.job_options.clone()
+        },
+        ..follower.clone()
     }
 }

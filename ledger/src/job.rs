@@ -139,11 +139,12 @@ impl Job {
         &self.spec
     }
 
-    /// Discards the key of an encrypted chain, once the job reads and writes nothing more.
+    /// Discards the keys of encrypted chains, once the job reads and writes nothing more.
     pub(crate) fn forget_key(&mut self) {
-        if self.spec.encryption().is_some()
-            && let Some(key) = Arc::make_mut(&mut self.spec).encryption_mut()
-        {
+        if self.spec.chain_keys().next().is_none() {
+            return;
+        }
+        for key in Arc::make_mut(&mut self.spec).chain_keys_mut() {
             (key.sealed, key.info) = Default::default();
         }
     }

@@ -63,7 +63,7 @@ pub use codec::{decode_command, decode_outcome, encode_command, encode_outcome};
 pub use command::{Action, COMMAND_LEVEL, Checkpoint, Command, Grant, PartRef, Report, ReportBody};
 pub use effect::Effect;
 pub use file_list::ManifestEntry;
-pub use follow::FollowedDatabase;
+pub use follow::{FollowedDatabase, layer_for_follower};
 pub use hold::{ChainHold, FormerHold, HoldRecord};
 pub use invariants::{InvariantId, Violation};
 pub use job::{Counters, FailureReason, Job, JobError, Transition};

@@ -93,7 +93,7 @@ impl Ledger {
             for member in spec.members_mut() {
                 visit(password(member), member.secret.as_mut());
             }
-            if let Some(key) = spec.encryption_mut() {
+            for key in spec.chain_keys_mut() {
                 visit(SealPurpose::DataKey(key.id), Some(&mut key.sealed));
             }
         }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{RelationId, Timestamp};
+use crate::{ChainKey, LayerPath, RelationId, Timestamp};
 
 /// The result of the comparisons of one database, as of one layer.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,4 +38,13 @@ pub struct LayerEnd {
     pub position: u64,
     /// The time by the server's clock.
     pub time: Timestamp,
+}
+
+/// The full backup that ends a chain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextFull {
+    /// Its place in the same collection. Its manifest is written a moment after the job starts.
+    pub path: LayerPath,
+    /// The key of its own chain, if that is encrypted.
+    pub key: Option<ChainKey>,
 }

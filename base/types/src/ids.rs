@@ -270,6 +270,12 @@ impl RequestKey {
         Self(format!("{RUN}{schedule}-{full}{LAST}"))
     }
 
+    /// Returns the key of a followed chain's last incremental, which no schedule takes.
+    #[must_use]
+    pub fn of_followed_chain_end(full: JobId) -> Self {
+        Self(format!("follower-{full}{LAST}"))
+    }
+
     /// The schedule whose run, expiry, restore test or last incremental has this key.
     #[must_use]
     pub fn schedule(&self) -> Option<ScheduleId> {

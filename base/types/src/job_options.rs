@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 use crate::alert_rule::AlertRule;
+use crate::comparison::NextFull;
 use crate::complete_point::Fallback;
 use crate::error::Fault;
 use crate::log::LogPoint;
@@ -60,6 +61,9 @@ pub struct JobOptions {
     pub publication: bool,
     /// Whether an incremental compares all tables with the server, and not only those in turn.
     pub compare: bool,
+    /// For a chain's last incremental, the full with which it compares the chain. Only the leader
+    /// sets it.
+    pub next_full: Option<Box<NextFull>>,
     /// The changes that a follower reports as possible accidents.
     pub alert_rows: Option<AlertRule>,
     /// For a restore of tables, the SQL condition that selects their rows. Empty for all.
@@ -120,6 +124,7 @@ pub(crate) enum StoredOption {
     Undo(Box<Undo>),
     FirstTables(Vec<String>),
     Compare,
+    NextFull(Box<NextFull>),
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -156,6 +161,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.undo.map(StoredOption::Undo),
             patterns(options.first_tables, StoredOption::FirstTables),
             options.compare.then_some(StoredOption::Compare),
+            options.next_full.map(StoredOption::NextFull),
         ];
         all.into_iter().flatten().collect()
     }
@@ -184,6 +190,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::Fallback(fallback) => options.fallback = Some(fallback),
                 StoredOption::Publication => options.publication = true,
                 StoredOption::Compare => options.compare = true,
+                StoredOption::NextFull(full) => options.next_full = Some(full),
                 StoredOption::AlertRows(rule) => options.alert_rows = Some(rule),
                 StoredOption::Condition(condition) => options.condition = condition,
                 StoredOption::Undo(undo) => options.undo = Some(undo),
@@ -217,7 +224,7 @@ impl JobOptions {
     /// Whether coordinators of release 0.3.0 cannot decode these options.
     #[must_use]
     pub fn needs_level_3(&self) -> bool {
-        self.compare
+        self.compare || self.next_full.is_some()
     }
 
     /// Parses [`Self::first_tables`].
@@ -379,6 +386,10 @@ mod tests {
             point_budget: Some(20),
             publication: true,
             compare: true,
+            next_full: Some(Box::new(NextFull {
+                path: crate::LayerPath::full("2026/01/02-030405.00"),
+                key: None,
+            })),
             alert_rows: Some(AlertRule::Percent(20)),
             condition: "note = 'x'".into(),
             undo: None,

@@ -68,7 +68,7 @@ pub use alert_rule::{AlertRule, LargeChange};
 pub use aws_partition::aws_domain;
 pub use aws_role::{AssumeRoleResponse, AwsRole, RoleCredentials};
 pub use chain_key::{ChainKey, KeyId};
-pub use comparison::{Comparison, LayerEnd, Mismatch};
+pub use comparison::{Comparison, LayerEnd, Mismatch, NextFull};
 pub use complete_point::{CompletePoint, DEFAULT_POINT_BUDGET, Fallback, PointName, TimeRequest};
 pub use copy::{CopyChange, CopySpec, CopyTarget, ScheduleCopy};
 pub use database_summary::DatabaseSummary;

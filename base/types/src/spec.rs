@@ -448,6 +448,28 @@ impl JobSpec {
         }
     }
 
+    /// Returns the keys of all chains that the job opens.
+    pub fn chain_keys(&self) -> impl Iterator<Item = &ChainKey> {
+        let next = self.job_options().and_then(|it| it.next_full.as_ref());
+        let next = next.and_then(|full| full.key.as_ref());
+        self.encryption().into_iter().chain(next)
+    }
+
+    /// Like [`Self::chain_keys`], but mutably.
+    pub fn chain_keys_mut(&mut self) -> impl Iterator<Item = &mut ChainKey> {
+        let keys = match self {
+            Self::Backup(spec) => {
+                let next = spec.job_options.next_full.as_mut();
+                [
+                    spec.encryption.as_mut(),
+                    next.and_then(|it| it.key.as_mut()),
+                ]
+            }
+            other => [other.encryption_mut(), None],
+        };
+        keys.into_iter().flatten()
+    }
+
     /// The filter on the workers' localities.
     #[must_use]
     pub fn execution_locality(&self) -> &Locality {

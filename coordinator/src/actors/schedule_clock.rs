@@ -31,7 +31,7 @@ use std::time::Duration;
 use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
-use crate::schedule::{ChainEnds, ends_chain, former_rings, make_request};
+use crate::schedule::{ChainEnds, additions_of, ends_chain, make_request};
 use crate::submit::submit_scheduled;
 
 /// The interval between checks for due runs. Cron's resolution is a minute.
@@ -244,7 +244,7 @@ impl DueRun {
         };
         let as_of = as_of.map(|at| at.to_string()).unwrap_or_default();
         let request = self.request(core, as_of.clone())?;
-        let submitted = submit_scheduled(core, request, former_rings(core, &self.record)?).await;
+        let submitted = submit_scheduled(core, request, additions_of(core, &self.record)?).await;
         let submitted = match submitted {
             // Retry once without an as-of time, because a chain ends only if the error repeats. The
             // first error has three possible transient causes. Another backup ends at the same
@@ -256,7 +256,7 @@ impl DueRun {
                     || (fault.code == ErrorCode::AlreadyExists && !as_of.is_empty()) =>
             {
                 let request = self.request(core, String::new())?;
-                submit_scheduled(core, request, former_rings(core, &self.record)?).await?
+                submit_scheduled(core, request, additions_of(core, &self.record)?).await?
             }
             other => other?,
         };

@@ -10,7 +10,7 @@ use holdfast_types::{Fault, ScheduleKeys};
 use crate::core::Core;
 use crate::encryption::{open_schedule_keys, read_ring};
 use crate::location::written;
-use crate::submit::wire_target;
+use crate::submit::{Additions, wire_target};
 
 /// Builds a backup request from a schedule. An empty `as_of` means the present.
 pub(crate) fn make_request(
@@ -36,6 +36,14 @@ pub(crate) fn make_request(
         start_chain: None,
         encryption: open_keys(core, template.keys.as_ref())?,
         options: v1::JobOptions::of(template.job_options.values()),
+    })
+}
+
+/// Returns what the leader adds to each request of a schedule.
+pub(crate) fn additions_of(core: &Core, record: &ScheduleRecord) -> Result<Additions, Fault> {
+    Ok(Additions {
+        former: former_rings(core, record)?,
+        next_full: None,
     })
 }
 

@@ -6,22 +6,28 @@
 //! which ends no earlier than the full. It is submitted before the full's manifest is written,
 //! because afterwards the source keeps the older chain's history only while a job needs it.
 //!
+//! A followed chain gets one too, with or without a schedule. Its log reaches the end of the full,
+//! which has the server's own rows. So that incremental compares the two, without reading the server.
+//!
 //! The full never fails because of this incremental, and waits at most [`PATIENCE`] for it. If it
 //! cannot be taken, the reason is logged once the full is committed. While the store is
 //! unavailable, neither is written and both are retried.
 
-use holdfast_ledger::{Job, LayerRecord, Ledger, ScheduleRecord};
+use holdfast_ledger::{HoldRecord, Job, LayerRecord, Ledger, ScheduleRecord, layer_for_follower};
 use holdfast_proto::v1::submit_backup_request::Layer;
 use holdfast_types::{
-    BackupSpec, Fault, Hlc, HoldUse, JobId, JobSpec, JobState, RequestKey, ScheduledLayer,
+    BackupSpec, ChainKey, Fault, Hlc, HoldUse, JobId, JobSpec, JobState, NextFull, RequestKey,
+    ScheduledLayer,
 };
 use std::time::Duration;
 
 use super::backup_request::{former_rings, make_request};
 use super::chain_end::ChainEnds;
 use crate::core::Core;
-use crate::submit::{submit_scheduled, writer};
+use crate::submit::{Additions, propose, submit_scheduled, writer};
 
+/// The command level that has [`NextFull`].
+const NEXT_FULL_LEVEL: u32 = 3;
 /// How long a full waits for the last incremental to be submitted.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The interval between checks whether another incremental has ended.
@@ -38,12 +44,20 @@ enum ClosingStep {
 }
 
 struct LastIncremental {
-    record: ScheduleRecord,
-    /// The directory of the chain's full.
-    chain: String,
+    origin: Origin,
+    /// The chain's newest layer.
+    parent: LayerRecord,
     /// The full's end, if the source can be read as of a past time.
     as_of: String,
     key: RequestKey,
+    /// The full, if the chain is compared with it.
+    next_full: Option<Box<NextFull>>,
+}
+
+/// What gives the incremental its options and its key.
+enum Origin {
+    Schedule(Box<ScheduleRecord>),
+    Follower(Box<BackupSpec>),
 }
 
 /// Submits the last incremental of the chain that a full follows, if one is needed. Returns the
@@ -63,8 +77,8 @@ async fn take(core: &Core, full: JobId) -> Result<(), Fault> {
             ClosingStep::Wait => tokio::time::sleep(INCREMENTAL_POLL_INTERVAL).await,
             ClosingStep::Take(last) => {
                 let job = Box::pin(last.submit(core)).await?;
-                let (schedule, chain) = (last.record.id, last.chain.as_str());
-                tracing::debug!(%schedule, chain, %job, "submitted the final incremental of a chain");
+                let chain = last.parent.path.full.as_str();
+                tracing::debug!(chain, %job, "submitted the final incremental of a chain");
                 return Ok(());
             }
         }
@@ -73,12 +87,25 @@ async fn take(core: &Core, full: JobId) -> Result<(), Fault> {
 
 impl LastIncremental {
     async fn submit(&self, core: &Core) -> Result<JobId, Fault> {
-        let layer = Layer::AppendTo(self.chain.clone());
-        let (as_of, key) = (self.as_of.clone(), self.key.to_string());
-        let request = make_request(core, &self.record, layer, as_of, key)?;
-        let former = former_rings(core, &self.record)?;
-        let accepted = submit_scheduled(core, request, former).await?;
-        Ok(JobId(accepted.response.job))
+        let next_full = self.next_full.clone();
+        let response = match &self.origin {
+            Origin::Schedule(record) => {
+                let layer = Layer::AppendTo(self.parent.path.full.clone());
+                let as_of = self.as_of.clone();
+                let request = make_request(core, record, layer, as_of, self.key.to_string())?;
+                let former = former_rings(core, record)?;
+                let added = Additions { former, next_full };
+                submit_scheduled(core, request, added).await?.response
+            }
+            Origin::Follower(follower) => {
+                let now = core.env.clock.now();
+                let description = "automatic: a new full ends the chain".to_owned();
+                let mut spec = layer_for_follower(follower, &self.parent, now, description);
+                spec.job_options.next_full = next_full;
+                propose(core, JobSpec::Backup(spec), Some(self.key.clone()), now).await?
+            }
+        };
+        Ok(JobId(response.job))
     }
 }
 
@@ -97,12 +124,20 @@ fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
     if !starts_chain || job.state() != JobState::Running {
         return ClosingStep::Nothing;
     }
-    let Some(record) = incrementals_of(ledger, spec) else {
-        return ClosingStep::Nothing;
+    let follower = find_follower(ledger, spec);
+    let (origin, key) = match (incrementals_of(ledger, spec), follower) {
+        (Some(record), _) => (
+            Origin::Schedule(Box::new(record.clone())),
+            RequestKey::of_last_incremental(record.id, id),
+        ),
+        (None, Some(follower)) => (
+            Origin::Follower(Box::new(follower.clone())),
+            RequestKey::of_followed_chain_end(id),
+        ),
+        (None, None) => return ClosingStep::Nothing,
     };
     let end = job.end(spec);
     let newest = former_chain(ledger, spec).filter(|newest| newest.end < end);
-    let key = RequestKey::of_last_incremental(record.id, id);
     let (Some(newest), None) = (newest, ledger.job_of_request(&key)) else {
         return ClosingStep::Nothing;
     };
@@ -116,15 +151,52 @@ fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
         };
     }
     ClosingStep::Take(Box::new(LastIncremental {
-        record: record.clone(),
-        chain: chain.clone(),
+        origin,
+        parent: newest.clone(),
         as_of: if spec.kind.is_logged() {
             String::new()
         } else {
             end.to_string()
         },
         key,
+        next_full: follower.map(|_| {
+            Box::new(NextFull {
+                path: spec.path.clone(),
+                key: spec.encryption.clone().map(|key| ChainKey {
+                    info: Vec::new(),
+                    ..key
+                }),
+            })
+        }),
     }))
+}
+
+/// Returns the follow job of the chain that precedes a full, if its log can reach that full.
+fn find_follower<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a BackupSpec> {
+    // A command that follows nothing ends with its full, and would leave the older hold behind.
+    let goes_on = full.job_options.recovery_point.is_some();
+    if !goes_on || !full.kind.is_logged() || ledger.command_level() < NEXT_FULL_LEVEL {
+        return None;
+    }
+    let job = ledger.follower(former_hold(ledger, full)?.id)?;
+    let has_error = job
+        .followed()
+        .any(|(_, _, database)| database.error.is_some());
+    match job.spec().as_ref() {
+        JobSpec::Follow(spec) if job.state() == JobState::Running && !has_error => Some(spec),
+        _ => None,
+    }
+}
+
+/// Returns the hold of the log-based chain that precedes a full.
+fn former_hold<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a HoldRecord> {
+    let held = ledger.holds().filter(|hold| {
+        let chain = hold.chain.as_ref();
+        hold.releasing.is_none()
+            && hold.source == full.source
+            && chain.is_some_and(|chain| chain.collection == full.collection)
+    });
+    held.max_by_key(|hold| (hold.created_at, hold.id))
 }
 
 /// Returns the schedule that keeps revision history for the full's target in the same collection.
@@ -148,14 +220,7 @@ fn incrementals_of<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a Sche
 fn former_chain<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a LayerRecord> {
     let catalogue = ledger.catalogue();
     if full.kind.is_logged() {
-        let held = ledger.holds().filter(|hold| {
-            let chain = hold.chain.as_ref();
-            hold.releasing.is_none()
-                && hold.source == full.source
-                && chain.is_some_and(|chain| chain.collection == full.collection)
-        });
-        let newest = held.max_by_key(|hold| (hold.created_at, hold.id))?;
-        let chain = &newest.chain.as_ref()?.layer.full;
+        let chain = &former_hold(ledger, full)?.chain.as_ref()?.layer.full;
         return catalogue.newest(&full.collection, chain);
     }
     let target = full.target.normal();

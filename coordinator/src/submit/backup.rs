@@ -10,8 +10,9 @@ use holdfast_ledger::{Job, LayerRecord, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::{
     AsOf, BackupMember, BackupMode, BackupSpec, ChainKey, ClusterId, ErrorCode, Fault, Hlc,
-    HoldUse, JobKind, JobOptions, JobSpec, LayerPath, Locality, Millis, ParentLayer, RequestKey,
-    SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir, incremental_subdir,
+    HoldUse, JobKind, JobOptions, JobSpec, LayerPath, Locality, Millis, NextFull, ParentLayer,
+    RequestKey, SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir,
+    incremental_subdir,
 };
 
 use self::beside_schedule::fit_to_schedule;
@@ -93,17 +94,25 @@ pub(crate) struct AcceptedBackup {
     pub(crate) opened_by: Option<usize>,
 }
 
-/// Accepts a scheduled backup. If its own keys do not open the chain of an incremental, the former
-/// keys are tried.
+/// What the leader adds to the request of a scheduled backup.
+#[derive(Clone, Default)]
+pub(crate) struct Additions {
+    /// The schedule's former keys. They are tried if the request's do not open the chain.
+    pub(crate) former: Vec<KeyRing>,
+    /// See [`JobOptions::next_full`].
+    pub(crate) next_full: Option<Box<NextFull>>,
+}
+
+/// Accepts a scheduled backup.
 pub(crate) async fn submit_scheduled(
     core: &Core,
     request: v1::SubmitBackupRequest,
-    former: Vec<KeyRing>,
+    added: Additions,
 ) -> Result<AcceptedBackup, Fault> {
     let mut has_grown = false;
-    let first = submit_once(core, request.clone(), former.clone(), &mut has_grown);
+    let first = submit_once(core, request.clone(), added.clone(), &mut has_grown);
     match Box::pin(first).await {
-        Err(_) if has_grown => Box::pin(submit_once(core, request, former, &mut has_grown)).await,
+        Err(_) if has_grown => Box::pin(submit_once(core, request, added, &mut has_grown)).await,
         submitted => submitted,
     }
 }
@@ -113,7 +122,7 @@ pub(crate) async fn submit_scheduled(
 async fn submit_once(
     core: &Core,
     request: v1::SubmitBackupRequest,
-    former: Vec<KeyRing>,
+    added: Additions,
     has_grown: &mut bool,
 ) -> Result<AcceptedBackup, Fault> {
     let key = request_key(&request.request_key)?;
@@ -126,7 +135,7 @@ async fn submit_once(
     }
     let into = Collection::to_write(core, &request.into, &request.more_into)?;
     let mut parsed = BackupRequest {
-        former,
+        former: added.former,
         ..read(request, into)?
     };
     let (cluster, source) = core
@@ -175,7 +184,10 @@ async fn submit_once(
         part_size: part_size(core),
         hold,
         encryption: layer.key,
-        job_options: parsed.job_options,
+        job_options: JobOptions {
+            next_full: added.next_full,
+            ..parsed.job_options
+        },
     };
     let (collection, full) = (spec.collection.clone(), spec.path.full.clone());
     let parent_end = spec.parent.as_ref().map(|parent| parent.end);

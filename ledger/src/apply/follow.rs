@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_types::{
-    ALL_DATABASES, BackupSpec, DatabaseName, Fault, Hlc, HoldId, HoldUse, JobEvent, JobId,
-    JobOptions, JobSpec, JobState, LargeChange, LayerPath, LogReport, Millis, ParentLayer,
-    RequestKey, TaskId, Timestamp, fail_point, incremental_subdir, printable,
+    ALL_DATABASES, BackupSpec, DatabaseName, Fault, HoldId, HoldUse, JobEvent, JobId, JobSpec,
+    JobState, LargeChange, LayerPath, LogReport, Millis, RequestKey, TaskId, Timestamp, fail_point,
+    printable,
 };
 
 use super::Apply;
-use crate::follow::FollowedDatabase;
+use crate::follow::{FollowedDatabase, layer_for_follower};
 use crate::hold::ChainHold;
 use crate::job::Job;
 
@@ -31,9 +31,6 @@ const MAX_BACKOFF: Millis = Millis(600_000);
 
 /// The time without an automatic incremental after which the wait starts afresh.
 const CALM: Millis = Millis(900_000);
-
-/// The time resolution of a directory's name.
-const NAME_STEP: Millis = Millis(10);
 
 /// The number of bits of a job id below its time in milliseconds.
 const ID_TIME_SHIFT: u32 = 20;
@@ -203,25 +200,7 @@ impl Apply<'_> {
         let parent = (self.ledger.catalogue).newest(&spec.collection, &spec.path.full);
         // The follower may not know the newest layer yet, which may have closed the gap.
         let parent = parent.filter(|parent| parent.end == report.base)?;
-        let end = self.at.max(parent.end.wall.plus(NAME_STEP));
-        let own = incremental_subdir(parent.end.wall, end);
-        Some(BackupSpec {
-            path: LayerPath::incremental(spec.path.full.clone(), own),
-            parent: Some(ParentLayer {
-                path: parent.path.clone(),
-                manifest: parent.manifest,
-                end: parent.end,
-            }),
-            end: Hlc::at(end),
-            job_options: JobOptions {
-                recovery_point: None,
-                point_budget: None,
-
-                description: describe(report),
-                ..spec.job_options.clone()
-            },
-            ..spec.clone()
-        })
+        Some(layer_for_follower(spec, parent, self.at, describe(report)))
     }
 
     /// Submits an incremental for a follower. If another backup is writing to the chain, the
@@ -284,6 +263,7 @@ fn follow_spec(backup: &BackupSpec, hold: HoldId) -> BackupSpec {
     };
     spec.job_options.uses_log = false;
     spec.job_options.compare = false;
+    spec.job_options.next_full = None;
     spec.job_options.description.clear();
     // Only a full writes the key info.
     if let Some(key) = &mut spec.encryption {

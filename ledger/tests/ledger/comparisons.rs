@@ -2,8 +2,8 @@
 
 use holdfast_ledger::{Action, Command, LayerRecord, ReportBody};
 use holdfast_types::{
-    BackupSpec, Comparison, DatabaseSummary, JobSpec, LayerEnd, Mismatch, RelationId, TableName,
-    Timestamp,
+    BackupSpec, ChainKey, Comparison, DatabaseSummary, JobSpec, KeyId, LayerEnd, Mismatch,
+    NextFull, RelationId, SealedBytes, TableName, Timestamp,
 };
 use std::collections::BTreeSet;
 
@@ -54,6 +54,17 @@ fn back_up(world: &mut World, spec: BackupSpec, second: u64, has_mended: bool) -
     layer.expect("a layer").clone()
 }
 
+fn make_next_full() -> Box<NextFull> {
+    Box::new(NextFull {
+        path: full("app", MEMBERS, 29).path,
+        key: Some(ChainKey {
+            id: KeyId([7; 16]),
+            sealed: SealedBytes::from_sealed(vec![1; 48]),
+            info: Vec::new(),
+        }),
+    })
+}
+
 /// Builds a chain whose first incremental finds a difference, and returns its last layer.
 fn build_chain(level: u32) -> (World, LayerRecord) {
     let mut world = World::new();
@@ -62,7 +73,9 @@ fn build_chain(level: u32) -> (World, LayerRecord) {
     let mut spec = incremental(&base, MEMBERS, 20);
     spec.job_options.compare = level >= 3;
     let mended = back_up(&mut world, spec, 20, true);
-    let last = back_up(&mut world, incremental(&mended, MEMBERS, 30), 30, false);
+    let mut spec = incremental(&mended, MEMBERS, 30);
+    spec.job_options.next_full = (level >= 3).then(make_next_full);
+    let last = back_up(&mut world, spec, 30, false);
     (world, last)
 }
 
@@ -85,4 +98,12 @@ fn only_the_newest_layer_has_comparisons_and_it_remembers_a_difference() {
 #[test]
 fn nothing_is_recorded_while_an_older_coordinator_runs() {
     assert_eq!(build_chain(2).1.comparisons, []);
+}
+
+#[test]
+fn the_key_of_the_next_full_is_forgotten_with_the_job() {
+    let world = build_chain(3).0;
+    let keys = world.ledger.jobs().flat_map(|job| job.spec().chain_keys());
+    let lengths = Vec::from_iter(keys.map(|key| key.sealed.as_bytes().len()));
+    assert_eq!(lengths, [0]);
 }

@@ -232,6 +232,12 @@ pub trait LayerReader: Send + Sync {
         Err(Fault::unsupported("the earlier layers are not available"))
     }
 
+    /// Returns a reader of the full that ends the chain, if the job compares the two. It waits a
+    /// moment for that full to be committed.
+    async fn next_full(&self) -> Result<Option<Arc<dyn LayerReader>>, Fault> {
+        Ok(None)
+    }
+
     /// Returns the differences from the server that any layer of the chain has found in a database.
     /// That includes the layers after those of this reader.
     async fn mismatches(&self, database: RelationId) -> Result<Vec<Mismatch>, Fault> {

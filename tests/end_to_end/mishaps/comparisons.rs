@@ -1,5 +1,6 @@
 //! A chain that differs from its server is noticed, marked and mended.
 
+use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{Cluster, Process, eventually, holdfast_binary, register_servers};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,6 +14,10 @@ const TABLES: &str = "CREATE EXTENSION pg_surgery; CREATE TYPE mood AS ENUM ('sa
 /// Removes a row without a line in the log.
 const LOSE_ROW: &str =
     "SELECT heap_force_kill('t'::regclass, ARRAY(SELECT ctid FROM t WHERE id = 7))";
+
+/// Makes a table larger than a layer's allowance.
+const ENLARGE: &str = "ALTER TABLE t SET (fillfactor = 10);
+    INSERT INTO t SELECT i, repeat('v', 700) FROM generate_series(100, 9000) i";
 
 /// A rule of doubt, and statements that need it.
 const RULES: [(&str, &str); 5] = [
@@ -120,11 +125,7 @@ fn a_state_between_the_last_equal_layer_and_a_difference_has_a_problem() {
 #[tokio::test]
 async fn a_large_table_is_compared_on_demand_and_health_reports_the_difference() {
     let scene = Scene::new(TABLES);
-    // This is more than a layer's allowance.
-    scene.sql(
-        "ALTER TABLE t SET (fillfactor = 10);
-         INSERT INTO t SELECT i, repeat('v', 700) FROM generate_series(100, 9000) i",
-    );
+    scene.sql(ENLARGE);
     let cluster = Cluster::start(SMALL).await;
     register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
     let into = scene.directory.path("c");
@@ -147,6 +148,58 @@ async fn a_large_table_is_compared_on_demand_and_health_reports_the_difference()
         "shop of fleet differed from the server",
     );
     assert_mended(&scene, "copy");
+}
+
+#[tokio::test]
+async fn a_new_full_checks_the_chain_that_it_ends() {
+    let scene = Scene::new(TABLES);
+    scene.sql(ENLARGE);
+    let cluster = Cluster::start(SMALL).await;
+    register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
+    scene.types("echo secret > key").assert_ok();
+    let (into, key) = (scene.directory.path("c"), scene.directory.path("key"));
+    let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
+    let full = format!(
+        "backup fleet INTO {into} --database shop --recovery-point 1s --passphrase-file {key}"
+    );
+    // Each chain is ended by a full while the application writes.
+    let end_chain = async || {
+        let has_ended = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !has_ended.load(Ordering::Relaxed) {
+                    scene.sql("UPDATE t SET v = random() WHERE id = 3; DELETE FROM u WHERE id = 4");
+                }
+            });
+            let taken = command(&full);
+            has_ended.store(true, Ordering::Relaxed);
+            taken.assert_ok();
+        });
+        eventually("the last incremental ends", || async {
+            let listed = cluster.client().list_jobs(v1::ListJobsRequest::default());
+            let jobs = listed.await.expect("jobs").jobs.into_iter();
+            let last = jobs.filter(|it| it.description.contains("a new full ends the chain"));
+            last.max_by_key(|it| it.id).filter(v1::Job::has_ended)
+        })
+        .await
+    };
+    command(&full).assert_ok();
+    let healthy = end_chain().await;
+    assert_eq!(healthy.state, "succeeded");
+    assert_eq!((healthy.problems, healthy.notes), (vec![], vec![]));
+
+    scene.sql(LOSE_ROW);
+    let after = scene.now();
+    let problems = end_chain().await.problems.join("\n");
+    let words = "public.t differed from the server: at the end of the new full backup, the chain has 9000 rows";
+    assert!(problems.contains(words), "{problems}");
+    let restore = |table: &str| {
+        command(&format!(
+            "restore --from {into} --table shop.public.{table} --new-table-name {table}_old --as-of {after} --passphrase-file {key}"
+        ))
+    };
+    restore("u").assert_ok();
+    assert_ends(&restore("t"), 8, "may have other rows than it had");
 }
 
 #[test]

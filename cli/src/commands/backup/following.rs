@@ -41,8 +41,10 @@ pub(super) fn resolve_options(arguments: &mut BackupArgs) {
 /// Returns the follow job that the command's state has, unless it has ended.
 pub(super) async fn job(cluster: &LocalCluster) -> Result<Option<v1::Job>, Fault> {
     let request = v1::ListJobsRequest::default();
-    let mut jobs = cluster.api().list_jobs(request).await?.jobs.into_iter();
-    Ok(jobs.find(|job| job.kind() == Some(JobKind::Follow) && !job.has_ended()))
+    let jobs = cluster.api().list_jobs(request).await?.jobs.into_iter();
+    let followers = jobs.filter(|job| job.kind() == Some(JobKind::Follow) && !job.has_ended());
+    // The older chain is followed until its last incremental has ended.
+    Ok(followers.max_by_key(|job| job.id))
 }
 
 /// Returns the follow job that the command's state has, if `collection` still lists its chain.

@@ -14,6 +14,7 @@ mod evidence;
 mod final_snapshot;
 pub mod fixup;
 mod hidden_objects;
+mod next_full;
 mod objects;
 mod publishing;
 mod range_reads;
@@ -95,6 +96,8 @@ struct SettleContext<'a> {
     lacks: Mutex<BTreeSet<String>>,
     /// Whether a statement has waited for a final snapshot. Nothing optional is read after that.
     is_awaited: AtomicBool,
+    /// Whether the chain was compared with the full that ends it.
+    has_met_next_full: AtomicBool,
     /// The earlier layers, once a comparison has needed them.
     chain: OnceCell<ParentChain>,
     /// The relations that an attempt has found to need a copy.
@@ -159,6 +162,7 @@ async fn settle_database(
         unread: Mutex::default(),
         lacks: Mutex::default(),
         is_awaited: AtomicBool::new(false),
+        has_met_next_full: AtomicBool::new(false),
         chain: OnceCell::new(),
         must_copy: Mutex::default(),
         differences: Mutex::default(),

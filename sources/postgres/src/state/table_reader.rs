@@ -118,6 +118,21 @@ impl TableReader {
             .boxed()
     }
 
+    /// Sums all rows. The inner error is that of the checks.
+    pub(crate) async fn sum(
+        self: &Arc<Self>,
+        forms: RowForms,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Result<TableSum, Fault>, Fault> {
+        let mut items = self.read(forms, layer_reader, |_| Ok(()));
+        while let Some(item) = items.try_next().await? {
+            if let TableItem::End(checked) = item {
+                return Ok(checked);
+            }
+        }
+        Err(Fault::internal("a table ends without its checks"))
+    }
+
     /// Returns the sum of no rows. It has the surplus of the changes, which the base rows cancel.
     pub(crate) fn start_sum(&self) -> TableSum {
         let mut sum = TableSum::default();

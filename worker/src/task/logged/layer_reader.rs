@@ -11,11 +11,12 @@ use holdfast_source::{
     TupleBlock,
 };
 use holdfast_types::{
-    BackupSpec, ByteCount, DatabaseName, DatabaseSummary, Fault, HoldUse, JobId, JobOptions,
-    KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position, RelationId, RestoreSpec,
-    SegmentId, Timestamp,
+    BackupSpec, ByteCount, DatabaseName, DatabaseSummary, ErrorCode, Fault, HoldUse, JobId,
+    JobOptions, KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position, RelationId,
+    RestoreSpec, SegmentId, Timestamp,
 };
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::log_reader::MemberLog;
 use super::merge::ObjectMerge;
@@ -23,10 +24,14 @@ use crate::agent::Gate;
 use crate::bounds::MANIFEST_DEADLINE;
 use crate::core::Core;
 use crate::task::activity::Activity;
-use crate::task::context::{TaskContext, part_limit};
+use crate::task::context::{TaskContext, envelope, part_limit};
 use crate::task::halt::Halt;
 use crate::task::layers::{JobLayers, job_layers};
 use crate::task::restore_plan::restore_member;
+
+/// How long a chain's last incremental waits for the manifest of the next full.
+const COMMIT_PATIENCE: Duration = Duration::from_secs(30);
+const COMMIT_POLL: Duration = Duration::from_millis(500);
 
 /// A reader for one member's data in a job's layers.
 #[derive(Clone)]
@@ -36,6 +41,8 @@ pub(super) struct JobLayerReader {
     gate: Gate,
     /// Records the bytes read, so that a long load shows progress.
     activity: Activity,
+    /// The full that ends the chain, with the store that opens it.
+    next_full: Option<(CollectionStore, LayerPath)>,
 }
 
 impl JobLayerReader {
@@ -46,6 +53,7 @@ impl JobLayerReader {
             member: member.clone(),
             gate: context.shared.gate.clone(),
             activity: context.activity.clone(),
+            next_full: None,
         })
     }
 
@@ -56,6 +64,7 @@ impl JobLayerReader {
             member: member.clone(),
             gate: shared.gate.clone(),
             activity: Activity::new(Arc::clone(&shared.env.clock)),
+            next_full: None,
         }
     }
 
@@ -205,6 +214,33 @@ impl LayerReader for JobLayerReader {
         }))
     }
 
+    async fn next_full(&self) -> Result<Option<Arc<dyn LayerReader>>, Fault> {
+        let Some((store, path)) = &self.next_full else {
+            return Ok(None);
+        };
+        let mut waited = Duration::ZERO;
+        let full = loop {
+            self.gate.check()?;
+            match store.load_layer(path).await {
+                Err(fault) if fault.code == ErrorCode::NotFound && waited < COMMIT_PATIENCE => {}
+                loaded => break loaded?,
+            }
+            tokio::time::sleep(COMMIT_POLL).await;
+            waited += COMMIT_POLL;
+        };
+        let has_member = full
+            .manifest
+            .members
+            .iter()
+            .any(|it| it.name == self.member);
+        let reader = Self {
+            layers: Arc::new(JobLayers::of_layers(store.clone(), vec![full])),
+            next_full: None,
+            ..self.clone()
+        };
+        Ok(has_member.then(|| Arc::new(reader) as Arc<dyn LayerReader>))
+    }
+
     async fn mismatches(&self, database: RelationId) -> Result<Vec<Mismatch>, Fault> {
         self.gate.check()?;
         let layers = self.layers.load_chain().await?.all_layers();
@@ -313,7 +349,13 @@ pub(super) async fn backup_of(
     let (parent, parent_layer, log) = match &spec.parent {
         None => (Vec::new(), None, None),
         Some(_) => {
-            let layer_reader = JobLayerReader::of(context, &context.member(member)?.name).await?;
+            let mut layer_reader =
+                JobLayerReader::of(context, &context.member(member)?.name).await?;
+            if let Some(full) = &spec.job_options.next_full {
+                let envelope = envelope(&context.shared, full.key.as_ref())?;
+                let store = layer_reader.layers.store.with_envelope(envelope);
+                layer_reader.next_full = Some((store, full.path.clone()));
+            }
             let doing = "reading the catalogs of the parent layer";
             let reading = layer_reader.catalogs(0);
             let parent = context.read(doing, MANIFEST_DEADLINE, reading).await?;

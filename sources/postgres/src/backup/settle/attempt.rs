@@ -62,6 +62,7 @@ pub(super) async fn settle_once(
         Box::pin(settling.apply_scans(&view, &mut changes, &mut catalog)).await?;
         evidence.retain(|oid, _| !settling.must_copy.lock().contains(oid));
         Box::pin(settling.compare(&view, evidence, &changes.folded, &mut catalog)).await?;
+        Box::pin(settling.compare_with_next_full()).await?;
         if settling.must_copy.lock().len() > copied {
             return Ok(None);
         }

@@ -3,7 +3,7 @@
 //! A rule may cost time, and only this is trusted. A table that differs is copied by the next attempt,
 //! so the layer is right. It also records the period in which the chain may have been wrong.
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use holdfast_source::LayerReader;
 use holdfast_types::{ErrorCode, Fault, Mismatch};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,15 +21,15 @@ use crate::layer::fingerprint::TableSum;
 use crate::layer::lineage::{LayerCatalog, read_part};
 use crate::log::fold::{KeepVersions, NetChanges, RelationRange, Sorter};
 use crate::server::layout::{Layout, Oid};
-use crate::state::{DatabaseState, StoredChanges, TableItem, TableReader};
+use crate::state::{DatabaseState, StoredChanges, TableReader};
 
 /// The number of tables that are read from the collection at once.
-const AT_ONCE: usize = 4;
+pub(super) const AT_ONCE: usize = 4;
 
 /// The layers up to the parent.
 pub(super) struct ParentChain {
-    layer_reader: Arc<dyn LayerReader>,
-    layers: Vec<LayerCatalog>,
+    pub(super) layer_reader: Arc<dyn LayerReader>,
+    pub(super) layers: Vec<LayerCatalog>,
 }
 
 /// A way in which the chain differs from the server.
@@ -42,7 +42,7 @@ pub(super) struct Difference {
 
 /// The earlier states that a difference concerns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Scope {
+pub(super) enum Scope {
     /// All since the table was last found equal.
     Period,
     /// The complete points that carried it across DDL.
@@ -59,12 +59,7 @@ struct Draft<'a> {
 }
 
 impl SettleContext<'_> {
-    async fn open_draft(
-        &self,
-        catalog: &DatabaseCatalog,
-        changes: &NetChanges,
-        tables: &BTreeSet<Oid>,
-    ) -> Result<Draft<'_>, Fault> {
+    pub(super) async fn read_chain(&self) -> Result<&ParentChain, Fault> {
         let chain = self.chain.get_or_try_init(|| async {
             let parent = self.backup.parent_layer.as_ref();
             let parent = parent.ok_or_else(|| Fault::internal("a full backup has no chain"))?;
@@ -75,7 +70,16 @@ impl SettleContext<'_> {
                 layers,
             })
         });
-        let chain = chain.await?;
+        chain.await
+    }
+
+    async fn open_draft(
+        &self,
+        catalog: &DatabaseCatalog,
+        changes: &NetChanges,
+        tables: &BTreeSet<Oid>,
+    ) -> Result<Draft<'_>, Fault> {
+        let chain = self.read_chain().await?;
         let layer_reader = chain.layer_reader.as_ref();
         let mut state = DatabaseState::new(chain.layers.clone());
         state
@@ -104,7 +108,7 @@ impl SettleContext<'_> {
         .await
     }
 
-    fn add_difference(&self, layout: &Layout, reason: String, scope: Scope) {
+    pub(super) fn add_difference(&self, layout: &Layout, reason: String, scope: Scope) {
         let difference = Difference {
             name: layout.display_name(),
             reason,
@@ -114,7 +118,7 @@ impl SettleContext<'_> {
     }
 
     /// Handles a table whose rows the chain does not give. Returns whether that is the chain's fault.
-    fn note_unread(&self, layout: &Layout, fault: Fault) -> Result<bool, Fault> {
+    pub(super) fn note_unread(&self, layout: &Layout, fault: Fault) -> Result<bool, Fault> {
         let is_damage = matches!(fault.code, ErrorCode::Corrupted | ErrorCode::NotFound);
         if is_damage {
             self.add_difference(layout, fault.message, Scope::Damage);
@@ -320,17 +324,13 @@ impl SettleContext<'_> {
             let layout = &entry.layout;
             let server = &evidence[&layout.oid];
             let reason = match found {
-                Ok(Ok(sum)) if sum.canonical() == server.canonical() => {
-                    equal.insert(layout.oid, sum.stored);
-                    continue;
+                Ok(Ok(sum)) => {
+                    let Some(reason) = describe_difference(&sum, server) else {
+                        equal.insert(layout.oid, sum.stored);
+                        continue;
+                    };
+                    reason
                 }
-                Ok(Ok(sum)) if sum.stored.rows == server.stored.rows => {
-                    "the chain has other values than the server".to_owned()
-                }
-                Ok(Ok(sum)) => format!(
-                    "the chain has {} rows, and the server has {}",
-                    sum.stored.rows.0, server.stored.rows.0
-                ),
                 Ok(Err(mismatch)) => mismatch.message,
                 Err(fault) => {
                     if self.note_unread(layout, fault)? {
@@ -370,14 +370,9 @@ impl SettleContext<'_> {
             let summing = async {
                 let draft = draft.as_ref().map_err(Fault::clone)?;
                 let table = self.open_table(draft, entry.layout.oid).await?;
-                let mut items =
-                    table.read(view.forms_of(&entry.layout), draft.layer_reader, |_| Ok(()));
-                while let Some(item) = items.try_next().await? {
-                    if let TableItem::End(checked) = item {
-                        return Ok(checked);
-                    }
-                }
-                Err(Fault::internal("a table ends without its checks"))
+                table
+                    .sum(view.forms_of(&entry.layout), draft.layer_reader)
+                    .await
             };
             (entry, Box::pin(summing).await)
         };
@@ -433,4 +428,18 @@ impl SettleContext<'_> {
                 .extend((scope != Scope::Damage).then_some(mismatch));
         }
     }
+}
+
+/// Says how the rows of a chain differ from the server's, if they do.
+pub(super) fn describe_difference(chain: &TableSum, server: &TableSum) -> Option<String> {
+    if chain.canonical() == server.canonical() {
+        return None;
+    }
+    if chain.stored.rows == server.stored.rows {
+        return Some("the chain has other values than the server".to_owned());
+    }
+    Some(format!(
+        "the chain has {} rows, and the server has {}",
+        chain.stored.rows.0, server.stored.rows.0
+    ))
 }
