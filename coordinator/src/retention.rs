@@ -305,10 +305,7 @@ async fn inspect_chains(
                     .map(|at| at.plus(Millis(days.saturating_mul(DAY))))
                     .filter(|until| *until > now),
             };
-            let log_until = match order.rule.before {
-                Some(before) if chain.end.wall < before => store.log_until(full).await?,
-                _ => None,
-            };
+            let log_until = store.log_until(full).await?;
             let foreign = foreign_claim(known, store.unfinished(full).await?);
             Ok::<_, Fault>(StoredChain {
                 facts: ChainFacts {

@@ -44,7 +44,13 @@ pub(super) async fn note_unscheduled(context: &Context, api: &dyn ControlApi, so
     }
     let is_kept =
         |hold: &&v1::Hold| hold.source == source && !hold.chain.is_empty() && !hold.is_releasing();
-    for hold in status.holds.iter().filter(is_kept) {
+    let kept = Vec::from_iter(status.holds.iter().filter(is_kept));
+    // An older chain keeps its hold only for its last incremental.
+    let is_ending = |hold: &v1::Hold| {
+        kept.iter()
+            .any(|other| other.collection == hold.collection && other.chain > hold.chain)
+    };
+    for hold in kept.iter().filter(|hold| !is_ending(hold)) {
         context.output.note(format!(
             "source {source} keeps its log for incrementals of the chain {}, and no schedule takes them; to end that: holdfast hold drop {}",
             hold.chain, hold.id

@@ -53,7 +53,7 @@ pub(super) fn sources(
             damaged_job: damaged.get(&chain).map_or(0, |job| job.0),
             log: (followers.get(&(&layer.source, layer.target.normal())))
                 .and_then(|job| collected_log(job, layer, now)),
-            comparisons: layer.comparisons.iter().map(view_comparison).collect(),
+            comparisons: view_comparisons(ledger, layer),
         }
     };
     let sources = ledger.sources().map(|source| {
@@ -75,14 +75,28 @@ pub(super) fn sources(
     }
 }
 
-fn view_comparison(compared: &ComparedDatabase) -> v1::DatabaseComparison {
+/// Describes the comparisons of a chain's newest layer. They include the differences that the last
+/// incremental of the chain before has found.
+fn view_comparisons(ledger: &Ledger, newest: &LayerRecord) -> Vec<v1::DatabaseComparison> {
+    let catalogue = ledger.catalogue();
+    let chain = catalogue.chain(&newest.collection, &newest.path.full);
+    let start = chain.first().map(|full| full.end.wall);
+    let layers = catalogue.of_collection(&newest.collection);
+    let of_source = layers.filter(|layer| layer.source == newest.source);
+    let mut differed = Vec::from_iter(of_source.flat_map(|layer| &layer.comparisons));
+    differed.retain(|it| it.differed_at.is_some() && it.differed_at >= start);
     let show = |time: Option<Timestamp>| time.map_or_else(String::new, |it| it.to_string());
-    v1::DatabaseComparison {
-        member: compared.member.to_string(),
-        database: compared.database.clone(),
-        equal_at: show(compared.equal_at),
-        differed_at: show(compared.differed_at),
-    }
+    let view = |compared: &ComparedDatabase| {
+        let own = differed.iter();
+        let own = own.filter(|it| it.member == compared.member && it.database == compared.database);
+        v1::DatabaseComparison {
+            member: compared.member.to_string(),
+            database: compared.database.clone(),
+            equal_at: show(compared.equal_at),
+            differed_at: show(own.filter_map(|it| it.differed_at).max()),
+        }
+    };
+    newest.comparisons.iter().map(view).collect()
 }
 
 /// Returns the last time that a follow job's log has reached in all databases.

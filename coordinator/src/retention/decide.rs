@@ -18,7 +18,7 @@ pub(crate) struct ChainFacts {
     pub(crate) full: String,
     /// The end of its last layer.
     pub(crate) end: Timestamp,
-    /// The time that its collected log reaches, if it has one and the rule depends on it.
+    /// The time that its collected log reaches, if it has one.
     pub(crate) log_until: Option<Timestamp>,
     /// The lineage, which identifies its content. `None` if this cluster cannot determine it.
     pub(crate) lineage: Option<Digest>,
@@ -44,7 +44,12 @@ impl ChainFacts {
     /// Orders chains by their newest rows, because an older full may be the one that is still
     /// extended. The newest is the greatest.
     pub(crate) fn age_order(&self, other: &Self) -> Ordering {
-        (self.end, &self.full).cmp(&(other.end, &other.full))
+        (self.reach(), &self.full).cmp(&(other.reach(), &other.full))
+    }
+
+    /// Returns the last time that it can restore.
+    fn reach(&self) -> Timestamp {
+        self.log_until.map_or(self.end, |until| until.max(self.end))
     }
 }
 
@@ -238,11 +243,12 @@ fn why_wanted(chain: &ChainFacts, others: &[&ChainFacts], rule: Rule) -> Option<
         return Some(KeepReason::Pinned(reason.clone()));
     }
     let newest = others.iter().max_by(|one, other| one.age_order(other));
-    if newest.is_none_or(|newest| newest.full == chain.full) {
+    // A chain's last incremental ends after the next full, but only that full's chain grows.
+    let last_full = others.iter().map(|other| &other.full).max();
+    if newest.is_none_or(|newest| newest.full == chain.full) || last_full == Some(&chain.full) {
         return Some(KeepReason::Newest);
     }
-    let until = chain.log_until.unwrap_or_default().max(chain.end);
-    if let Some(before) = rule.before.filter(|before| until >= *before) {
+    if let Some(before) = rule.before.filter(|before| chain.reach() >= *before) {
         return Some(KeepReason::Within(before));
     }
     let newer = others.iter().filter(|other| other.full > chain.full);
@@ -325,6 +331,15 @@ mod tests {
         let beyond = "it ends at or after 1970-01-16T00:00:00Z";
         assert_eq!(reasons(&chains, older_than(15))[0], beyond);
         assert_eq!(reasons(&chains, older_than(21))[0], "goes");
+    }
+
+    #[test]
+    fn the_last_incremental_of_a_chain_does_not_make_the_next_chain_expire() {
+        let newest = "it is the newest restorable chain";
+        let mut chains = [chain(10, 21), chain(20, 20)];
+        assert_eq!(reasons(&chains, older_than(90)), [newest, newest]);
+        chains[1].log_until = Some(day(22));
+        assert_eq!(reasons(&chains, older_than(90)), ["goes", newest]);
     }
 
     #[test]

@@ -127,10 +127,10 @@ fn of_chain(
         Err(by) => return said(format!("schedule {by} keeps it for ever")),
     };
     let newest = same.iter().max_by_key(|other| (other.end, other.full));
-    if newest.is_none_or(|newest| newest.full == chain.full) {
+    let newer = same.iter().filter(|other| other.full > chain.full).count();
+    if newer == 0 || newest.is_none_or(|newest| newest.full == chain.full) {
         return said("it is the newest");
     }
-    let newer = same.iter().filter(|other| other.full > chain.full).count();
     let newer = u32::try_from(newer).unwrap_or(u32::MAX);
     let counted = keep.fulls.filter(|fulls| newer < *fulls);
     let age = keep.age.map(|age| (chain.end.plus(age), Age(age)));

@@ -189,6 +189,9 @@ async fn submit_once(
             ..parsed.job_options
         },
     };
+    let ended = core
+        .replica
+        .read(|ledger| describe_ended_follower(ledger, &spec));
     let (collection, full) = (spec.collection.clone(), spec.path.full.clone());
     let parent_end = spec.parent.as_ref().map(|parent| parent.end);
     let submitted = propose(core, JobSpec::Backup(spec), parsed.request, now).await;
@@ -200,10 +203,30 @@ async fn submit_once(
     })?;
     Ok(AcceptedBackup {
         response: v1::SubmitJobResponse {
-            notes: note.into_iter().chain(layer.note).collect(),
+            notes: note.into_iter().chain(layer.note).chain(ended).collect(),
             ..submitted
         },
         opened_by: layer.opened_by,
+    })
+}
+
+/// Warns if a full ends the following of other objects. A source has one chain in each collection.
+fn describe_ended_follower(ledger: &Ledger, full: &BackupSpec) -> Option<String> {
+    if full.hold != HoldUse::StartChain {
+        return None;
+    }
+    ledger.holds().find_map(|hold| {
+        let JobSpec::Follow(followed) = ledger.follower(hold.id)?.spec().as_ref() else {
+            return None;
+        };
+        let is_ended = followed.source == full.source && followed.collection == full.collection;
+        let is_replaced = full.target == Target::Source || followed.target.normal() == full.target.normal();
+        (is_ended && !is_replaced).then(|| {
+            format!(
+                "this backup ends the chain of {}, whose log is then no longer followed; to keep both, give each a collection of its own",
+                followed.target
+            )
+        })
     })
 }
 

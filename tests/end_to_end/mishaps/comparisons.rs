@@ -193,6 +193,7 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
     let problems = end_chain().await.problems.join("\n");
     let words = "public.t differed from the server: at the end of the new full backup, the chain has 9000 rows";
     assert!(problems.contains(words), "{problems}");
+    assert_ends(&command("health"), 8, "differed from the server");
     let restore = |table: &str| {
         command(&format!(
             "restore --from {into} --table shop.public.{table} --new-table-name {table}_old --as-of {after} --passphrase-file {key}"
@@ -200,6 +201,31 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
     };
     restore("u").assert_ok();
     assert_ends(&restore("t"), 8, "may have other rows than it had");
+
+    let narrower = command(&full.replace("--database shop", "--table shop.public.u"));
+    assert_ends(&narrower, 0, "whose log is then no longer followed");
+}
+
+#[tokio::test]
+async fn a_mark_counts_although_nothing_was_committed_in_its_period() {
+    let scene = Scene::new(TABLES);
+    let _follower = scene.follow().await;
+    scene.sql(LOSE_ROW);
+    let after = scene.now();
+    scene.wait_for_log().await;
+    scene.sql("CREATE VIEW v AS SELECT");
+    eventually("the follower takes an incremental", || async {
+        (scene.files("c", "MANIFEST").len() == 2).then_some(())
+    })
+    .await;
+    let export = scene.types(&format!(
+        "holdfast export ./c --local --table t --as-of {after} -o t.dump"
+    ));
+    assert!(
+        export.code != 0 && export.stderr.contains("may have other rows"),
+        "{}",
+        export.stderr
+    );
 }
 
 #[test]

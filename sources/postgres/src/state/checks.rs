@@ -89,7 +89,11 @@ fn find_mismatch<'a>(
     if relation.changes.is_empty() && state.point().is_some() {
         return Ok(None);
     }
-    let end = state.upto.unwrap_or(newest.catalog.end);
+    // A later time has the position of a layer's end if the log shows nothing in between.
+    let is_later = |equal: WalPosition| match state.upto {
+        Some(upto) => equal <= upto,
+        None => equal < newest.catalog.end,
+    };
     // A point may end after a layer that it does not continue.
     let last_layer_end = match state.upto {
         Some(_) => newest.catalog.start,
@@ -103,7 +107,7 @@ fn find_mismatch<'a>(
         [oid, Oid(0)].contains(&split_relation_id(mismatch.relation).1)
             && mismatch
                 .equal
-                .is_none_or(|it| WalPosition(it.position) < end)
+                .is_none_or(|it| is_later(WalPosition(it.position)))
             && last_layer_end < WalPosition(mismatch.mended.position)
             && (is_carried || !mismatch.is_of_carried)
     };

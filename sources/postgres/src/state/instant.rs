@@ -70,7 +70,8 @@ impl InstantPosition {
             )));
         }
         let before = before(layers)?;
-        let is_still = has_no_commits_between(&before.catalog, catalog);
+        let is_still =
+            has_no_commits_between(&before.catalog, catalog) && catalog.mismatches.is_empty();
         Ok(match seen_after(as_of, &before.catalog) {
             None if is_still => Self::End,
             _ => Self::Inside(upto),

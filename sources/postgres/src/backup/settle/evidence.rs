@@ -56,8 +56,10 @@ impl SettleContext<'_> {
                 is_urgent: is_requested || touched.contains(&oid),
             })
         });
+        // The next chain would not learn of a later difference. It compares for itself.
+        let has_turns = self.backup.job_options.next_full.is_none();
         let turn = choose_turn(
-            candidates.collect(),
+            candidates.filter(|it| has_turns || it.is_urgent).collect(),
             parent.allowance,
             catalog.ended_at.since(parent.end.time),
         );
