@@ -308,7 +308,7 @@ async fn a_session_gives_way_if_another_must_wait_behind_a_copy_of_the_database(
     let connect = || Session::connect(&env, &dsn, Purpose::Control);
     let first = connect().await.expect("a session");
     let sql = format!("CREATE DATABASE {database}_copy TEMPLATE {database}");
-    let copying = tokio::task::spawn_blocking(move || server.try_psql("postgres", &sql));
+    let copying = std::thread::spawn(move || server.try_psql("postgres", &sql));
     let is_locked = "SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.objid
         WHERE l.mode = 'ShareLock' AND d.datname = current_database()";
     while first.query(is_locked, &[]).await.expect("locks").is_empty() {
@@ -317,5 +317,9 @@ async fn a_session_gives_way_if_another_must_wait_behind_a_copy_of_the_database(
     let second = first.connect_another(connect()).await;
     assert_eq!(second.expect_err("it yields").code, ErrorCode::Unavailable);
     drop(first);
-    copying.await.expect("no panic").expect("a copy");
+    // The session's task must run to close its connection.
+    while !copying.is_finished() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    copying.join().expect("no panic").expect("a copy");
 }
