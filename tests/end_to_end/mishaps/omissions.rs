@@ -192,3 +192,15 @@ fn a_column_name_that_is_not_utf_8_costs_only_its_table() {
     assert_ends(&restore, 8, "public.odd");
     assert_eq!(scene.server.psql("copy", "SELECT count(*) FROM plain"), "2");
 }
+
+#[test]
+fn a_partition_that_is_half_detached_is_noted() {
+    let scene = Scene::new(
+        "CREATE TABLE events (id int) PARTITION BY LIST (id);
+        CREATE TABLE old PARTITION OF events FOR VALUES IN (1);
+        -- This is what an interrupted DETACH PARTITION … CONCURRENTLY leaves.
+        UPDATE pg_inherits SET inhdetachpending = true",
+    );
+    let backup = scene.types("holdfast backup $SERVER/shop INTO ./c");
+    assert_ends(&backup, 0, "a restore has them attached: public.old");
+}

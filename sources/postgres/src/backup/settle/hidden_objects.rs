@@ -29,6 +29,10 @@ const SUBSCRIPTIONS: &str = "
     SELECT s.subname::text FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid
     WHERE d.datname = pg_catalog.current_database() ORDER BY 1";
 
+/// The partitions whose `DETACH … CONCURRENTLY` has not ended. Their parents no longer show their rows.
+const HALF_DETACHED: &str = "SELECT inhrelid::pg_catalog.regclass::text FROM pg_catalog.pg_inherits
+    WHERE inhdetachpending AND inhrelid = ANY ($1) ORDER BY 1";
+
 const HAS_CITUS: &str = "SELECT FROM pg_catalog.pg_extension WHERE extname = 'citus'";
 
 /// The tables whose rows Citus keeps in shards.
@@ -53,6 +57,9 @@ impl SettleContext<'_> {
         if !self.session.query(HAS_CITUS, &[]).await?.is_empty() {
             self.report_shards(&covered).await?;
         }
+        if !view.partitions.is_empty() {
+            self.note_half_detached(&covered).await?;
+        }
         match self.backup.target {
             Target::Tables(_) => self.report_children(&covered, omitted).await,
             _ if self.session.info().superuser => Ok(()),
@@ -64,6 +71,19 @@ impl SettleContext<'_> {
         let what = format!("database {}: {what}", self.plan.name.escape_debug());
         self.note_lack("other objects");
         self.backup.notes.problem(what, Some(remedy))
+    }
+
+    async fn note_half_detached(&self, covered: &[u32]) -> Result<(), Fault> {
+        let rows = self.session.query(HALF_DETACHED, &[&covered]).await?;
+        let partitions: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
+        if !partitions.is_empty() {
+            self.backup.notes.add(format!(
+                "database {}: these partitions are being detached, and a restore has them attached: {}; end that with DETACH PARTITION … FINALIZE",
+                self.plan.name.escape_debug(),
+                list(&partitions)
+            ));
+        }
+        Ok(())
     }
 
     async fn report_shards(&self, covered: &[u32]) -> Result<(), Fault> {
