@@ -154,6 +154,7 @@ pub(crate) async fn show_row(
     if let Some(fault) = missing.filter(|_| !has_table) {
         return Err(fault);
     }
+    notes.dedup();
     versions.sort_by_key(|(member, (it, _))| (member.clone(), it.summary.commit));
     versions.dedup_by_key(|(member, (it, _))| (member.clone(), it.summary.commit));
     let newest = versions.into_iter().rev().take(limit as usize).rev();

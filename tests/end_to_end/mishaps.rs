@@ -10,4 +10,5 @@ mod schedules;
 mod targets;
 mod times;
 mod timescale;
+mod undos;
 mod yielding;

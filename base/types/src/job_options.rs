@@ -224,7 +224,9 @@ impl JobOptions {
     /// Whether coordinators of release 0.3.0 cannot decode these options.
     #[must_use]
     pub fn needs_level_3(&self) -> bool {
-        self.compare || self.next_full.is_some()
+        self.compare
+            || self.next_full.is_some()
+            || self.undo.as_deref().is_some_and(Undo::needs_level_3)
     }
 
     /// Parses [`Self::first_tables`].

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
+use crate::added;
 use crate::changes::{ChangeScope, RowCounts, RowDifference, TransactionId};
 use crate::error::Fault;
 use crate::source::DatabaseName;
@@ -18,10 +19,12 @@ pub enum OnConflict {
     Skip,
     /// It sets the row back, unless that would break a constraint.
     Overwrite,
+    /// It sets back each column that still has the accident's value, and keeps every later write.
+    Merge,
 }
 
 impl OnConflict {
-    /// Every choice.
+    /// The choices that treat a row as a whole.
     pub const ALL: [Self; 3] = [Self::Stop, Self::Skip, Self::Overwrite];
 
     /// The name that users type.
@@ -31,6 +34,7 @@ impl OnConflict {
             Self::Stop => "stop",
             Self::Skip => "skip",
             Self::Overwrite => "overwrite",
+            Self::Merge => "merge",
         }
     }
 }
@@ -41,13 +45,14 @@ impl FromStr for OnConflict {
     fn from_str(text: &str) -> Result<Self, Fault> {
         let found = Self::ALL
             .into_iter()
+            .chain([Self::Merge])
             .find(|it| it.as_str().eq_ignore_ascii_case(text));
         found.ok_or_else(|| {
             let message = format!(
                 "\"{}\" is not a way to treat conflicts",
                 text.escape_debug()
             );
-            Fault::invalid(message).hint("use stop, skip or overwrite")
+            Fault::invalid(message).hint("use stop, merge, skip or overwrite")
         })
     }
 }
@@ -67,6 +72,17 @@ pub struct Undo {
     pub fires_triggers: bool,
     /// The live database, if it has another name than in the backup.
     pub into_db: Option<DatabaseName>,
+    /// Whether the live database may be another one than that of the backup, such as a restored copy.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub allows_other_database: bool,
+}
+
+impl Undo {
+    /// Whether coordinators of release 0.3.0 cannot decode it.
+    #[must_use]
+    pub fn needs_level_3(&self) -> bool {
+        self.on_conflict == OnConflict::Merge || self.allows_other_database
+    }
 }
 
 impl fmt::Display for Undo {
@@ -130,6 +146,9 @@ pub struct UndoPlan {
     pub conflicts: Vec<Conflict>,
     /// What would make the undo fail, apart from conflicts, each with the way out.
     pub blockers: Vec<String>,
+    /// What the changes touched or may have touched, and does not come back.
+    #[serde(default)]
+    pub problems: Vec<String>,
     /// What else the user should know.
     pub notes: Vec<String>,
     /// The undo as a script, if that was asked for.

@@ -67,7 +67,7 @@ pub struct UndoArgs {
     /// Instead, write a script for review and for psql; - is standard output
     #[arg(long, value_name = "FILE", conflicts_with = "apply", value_hint = ValueHint::FilePath)]
     pub sql: Option<String>,
-    /// What to do if rows were changed again since: stop, skip or overwrite
+    /// What to do if rows were changed again since: stop, merge, skip or overwrite
     #[arg(long, value_name = "WHAT", default_value = "stop")]
     pub on_conflict: OnConflict,
     /// Let triggers and rules act on the undo's own changes
@@ -79,6 +79,9 @@ pub struct UndoArgs {
     /// The live database, if it has another name than in the backup
     #[arg(long, value_name = "NAME")]
     pub into_db: Option<String>,
+    /// Write to the database although it is not the one that was backed up, such as a restored copy
+    #[arg(long)]
+    pub other_database: bool,
     /// Write to this PostgreSQL server from this process, without a cluster
     #[arg(long, value_name = "postgres://ROLE@HOST/DATABASE", conflicts_with_all = ["into_source", "request_key", "detach", "schedule_keys"], help_heading = HERE)]
     pub to: Option<RawAddress>,

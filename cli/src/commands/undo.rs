@@ -24,6 +24,8 @@ enum Progress {
 }
 
 pub(super) async fn run(context: &Context, mut arguments: UndoArgs) -> Result<Exit, Fault> {
+    // The name in an address is too easily that of another database.
+    arguments.other_database |= arguments.into_db.is_some();
     let Some(server) = &arguments.to else {
         let without_cluster = |fault| context.add_cluster_hint(fault, NO_CLUSTER_HINT);
         let api = context.client().map_err(without_cluster)?;
@@ -68,6 +70,7 @@ async fn plan_and_submit(
         into_source: arguments.into_source.clone().unwrap_or_default(),
         into_db: arguments.into_db.clone().unwrap_or_default(),
         script: arguments.sql.is_some(),
+        other_database: Some(arguments.other_database),
     };
     let mut plan = plan_undo(api, request.clone()).await?;
     let obstacle = find_obstacle(&plan, arguments.on_conflict);
@@ -84,7 +87,12 @@ async fn plan_and_submit(
     }
     obstacle.map_or(Ok(()), Err)?;
     if plan.tables.is_empty() {
-        return Ok(Progress::Ended(Exit::Ok));
+        let is_whole = plan.problems.is_empty();
+        return Ok(Progress::Ended(if is_whole {
+            Exit::Ok
+        } else {
+            Exit::Problems
+        }));
     }
     let question = format!(
         "Write these {} rows to the live database?",
@@ -103,12 +111,12 @@ async fn plan_and_submit(
 
 fn find_obstacle(plan: &v1::UndoPlan, on_conflict: OnConflict) -> Option<Fault> {
     if count_conflicts(plan) > 0 && on_conflict == OnConflict::Stop {
-        let hint = "leave those rows as they are with --on-conflict skip, or set them back with --on-conflict overwrite";
+        let hint = "--on-conflict merge sets back only the values that nobody has written since; skip leaves those rows as they are, and overwrite sets them back";
         return Some(
             Fault::precondition("conflicts stop the undo; nothing was changed").hint(hint),
         );
     }
-    let blocker = plan.blockers.first().filter(|_| !plan.tables.is_empty())?;
+    let blocker = plan.blockers.first()?;
     Some(Fault::precondition(format!(
         "nothing was changed: {blocker}"
     )))

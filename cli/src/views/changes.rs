@@ -222,8 +222,7 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
         .then(|| format!("{unlisted} more conflicts are not listed: a script lists all"))
         .into_iter();
     let lines = lines.chain(
-        plan.tables
-            .is_empty()
+        (plan.tables.is_empty() && plan.problems.is_empty())
             .then(|| "nothing to undo: every row is as it was before".to_owned()),
     );
     let lines = lines.chain(
@@ -231,6 +230,8 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
             .iter()
             .map(|it| format!("note: {}", printable(it))),
     );
+    let problems = plan.problems.iter();
+    let lines = lines.chain(problems.map(|it| format!("PROBLEM: {}", printable(it))));
     let lines = Vec::from_iter(
         lines.chain(
             plan.blockers

@@ -19,7 +19,7 @@ use crate::worker_requests::member_checks::no_leader;
 use crate::worker_requests::{ask_until_answered, unconnected_member};
 
 /// The number of the newest chains that are searched.
-const MAX_CHAINS: usize = 32;
+const MAX_CHAINS: usize = 1000;
 
 /// The number of members that are asked at once.
 const AT_ONCE: usize = 8;
@@ -100,13 +100,21 @@ impl<'a> ChainSearch<'a> {
             )));
         }
         remaining.retain(|chain| chain.start.wall <= request.scope.until);
-        remaining.drain(..remaining.len().saturating_sub(MAX_CHAINS));
+        let surplus = remaining.len().saturating_sub(MAX_CHAINS);
+        remaining.drain(..surplus);
+        let oldest = remaining.first().map(|chain| chain.start.wall);
+        let unread = oldest.filter(|start| surplus > 0 && request.scope.since < *start);
+        let unread = unread.map(|start| {
+            Fault::invalid(format!(
+                "the chains before {start}, because a search covers {MAX_CHAINS}; choose an earlier end"
+            ))
+        });
         Ok(Self {
             core,
             request,
             store,
             remaining,
-            failures: Vec::new(),
+            failures: Vec::from_iter(unread),
             has_opened: false,
             members: BTreeSet::new(),
             databases: BTreeSet::new(),

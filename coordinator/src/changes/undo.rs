@@ -39,6 +39,9 @@ impl ResolvedUndo {
                 .unwrap_or_default(),
             fires_triggers: request.fire_triggers,
             into_db: Some(request.into_db.clone()).filter(|it| !it.is_empty()),
+            allows_other_database: request
+                .other_database
+                .unwrap_or(!request.into_db.is_empty()),
         };
         let (mut member, transaction) = match parsed.transaction {
             Some(id) => {

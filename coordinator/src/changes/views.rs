@@ -94,6 +94,7 @@ pub(super) fn plan(plan: UndoPlan) -> v1::UndoPlan {
         tables: tables.collect(),
         conflicts: conflicts.collect(),
         blockers: plan.blockers,
+        problems: plan.problems,
         notes: plan.notes,
         script: plan.script,
         ..v1::UndoPlan::default()

@@ -23,12 +23,17 @@ use holdfast_types::changes::{ChangeFilter, ChangeList, RowHistory, RowQuery};
 use holdfast_types::undo::{Undo, UndoPlan};
 use holdfast_types::{Fault, RowCount};
 use std::sync::Arc;
+use std::time::Duration;
 
 use self::undo::PreparedUndo;
 use self::windows::DatabaseHistory;
 use crate::log::scratch_dirs::ScratchDirs;
 use crate::server::dsn::Dsn;
 use crate::state::moment::ChainReader;
+
+/// How often, and at which interval, an undo looks whether the log has reached the end of its period.
+const LOG_POLLS: u32 = 20;
+const LOG_POLL: Duration = Duration::from_secs(1);
 
 /// Reads the changes of one server from a chain.
 #[derive(Debug)]
@@ -74,9 +79,17 @@ impl PostgresHistory {
             .as_ref()
             .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
         let log = layer_reader.whole_log();
-        let databases =
-            DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &undo.scope)
-                .await?;
+        let chain = self.chain(layer_reader, log.as_deref())?;
+        let mut databases = DatabaseHistory::open_all(chain, &undo.scope).await?;
+        for _ in 0..LOG_POLLS {
+            // A period may end now, which the collected log has yet to reach.
+            if undo.commit.is_some() || !databases.iter().any(|it| it.will_reach(undo.scope.until))
+            {
+                break;
+            }
+            tokio::time::sleep(LOG_POLL).await;
+            databases = DatabaseHistory::open_all(chain, &undo.scope).await?;
+        }
         Box::pin(PreparedUndo::new(
             &self.env, server, undo, &databases, steps,
         ))

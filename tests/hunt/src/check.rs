@@ -123,10 +123,9 @@ impl<'a> Checker<'a> {
     /// Returns the findings for a reader's complaints. Only a refusal can have a reason.
     fn judge(&mut self, reading: &Reading, circumstances: &Circumstances) -> Vec<Finding> {
         let mut findings = Finding::from_complaints(&reading.complaints);
+        let is_refusal = reading.state.is_none() || circumstances.reader == Reader::Undo;
         findings.retain(|finding| {
-            let reason = circumstances
-                .find_reason(finding)
-                .filter(|_| reading.state.is_none());
+            let reason = circumstances.find_reason(finding).filter(|_| is_refusal);
             if self.program.is_traced {
                 println!("          {}: {finding}", reason.unwrap_or("complaint"));
             }
@@ -171,7 +170,8 @@ impl<'a> Checker<'a> {
                     .count(Tally::SkippedChecks, &reader.to_string(), 1);
             }
             let count = excluded.len();
-            if reading.state.is_none() {
+            // An undo goes on without the tables that it names.
+            if reading.state.is_none() || reader == Reader::Undo {
                 let complaints = reading.complaints.iter();
                 excluded.extend(complaints.flat_map(|it| Group::all_named_in(it)));
             }

@@ -25,10 +25,19 @@ const SCOPE: [&str; 7] = [
 ];
 
 /// The fields that say how they are undone.
-const CHOICES: [&str; 3] = ["on_conflict", "fire_triggers", "into_source"];
+const CHOICES: [&str; 4] = [
+    "on_conflict",
+    "fire_triggers",
+    "into_source",
+    "other_database",
+];
 
-const ON_CONFLICT: [(&str, &str); 3] = [
+const ON_CONFLICT: [(&str, &str); 4] = [
     ("stop", "Change nothing"),
+    (
+        "merge",
+        "Set back only values that nobody has written since",
+    ),
     ("skip", "Leave those rows as they are"),
     ("overwrite", "Overwrite those rows"),
 ];
@@ -54,6 +63,7 @@ fn read_request(cx: &Context, source: &str, changes: &SourceChanges) -> v1::Undo
         }),
         on_conflict: text("on_conflict"),
         fire_triggers: cx.flag("fire_triggers"),
+        other_database: Some(cx.flag("other_database")),
         into_source: if cx.flag("into_source") {
             text("into_source")
         } else {
@@ -101,6 +111,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
                 (ui::field("Write with the credentials of source", "", ui::select("into_source", &request.into_source, targets)))
             }
             (ui::checkbox("fire_triggers", "Let triggers and rules fire", request.fire_triggers))
+            (ui::checkbox("other_database", "The target may be another database, such as a restored copy", cx.flag("other_database")))
             div { button.button { "Plan again" } }
         }
     };
@@ -110,8 +121,9 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             @else { (ui::facts([("Since", cx.time(cx.param("since"))), ("Until", cx.time(cx.param("until")))])) }
         }))
         @for blocker in &plan.blockers { (ui::callout(Tone::Bad, "The undo would fail", html! { (ui::sentence(blocker)) })) }
-        @if plan.tables.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
-        @if is_stopped { (ui::callout(Tone::Warn, "Conflicts stop the undo", html! { "Choose below whether to leave or to overwrite those rows." })) }
+        @for problem in &plan.problems { (ui::callout(Tone::Warn, "Not everything comes back", html! { (ui::sentence(problem)) })) }
+        @if plan.tables.is_empty() && plan.problems.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
+        @if is_stopped { (ui::callout(Tone::Warn, "Conflicts stop the undo", html! { "Choose below whether to merge, leave or overwrite those rows." })) }
         @for table in &plan.tables { (render_table(table)) }
         @if conflicts > 0 { (render_conflicts(&plan, conflicts)) }
         (render_notes(&plan.notes))

@@ -256,6 +256,7 @@ impl Execution<'_> {
             into_source: undo.source.clone().unwrap_or_default(),
             into_db: self.option_text(options, "into_db")?.unwrap_or_default(),
             script: options.has("script"),
+            other_database: options.has("other_database").then_some(true),
         };
         if !undo.is_dry_run && !request.script {
             let is_detached = self.detached("UNDO", options).await?;
@@ -327,6 +328,9 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
             &conflict.key,
             &conflict.reason,
         );
+    }
+    for problem in &plan.problems {
+        push("", "problem", None, "", problem);
     }
     plan.blockers
         .iter()

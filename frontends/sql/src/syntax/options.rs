@@ -327,6 +327,7 @@ pub(crate) static UNDO: OptionTable = OptionTable {
         option("in_db", Text),
         option("on_conflict", Text),
         option("fire_triggers", Flag),
+        option("other_database", Flag),
         option("exclude_tables", Texts),
         option("into_db", Text),
         option("script", Flag),

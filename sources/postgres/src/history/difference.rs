@@ -3,6 +3,7 @@
 //! The rows that may differ are sorted by their keys, or by their contents if they have none. If both
 //! states share their base, those are only the rows whose last changes differ.
 
+use bytes::Bytes;
 use holdfast_types::Fault;
 use holdfast_types::changes::RowCounts;
 use std::cmp::Ordering;
@@ -41,10 +42,20 @@ pub(super) struct Projection {
     pub(super) key: Vec<usize>,
 }
 
-#[derive(Debug, Clone, Copy)]
+/// Where the rows of the earlier state have a column.
+#[derive(Debug, Clone)]
+pub(super) enum EarlierValue {
+    /// At this index.
+    Column(usize),
+    /// Nowhere. It was added with this value.
+    Added(Option<Bytes>),
+}
+
+#[derive(Debug, Clone)]
 pub(super) struct ProjectedColumn {
-    /// Its index in the rows of each side.
-    pub(super) places: [usize; 2],
+    pub(super) earlier: EarlierValue,
+    /// Its index in the rows of the later state.
+    pub(super) later: usize,
     /// For an integer, the number of bytes to which it is extended.
     pub(super) width: usize,
 }
@@ -53,23 +64,27 @@ impl Projection {
     /// The result shares no memory with `row`, so it does not keep a block alive.
     fn apply(&self, side: Side, row: &Tuple) -> Result<Tuple, Fault> {
         let fields = Vec::from_iter(row.fields());
-        let field = |column: &ProjectedColumn| {
-            fields
-                .get(column.places[side as usize])
-                .copied()
-                .unwrap_or(Field::Unchanged)
-        };
-        let widen = |column: &ProjectedColumn| match field(column) {
+        let picked = Vec::from_iter(self.columns.iter().map(|column| {
+            let place = match (side, &column.earlier) {
+                (Side::After, _) => column.later,
+                (Side::Before, EarlierValue::Column(place)) => *place,
+                (Side::Before, EarlierValue::Added(value)) => {
+                    return value.as_deref().map_or(Field::Null, Field::Value);
+                }
+            };
+            fields.get(place).copied().unwrap_or(Field::Unchanged)
+        }));
+        let widen = |(column, field): (&ProjectedColumn, &Field<'_>)| match *field {
             Field::Value(value @ [first, ..]) if value.len() < column.width => {
                 let sign = if *first < 0x80 { 0 } else { 0xff };
                 Some([&[sign; 8][value.len() + 8 - column.width..], value].concat())
             }
             _ => None,
         };
-        let widened = Vec::from_iter(self.columns.iter().map(widen));
-        let columns = self.columns.iter().zip(&widened);
+        let widened = Vec::from_iter(self.columns.iter().zip(&picked).map(widen));
+        let columns = picked.iter().zip(&widened);
         let row = Tuple::build(
-            columns.map(|(column, wide)| wide.as_deref().map_or(field(column), Field::Value)),
+            columns.map(|(field, wide)| wide.as_deref().map_or(*field, Field::Value)),
         )?;
         if row.is_whole() {
             Ok(row)
@@ -382,7 +397,8 @@ mod tests {
             Field::Value(&negative),
         ];
         let column = |place, width| ProjectedColumn {
-            places: [place, 0],
+            earlier: EarlierValue::Column(place),
+            later: 0,
             width,
         };
         let projection = Projection {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::patterns::TablePatterns;
 use super::states::Cut;
 use super::table_rows::{FilledSink, RowSink, read_all};
-use super::values::ValueConverter;
+use super::values::{ValueConverter, has_spellings};
 use super::windows::{CLOCK_SLACK, DatabaseHistory, Window};
 use crate::layer::catalog::{CommitTimes, Content};
 use crate::layer::description::Description;
@@ -25,10 +25,10 @@ use crate::log::changes::{ChangePosition, ChangeStream, Event, Transaction};
 use crate::log::fold::Op;
 use crate::log::key::Key;
 use crate::log::row_identity::RowIdentity;
-use crate::schema::PG_CLASS;
 use crate::schema::definition_marks::ObjectKey;
+use crate::schema::{PG_CLASS, application_path};
 use crate::server::dsn::Dsn;
-use crate::server::layout::{Layout, WalPosition};
+use crate::server::layout::{Column, Layout, WalPosition};
 use crate::server::tuple::{Field, Tuple};
 use crate::state::TableReader;
 
@@ -88,7 +88,8 @@ pub(super) async fn find(
     let (history, table) = find_table(databases, query)?;
     let server = server.map(|dsn| dsn.with_database(&history.name));
     let mut values = ValueConverter::new(env, server, &history.newest().facts.locale.encoding);
-    let key = read_key(table, query, &values).await?;
+    let search_path = application_path(&history.newest().facts);
+    let (key, is_certain) = read_key(table, query, &values, &search_path).await?;
     let mut versions = KeyVersions {
         query,
         key,
@@ -188,6 +189,12 @@ pub(super) async fn find(
         }
         previous = Some((version.place, version.row));
     }
+    if found.versions.is_empty() && !is_certain {
+        found.notes.push(format!(
+            "the key of {} was looked for exactly as it is spelt; its type has equal values in other spellings, such as another case or scale",
+            table.display_name()
+        ));
+    }
     found.notes.extend(values.describe_unshown());
     Ok(found)
 }
@@ -210,14 +217,7 @@ fn find_table<'a, 'b>(
     let mut found = BTreeMap::new();
     for history in databases {
         let patterns = TablePatterns::new(history, &query.scope.tables)?;
-        let entries = history
-            .windows
-            .iter()
-            .flat_map(|window| &history.catalog(window.place).relations);
-        for layout in entries
-            .map(|entry| &entry.layout)
-            .filter(|it| it.handling.has_rows())
-        {
+        for layout in history.list_layouts().filter(|it| it.handling.has_rows()) {
             if patterns.has(&layout.display_name()) {
                 found.insert(
                     format!("{}.{}", history.name, layout.display_name()),
@@ -248,11 +248,13 @@ fn find_table<'a, 'b>(
     }
 }
 
+/// Returns the key, and whether the row is certainly stored under it.
 async fn read_key(
     layout: &Layout,
     query: &RowQuery,
     values: &ValueConverter<'_>,
-) -> Result<Key, Fault> {
+    search_path: &str,
+) -> Result<(Key, bool), Fault> {
     let wrong_columns = || {
         let columns = Vec::from_iter(layout.key_columns().map(|it| it.name.as_str())).join(", ");
         Fault::invalid(format!(
@@ -261,15 +263,31 @@ async fn read_key(
         ))
         .hint("give column=value for each of these columns")
     };
-    let mut parts = Vec::new();
-    for column in layout.key_columns() {
+    let find_text = |column: &Column| {
         let given = query.key.iter().find(|(name, _)| *name == column.name);
-        let (_, text) = given
-            .filter(|_| query.key.len() == layout.key.len())
-            .ok_or_else(wrong_columns)?;
+        let given = given.filter(|_| query.key.len() == layout.key.len());
+        given
+            .map(|(_, text)| text.as_str())
+            .ok_or_else(wrong_columns)
+    };
+    let mut texts: Vec<&str> = layout
+        .key_columns()
+        .map(find_text)
+        .collect::<Result<_, _>>()?;
+    let is_loose = layout.key_columns().any(has_spellings);
+    let mut stored = None;
+    if is_loose {
+        stored = values.respell(layout, &texts, search_path).await;
+    }
+    if let Some(stored) = &stored {
+        texts = stored.iter().map(String::as_str).collect();
+    }
+    let mut parts = Vec::new();
+    for (column, text) in layout.key_columns().zip(texts) {
         parts.push(values.read(column, text).await?);
     }
-    Key::join(&Vec::from_iter(parts.iter().map(|it| Some(it.as_slice()))))
+    let key = Key::join(&Vec::from_iter(parts.iter().map(|it| Some(it.as_slice()))))?;
+    Ok((key, !is_loose || stored.is_some()))
 }
 
 /// Describes a version. `before` is `None` if the previous one is unknown. Returns `None` if the key

@@ -9,6 +9,10 @@
 
 mod checks;
 mod columns;
+mod constraint_checks;
+mod labels;
+mod left_out;
+mod live_constraints;
 mod live_tables;
 mod report;
 mod script;
@@ -22,14 +26,17 @@ use holdfast_types::undo::{OnConflict, Undo, UndoPlan};
 use holdfast_types::{Fault, RowCount};
 
 use self::columns::ColumnMatch;
-use self::live_tables::{ForeignKey, LiveTable, is_same_database, read_foreign_keys};
+use self::live_constraints::{ForeignKey, read_foreign_keys};
+use self::live_tables::{LiveTable, is_same_database};
 use self::state_pairs::{TablePair, UndoneChanges};
 use super::difference::TableDifference;
 use super::windows::DatabaseHistory;
+use crate::log::carry::{AddedValue, read_added_values};
 use crate::restore::{Target, set_path, without_values};
 use crate::schema::application_path;
 use crate::schema::expressions::join_paths;
 use crate::server::dsn::Dsn;
+use crate::server::layout::Layout;
 use crate::server::session::{LockBackoff, Session, name_holders, sql_state};
 use crate::server::text_row::run;
 use crate::state::TableReader;
@@ -46,6 +53,8 @@ struct UndoTable {
     live: LiveTable,
     columns: ColumnMatch,
     difference: TableDifference,
+    /// Whether the log shows that no row was inserted or deleted. One that seems so has changed its key.
+    was_only_updated: bool,
 }
 
 /// All that the statements are made from.
@@ -69,7 +78,7 @@ impl UndoWork {
 pub(super) struct PreparedUndo {
     session: Session,
     work: UndoWork,
-    /// It has only the database, the blockers and the notes so far.
+    /// It has only the database, the blockers, the problems and the notes so far.
     plan: UndoPlan,
 }
 
@@ -97,24 +106,49 @@ impl PreparedUndo {
             notes: std::mem::take(&mut changes.notes),
             ..UndoPlan::default()
         };
-        let (mut tables, mut refused) = (Vec::new(), std::mem::take(&mut changes.refused));
+        if is_same == Some(false) {
+            let what = format!(
+                "database {} of this server is not the database {} that was backed up",
+                plan.database, history.name
+            );
+            if undo.allows_other_database {
+                plan.notes.push(format!(
+                    "{what}, so tables and columns are matched by their names"
+                ));
+            } else {
+                plan.blockers.push(format!(
+                    "{what}: check the target, or allow another database with --other-database"
+                ));
+            }
+        }
+        let patterns = undo.scope.tables.iter().chain(&undo.exclude_tables);
+        left_out::check_patterns(&session, &changes, patterns).await?;
+        let mut tables = Vec::new();
+        let mut refused = std::mem::take(&mut changes.refused);
         for pair in &changes.pairs {
+            let name = &pair.name;
             steps.begin(
-                format!("comparing the rows of {}", pair.name.escape_debug()),
+                format!("comparing the rows of {}", name.escape_debug()),
                 0,
                 0,
             );
-            match Box::pin(compare_table(
+            let comparing = compare_table(
                 &session,
-                is_same,
+                is_same == Some(true),
                 &changes,
                 pair,
                 tables.len(),
-            ))
-            .await?
-            {
-                Ok(table) => tables.extend(table),
-                Err(why) => drop(refused.insert(pair.name.clone(), why)),
+            );
+            match Box::pin(comparing).await? {
+                Ok(table) if table.difference.counts.weight() > 0 => tables.push(table),
+                Ok(table) if !table.columns.dropped.is_empty() && pair.may_have_updates() => {
+                    plan.problems.push(format!(
+                        "only columns of {name} that it no longer has can have changed: {}; restore it beside the live table to see them",
+                        table.columns.dropped.join(", ")
+                    ));
+                }
+                Ok(_) => {}
+                Err(why) => drop(refused.insert(name.clone(), why)),
             }
         }
         changes.refuse(&refused)?;
@@ -133,6 +167,7 @@ impl PreparedUndo {
             search_path: join_paths(["pg_catalog".to_owned(), application_path(facts)], []),
         };
         report::describe_tables(&session, &work, &mut plan).await?;
+        left_out::describe(&session, &changes, &work, &mut plan).await?;
         steps.begin("sending the rows", 0, 0);
         for table in &work.tables {
             Box::pin(staging::send_rows(
@@ -153,21 +188,22 @@ impl PreparedUndo {
 
     /// Begins the transaction in which the rows are compared. It yields to the application's locks,
     /// and ends if this process freezes.
-    async fn begin(&self) -> Result<(), Fault> {
+    async fn begin(&self, isolation: &str) -> Result<(), Fault> {
         let (wait, path) = (
             self.session.wait_briefly(),
             set_path(&self.work.search_path),
         );
-        let sql =
-            format!("BEGIN; {wait} SET LOCAL idle_in_transaction_session_timeout = '15s'; {path}");
+        let sql = format!(
+            "BEGIN ISOLATION LEVEL {isolation}; {wait} SET LOCAL idle_in_transaction_session_timeout = '15s'; {path}"
+        );
         run(&self.session, CONTEXT, &sql).await
     }
 
-    /// Compares the rows without locking any.
+    /// Compares the rows under one snapshot, without locking any.
     pub(super) async fn plan(mut self, with_script: bool) -> Result<UndoPlan, Fault> {
         let mut backoff = LockBackoff::default();
         loop {
-            self.begin().await?;
+            self.begin("REPEATABLE READ").await?;
             match run(
                 &self.session,
                 CONTEXT,
@@ -179,7 +215,6 @@ impl PreparedUndo {
                 Ok(()) => break,
             }
         }
-        self.plan.tables = report::count_rows(&self.session, &self.work).await?;
         report::add_rows(&self.session, &self.work, &mut self.plan).await?;
         run(&self.session, CONTEXT, "ROLLBACK").await?;
         if with_script {
@@ -206,12 +241,16 @@ impl PreparedUndo {
         };
         steps.clear();
         self.plan.notes.iter().for_each(|note| notes.add(note));
+        self.plan
+            .problems
+            .iter()
+            .for_each(|problem| notes.warn(problem));
         outcome.note(notes)
     }
 
     async fn write(&self) -> Result<report::Outcome, Fault> {
         let (session, work) = (&self.session, &self.work);
-        self.begin().await?;
+        self.begin("READ COMMITTED").await?;
         if work.silences_triggers() {
             run(session, CONTEXT, SILENCE_TRIGGERS).await?;
         }
@@ -220,7 +259,7 @@ impl PreparedUndo {
         if work.on_conflict == OnConflict::Stop {
             outcome.refuse_conflicts()?;
         }
-        let writing = format!("{} COMMIT", writes::write_rows(work));
+        let writing = format!("{} COMMIT", writes::write_rows(work, ""));
         run(session, CONTEXT, &writing)
             .await
             .map_err(without_values)?;
@@ -255,22 +294,50 @@ fn choose_database(history: &DatabaseHistory<'_>, undo: &Undo) -> Result<String,
     }
 }
 
-/// Finds the rows of a table that differ, if any. The inner error says why it cannot be undone.
+/// Reads the values that the rows got in the columns which were added between two states. Returns `None`
+/// if the server does not know them, because the table was rewritten.
+async fn find_added_values(
+    session: &Session,
+    [before, after]: [&Layout; 2],
+    live: &LiveTable,
+) -> Result<Option<Vec<AddedValue>>, Fault> {
+    if !live.is_original || live.file_node != before.file_node || before.columns == after.columns {
+        return Ok(None);
+    }
+    let added = read_added_values(session, before, after).await?;
+    let info = session.info();
+    let is_unconverted =
+        info.client_encoding == info.server_encoding || added.iter().all(|it| it.value.is_ascii());
+    Ok(is_unconverted.then_some(added))
+}
+
+/// Finds the rows of a table that differ. The inner error says why it cannot be undone.
 async fn compare_table(
     session: &Session,
     is_same: bool,
     changes: &UndoneChanges<'_, '_>,
     pair: &TablePair,
     number: usize,
-) -> Result<Result<Option<UndoTable>, String>, Fault> {
+) -> Result<Result<UndoTable, String>, Fault> {
     let [(earlier, before), (later, after)] = changes.relations_of(pair)?;
     let Some(live) = LiveTable::read(session, &before.layout, is_same).await? else {
         return Ok(Err("the live database does not have it".to_owned()));
     };
-    let columns = match ColumnMatch::find([&before.layout, &after.layout], &live) {
+    let layouts = [&before.layout, &after.layout];
+    let added = find_added_values(session, layouts, &live).await?;
+    let columns = match ColumnMatch::find(layouts, &live, added.as_deref()) {
         Ok(columns) => columns,
         Err(why) => return Ok(Err(why)),
     };
+    if let Some(name) = columns.unknown.first().filter(|_| pair.may_have_updates()) {
+        return Ok(Err(format!(
+            "its column {name} was added at about that time, and its first values are unknown"
+        )));
+    }
+    let entry = earlier.newest()?.relation(before.layout.oid);
+    let labels = entry
+        .filter(|_| live.is_original)
+        .map(|it| &it.standing.labels);
     let chain = changes.history.chain;
     let open = |state, relation| {
         TableReader::open(
@@ -301,10 +368,20 @@ async fn compare_table(
     if let Some(why) = pair.check_counts(difference.counts) {
         return Ok(Err(why));
     }
-    Ok(Ok((difference.counts.weight() > 0).then_some(UndoTable {
+    if let Some(labels) = labels {
+        let env = chain.scratch_dirs.env();
+        if labels::has_taken_label(env, session, labels, &columns, &difference).await? {
+            return Ok(Err(
+                "a label of its enum type was renamed since, and another one has its name"
+                    .to_owned(),
+            ));
+        }
+    }
+    Ok(Ok(UndoTable {
         number,
         live,
         columns,
         difference,
-    })))
+        was_only_updated: pair.has_only_updates(),
+    }))
 }

@@ -8,10 +8,13 @@ use std::error::Error;
 use tokio::sync::OnceCell;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
+use crate::restore::set_path;
 use crate::server::dsn::Dsn;
-use crate::server::layout::Column;
+use crate::server::identifier::{literal, qualified, quote};
+use crate::server::layout::{Column, Layout};
 use crate::server::session::{Purpose, Session};
 use crate::server::text_form::{Scalar, show_bytes, show_value};
+use crate::server::text_row::query_rows;
 
 /// The number of characters of a value that are shown.
 pub(super) const MAX_SHOWN: usize = 500;
@@ -22,6 +25,26 @@ pub(super) fn shorten(mut text: String) -> String {
         text.replace_range(end.., "…");
     }
     text
+}
+
+/// Whether equal values of a column may be stored differently, as `1.5` and `1.50` are.
+pub(super) fn has_spellings(column: &Column) -> bool {
+    let is_loose = match Type::from_oid(column.type_oid.0) {
+        Some(Type::NUMERIC | Type::BPCHAR) => column.typmod < 0,
+        Some(Type::FLOAT4 | Type::FLOAT8 | Type::INTERVAL | Type::JSONB) | None => true,
+        Some(_) => false,
+    };
+    is_loose || column.collation.is_some()
+}
+
+/// Pads the text of a `char(n)`, as the server does.
+fn pad(column: &Column, text: &str) -> String {
+    // The modifier includes the four bytes of a value's length.
+    let width = usize::try_from(column.typmod - 4).ok();
+    match width.filter(|_| column.type_oid.0 == Type::BPCHAR.oid()) {
+        Some(width) => format!("{text:width$}"),
+        None => text.to_owned(),
+    }
 }
 
 /// A value of any type, in its binary form.
@@ -127,10 +150,11 @@ impl<'a> ValueConverter<'a> {
                 column.name, column.type_name
             ))
         };
+        let text = &pad(column, text);
         let mut value = BytesMut::new();
         // Anything else may be a spelling that only the server knows, or lack the column's scale.
         let is_canonical = |value: &[u8]| {
-            show_value(column.type_oid, value, self.is_utf8).is_some_and(|it| it == text)
+            show_value(column.type_oid, value, self.is_utf8).is_some_and(|it| it == *text)
         };
         let own = Scalar::of_type(column.type_oid)
             .put(text.as_bytes(), &mut value)
@@ -158,6 +182,43 @@ impl<'a> ValueConverter<'a> {
                 Ok(row.get::<_, Binary<'_>>(0).0.to_vec())
             }
         }
+    }
+
+    /// Asks the live table how it spells the key that equals some values. Returns `None` if it has no
+    /// such row, or cannot be asked.
+    pub(super) async fn respell(
+        &self,
+        layout: &Layout,
+        values: &[&str],
+        search_path: &str,
+    ) -> Option<Vec<String>> {
+        let session = self.session().await?;
+        let names = Vec::from_iter(layout.key_columns().map(|it| quote(&it.name)));
+        let texts = Vec::from_iter(
+            names
+                .iter()
+                .map(|name| format!("pg_catalog.format('%s', {name})")),
+        );
+        let conditions = names
+            .iter()
+            .zip(values)
+            .map(|(name, value)| format!("{name} = {}", literal(value)));
+        let begin = format!(
+            "BEGIN; {} {}",
+            session.wait_briefly(),
+            set_path(search_path)
+        );
+        let sql = format!(
+            "SELECT {} FROM ONLY {} WHERE {}",
+            texts.join(", "),
+            qualified(&layout.schema, &layout.name),
+            Vec::from_iter(conditions).join(" AND ")
+        );
+        session.execute(&begin).await.ok()?;
+        let rows = query_rows(session, "cannot look up the key", &sql).await;
+        session.execute("ROLLBACK").await.ok()?;
+        let row = rows.ok()?.pop()?;
+        Some((0..names.len()).map(|place| row.text(place)).collect())
     }
 
     /// Says which values were shown as bytes, and why.

@@ -6,11 +6,14 @@ use std::ops::Range;
 
 use crate::layer::catalog::DatabaseCatalog;
 use crate::layer::lineage::{LayerCatalog, read_all};
-use crate::server::layout::{Oid, WalPosition};
+use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::state::moment::ChainReader;
 
 /// How long before a scope the log is listed. The complete point before it may be that old.
 const LOOK_BACK: Millis = Millis(15 * 60_000);
+
+/// How far behind a time a log may be for anybody to wait for it.
+const MAX_LAG: Millis = Millis(60_000);
 
 /// How much the time of a commit may differ from that of its segment or layer.
 pub(super) const CLOCK_SLACK: Millis = Millis(1000);
@@ -91,6 +94,22 @@ impl<'a> DatabaseHistory<'a> {
 
     pub(super) fn newest(&self) -> &DatabaseCatalog {
         self.catalog(self.layers.len() - 1)
+    }
+
+    /// Lists the relations of each layer that a window follows.
+    pub(super) fn list_layouts(&self) -> impl Iterator<Item = &Layout> {
+        let catalogs = self.windows.iter().map(|window| self.catalog(window.place));
+        catalogs
+            .flat_map(|it| &it.relations)
+            .map(|entry| &entry.layout)
+    }
+
+    /// Whether its log is about to reach a time.
+    pub(super) fn will_reach(&self, time: Timestamp) -> bool {
+        self.windows.last().is_some_and(|last| {
+            let is_followed = last.segments.as_ref().is_some_and(|it| !it.is_empty());
+            is_followed && last.until < time && time.since(last.until) < MAX_LAG
+        })
     }
 
     async fn find_windows(&mut self, since: Timestamp) -> Result<(), Fault> {

@@ -33,6 +33,7 @@ const ACCEPTED: [Acceptance; 5] = [
             "does not record the state",
             "is in the chain, but not as of",
             "has no table \"",
+            "was added at about that time",
         ],
         applies: |it, group| it.needs_log && it.has_ddl(group),
     },
@@ -56,7 +57,7 @@ const ACCEPTED: [Acceptance; 5] = [
 /// What a script did around the moment that a reader is asked for.
 #[derive(Debug)]
 pub(super) struct Circumstances {
-    reader: Reader,
+    pub(super) reader: Reader,
     /// Whether the moment lies between backups and points.
     needs_log: bool,
     /// The groups whose tables are all of a kind that the log must have.

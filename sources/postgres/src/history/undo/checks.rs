@@ -8,22 +8,26 @@
 //! | `holdfast_action` | `insert`, `update` or `delete` |
 //! | `holdfast_conflict` | what is in the way, or null |
 //! | `holdfast_applies` | whether the action is taken |
+//! | `holdfast_wave` | the order of the updates |
 //!
 //! The aliases are `b` and `a` for the rows before and after the changes, `l` for the live row, and
 //! `t` for the target.
 
 use holdfast_types::undo::OnConflict;
 
-use super::live_tables::{ForeignKey, KeyEnd, UniqueIndex};
-use super::staging::{list_columns, text_of};
+use super::constraint_checks::check_constraints;
+use super::live_constraints::KeyEnd;
+use super::live_tables::LiveColumn;
+use super::staging::text_of;
+use super::writes::Action;
 use super::{UndoTable, UndoWork};
 use crate::history::difference::Side;
-use crate::server::identifier::{literal, quote};
+use crate::server::identifier::quote;
 
 /// The advisory lock that keeps two undos apart. It spells `holdfast`.
 const UNDO_LOCK: i64 = 0x686f_6c64_6661_7374;
 
-const KEY_TAKEN: &str = "another row has its key";
+pub(super) const KEY_TAKEN: &str = "another row has its key";
 
 /// Wraps statements of PL/pgSQL, in quotes that no name in them can end.
 pub(super) fn make_block(body: &str) -> String {
@@ -41,6 +45,13 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
     let mut body = Vec::new();
     if locks {
         body.push(format!("PERFORM pg_advisory_xact_lock({UNDO_LOCK});\n"));
+        let locked = work.tables.iter().filter(|table| table.needs_lock(work));
+        body.extend(locked.map(|table| {
+            format!(
+                "LOCK TABLE ONLY {} IN SHARE ROW EXCLUSIVE MODE;\n",
+                table.live.quoted
+            )
+        }));
         body.extend(
             work.tables
                 .iter()
@@ -49,7 +60,7 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
     }
     for table in &work.tables {
         let rows = if table.columns.has_key() {
-            table.compare_by_key()
+            table.compare_by_key(work.on_conflict)
         } else {
             table.compare_by_content()
         };
@@ -59,70 +70,30 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
             "holdfast_conflict IS NULL"
         };
         body.push(format!(
-            "CREATE TEMPORARY TABLE {0} ON COMMIT DROP AS SELECT *, {applies} AS holdfast_applies FROM (\n{rows}) AS compared;\nANALYZE {0};\n",
+            "CREATE TEMPORARY TABLE {0} ON COMMIT DROP AS SELECT *, {applies} AS holdfast_applies, 0 AS holdfast_wave FROM (\n{rows}) AS compared;\nANALYZE {0};\n",
             table.target()
         ));
+        body.extend(table.pairs_keys(work).then(|| table.pair_keys()));
     }
-    // A row that is left alone may keep a key, or be a parent that others need.
-    let mut repeated = Vec::new();
-    for table in &work.tables {
-        body.extend(table.check_identities());
-        let writes_values = table.difference.counts.inserted < table.difference.counts.weight();
-        repeated.extend(
-            table
-                .live
-                .unique_indexes
-                .iter()
-                .filter(|_| writes_values)
-                .map(|index| table.check_unique(index)),
-        );
-        for key in work
-            .foreign_keys
-            .iter()
-            .filter(|key| writes_values && table.is_at(&key.child))
-        {
-            if locks && work.silences_triggers() {
-                body.push(table.lock_parents(key));
-            }
-            repeated.push(table.check_parents(key, work));
-        }
-        let to_table = work
-            .foreign_keys
-            .iter()
-            .filter(|key| table.is_at(&key.parent));
-        repeated.extend(to_table.map(|key| table.check_children(key, work)));
-    }
-    let repeated = repeated.join("holdfast_again := holdfast_again OR FOUND;\n");
-    if !repeated.is_empty() {
-        body.push(format!("LOOP\nholdfast_again := false;\n{repeated}EXIT WHEN NOT holdfast_again AND NOT FOUND;\nEND LOOP;\n"));
-    }
+    body.push(check_constraints(work, locks));
     make_block(&body.concat())
 }
 
-fn join_all(conditions: impl IntoIterator<Item = String>) -> String {
+pub(super) fn join_all(conditions: impl IntoIterator<Item = String>) -> String {
     Vec::from_iter(conditions).join("\n  AND ")
 }
 
-impl ForeignKey {
-    fn connect(&self, parent: &str, child: &str) -> String {
-        let columns = self
-            .parent
-            .columns
-            .iter()
-            .zip(&self.child.columns)
-            .zip(&self.equalities);
-        join_all(columns.map(|((own, referring), it)| {
-            it.compare(
-                &format!("{parent}.{}", quote(own)),
-                &format!("{child}.{}", quote(referring)),
-            )
-        }))
-    }
+fn is_same(left: &str, right: &str, name: &String) -> String {
+    format!("{} = {}", text_of(left, [name]), text_of(right, [name]))
 }
 
-impl UndoWork {
-    fn tables_at<'a>(&'a self, end: &'a KeyEnd) -> impl Iterator<Item = &'a UndoTable> {
-        self.tables.iter().filter(|table| table.is_at(end))
+/// Returns the condition that a column of an updated row gets its earlier value.
+fn is_set_back(name: &String, merges: bool) -> String {
+    let was_set = format!("NOT {}", is_same("b.", "a.", name));
+    if merges {
+        format!("{was_set} AND {}", is_same("l.", "a.", name))
+    } else {
+        was_set
     }
 }
 
@@ -131,17 +102,71 @@ impl UndoTable {
         self.live.ancestors.contains(&end.oid)
     }
 
+    /// Whether any row is inserted or updated.
+    pub(super) fn writes_values(&self, work: &UndoWork) -> bool {
+        self.may(Action::Insert, work) || self.may(Action::Update, work)
+    }
+
+    /// Lists the columns that can be written, and that the backup lacks.
+    pub(super) fn newer_columns(&self) -> impl Iterator<Item = &LiveColumn> {
+        let columns = self.live.columns.iter();
+        columns.filter(|it| !it.is_generated && self.columns.place_of(&it.column.name).is_none())
+    }
+
+    /// Whether nobody else may write to the table, because the server ignores one of its constraints.
+    pub(super) fn needs_lock(&self, work: &UndoWork) -> bool {
+        work.silences_triggers() && self.affected_indexes(work).any(|index| index.is_deferrable)
+    }
+
+    /// Whether a row whose key was changed must be updated. Removing it and putting it back would lose
+    /// its newer columns, or the rows that refer to its other columns.
+    pub(super) fn pairs_keys(&self, work: &UndoWork) -> bool {
+        let counts = self.difference.counts;
+        let is_key = |name: &String| self.key_names().any(|key| key == name);
+        let has_fixed_key = self
+            .live
+            .columns
+            .iter()
+            .any(|it| it.is_fixed && is_key(&it.column.name));
+        let mut referred = work.foreign_keys.iter().map(|key| &key.parent);
+        let is_referred = referred.any(|end| self.is_at(end) && !end.columns.iter().any(is_key));
+        self.columns.has_key()
+            && self.was_only_updated
+            && counts.deleted > 0
+            && !has_fixed_key
+            && (is_referred || self.newer_columns().next().is_some())
+    }
+
+    /// Makes one update of a deletion and an insertion that differ only in their keys.
+    fn pair_keys(&self) -> String {
+        let target = self.target();
+        let others = self
+            .names()
+            .filter(|name| !self.key_names().any(|key| key == *name));
+        let newer = self
+            .newer_columns()
+            .map(|it| format!(", {0} = r.{0}", quote(&it.column.name)));
+        format!(
+            "WITH pairs AS (SELECT min(holdfast_row) FILTER (WHERE holdfast_action = 'delete') AS gone, min(holdfast_row) FILTER (WHERE holdfast_action = 'insert') AS back
+  FROM {target} t WHERE holdfast_conflict IS NULL AND holdfast_action <> 'update' GROUP BY {} HAVING count(*) = 2 AND count(DISTINCT holdfast_action) = 2),
+removed AS (DELETE FROM {target} t USING pairs p WHERE t.holdfast_row = p.gone RETURNING p.back AS holdfast_back, t.*)
+UPDATE {target} t SET holdfast_action = 'update', holdfast_place = r.holdfast_place{} FROM removed r WHERE t.holdfast_row = r.holdfast_back;\n",
+            text_of("t.", others),
+            String::from_iter(newer)
+        )
+    }
+
     /// Matches the live row by its key. Equal keys can differ, as in `citext`, and the log tells them apart.
-    fn match_key(&self, value_of: impl Fn(&str) -> String) -> String {
+    pub(super) fn match_key(&self, value_of: impl Fn(&str) -> String) -> String {
         let columns = self
             .key_names()
             .map(|name| quote(name))
-            .zip(&self.columns.equalities);
-        join_all(columns.map(|(name, equality)| {
+            .zip(&self.columns.operators);
+        join_all(columns.map(|(name, operator)| {
             let (live, staged) = (format!("l.{name}"), value_of(&name));
             format!(
                 "{} AND ROW({live})::text = ROW({staged})::text",
-                equality.compare(&live, &staged)
+                operator.compare(&live, &staged)
             )
         }))
     }
@@ -171,56 +196,104 @@ impl UndoTable {
         )
     }
 
-    fn compare_by_key(&self) -> String {
-        let is_same = |left: &str, right: &str, name: &String| {
-            format!("{} = {}", text_of(left, [name]), text_of(right, [name]))
-        };
-        let is_updated = |name: &String| {
-            self.columns
-                .place_of(name)
-                .is_some_and(|it| self.difference.updated_columns.contains(&it))
-        };
-        let values = self.live.columns.iter().map(|it| &it.column.name).map(|name| {
-            let quoted = quote(name);
-            let is_set = if is_updated(name) { format!(" OR NOT {}", is_same("b.", "a.", name)) } else { String::new() };
-            match self.columns.place_of(name) {
-                None => format!("l.{quoted}"),
-                Some(_) => format!("CASE WHEN b.holdfast_copies IS NULL THEN l.{quoted} WHEN l.ctid IS NULL OR a.holdfast_copies IS NULL{is_set} THEN b.{quoted} ELSE l.{quoted} END AS {quoted}"),
-            }
-        });
-        // Whether the columns that the changes have set are as on one side.
-        let set_are_as = |side: &str| {
-            let set = self.names().filter(|name| is_updated(name));
-            join_all(
-                set.map(|name| {
-                    format!(
-                        "({} OR {})",
-                        is_same("b.", "a.", name),
-                        is_same("l.", side, name)
-                    )
-                })
-                .chain(["true".to_owned()]),
+    /// Lists the columns that the changes have set in any row.
+    fn updated_names(&self) -> impl Iterator<Item = &String> {
+        let names = self.names().enumerate();
+        let updated = names.filter(|(place, _)| self.difference.updated_columns.contains(place));
+        updated.map(|(_, name)| name)
+    }
+
+    /// Returns the condition that each column which the changes have set is as on one of some sides.
+    fn are_set_as(&self, sides: &[&str]) -> String {
+        let is_as = |name: &String| {
+            let sides = sides
+                .iter()
+                .map(|side| format!(" OR {}", is_same("l.", side, name)));
+            format!(
+                "({}{})",
+                is_same("b.", "a.", name),
+                String::from_iter(sides)
             )
         };
+        join_all(self.updated_names().map(is_as).chain(["true".to_owned()]))
+    }
+
+    /// Returns the final value of a column.
+    fn choose_value(&self, column: &LiveColumn, merges: bool) -> String {
+        let name = &column.column.name;
+        let quoted = quote(name);
+        if self.columns.place_of(name).is_none() {
+            return match column.evaluate().filter(|_| !column.is_generated) {
+                Some(default) => format!(
+                    "CASE WHEN l.ctid IS NULL THEN {default} ELSE l.{quoted} END AS {quoted}"
+                ),
+                None => format!("l.{quoted}"),
+            };
+        }
+        let is_set = if self.updated_names().any(|it| it == name) {
+            format!(" OR {}", is_set_back(name, merges))
+        } else {
+            String::new()
+        };
+        format!(
+            "CASE WHEN b.holdfast_copies IS NULL THEN l.{quoted} WHEN l.ctid IS NULL OR a.holdfast_copies IS NULL{is_set} THEN b.{quoted} ELSE l.{quoted} END AS {quoted}"
+        )
+    }
+
+    /// Joins both sides with the live rows.
+    fn join_live(&self) -> String {
+        format!(
+            "{} LEFT JOIN ONLY {} l ON {}",
+            self.join_sides(),
+            self.live.quoted,
+            self.match_key(|name| format!("coalesce(b.{name}, a.{name})"))
+        )
+    }
+
+    fn compare_by_key(&self, on_conflict: OnConflict) -> String {
+        let merges = on_conflict == OnConflict::Merge;
+        let values = Vec::from_iter(
+            self.live
+                .columns
+                .iter()
+                .map(|it| self.choose_value(it, merges)),
+        );
         let [live, before, after] = ["l.", "b.", "a."].map(|alias| text_of(alias, self.names()));
+        // For a row that the changes have updated: whether there is anything to do.
+        let is_due = if merges {
+            let set = self
+                .updated_names()
+                .map(|name| format!(" OR {}", is_set_back(name, merges)));
+            format!("l.ctid IS NOT NULL AND (false{})", String::from_iter(set))
+        } else {
+            format!("l.ctid IS NULL OR NOT ({})", self.are_set_as(&["b."]))
+        };
         format!(
             "SELECT holdfast_row, l.ctid AS holdfast_place,
   CASE WHEN b.holdfast_copies IS NULL THEN 'delete' WHEN l.ctid IS NULL THEN 'insert' ELSE 'update' END AS holdfast_action,
   CASE WHEN l.ctid IS NULL THEN CASE WHEN a.holdfast_copies IS NOT NULL THEN 'it was deleted since' END
     WHEN a.holdfast_copies IS NULL THEN '{KEY_TAKEN}'
-    WHEN {live} = {after} THEN NULL
+    WHEN {merges} AND b.holdfast_copies IS NOT NULL OR {live} = {after} THEN NULL
     WHEN b.holdfast_copies IS NOT NULL AND {} THEN 'other columns were changed since'
     ELSE 'it was changed again' END AS holdfast_conflict,
   {}
-FROM {} LEFT JOIN ONLY {} l ON {}
-WHERE CASE WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL WHEN l.ctid IS NULL THEN true
-  WHEN a.holdfast_copies IS NULL THEN {live} <> {before} ELSE NOT ({}) END",
-            set_are_as("a."),
-            Vec::from_iter(values).join(",\n  "),
-            self.join_sides(),
-            self.live.quoted,
-            self.match_key(|name| format!("coalesce(b.{name}, a.{name})")),
-            set_are_as("b."),
+FROM {}
+WHERE CASE WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL
+  WHEN a.holdfast_copies IS NULL THEN l.ctid IS NULL OR {live} <> {before} ELSE {is_due} END",
+            self.are_set_as(&["a."]),
+            values.join(",\n  "),
+            self.join_live(),
+        )
+    }
+
+    /// Returns the query for the numbers of updated rows that were deleted since, and of those in which
+    /// an updated column was written again.
+    pub(super) fn count_later_writes(&self) -> String {
+        format!(
+            "SELECT count(*) FILTER (WHERE l.ctid IS NULL), count(*) FILTER (WHERE l.ctid IS NOT NULL AND NOT ({}))
+FROM {} WHERE b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL",
+            self.are_set_as(&["a.", "b."]),
+            self.join_live()
         )
     }
 
@@ -231,15 +304,15 @@ WHERE CASE WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL WHEN l.ctid IS
         let either = self
             .names()
             .map(|name| format!("coalesce(b.{0}, a.{0}) AS {0}", quote(name)));
-        let values = self
-            .live
-            .columns
-            .iter()
-            .map(|it| &it.column.name)
-            .map(|name| match self.columns.place_of(name) {
-                Some(_) => format!("c.{}", quote(name)),
-                None => format!("(NULL::{table}).{}", quote(name)),
-            });
+        let values = self.live.columns.iter().map(|it| {
+            let name = quote(&it.column.name);
+            let default = it.evaluate().filter(|_| !it.is_generated);
+            match (self.columns.place_of(&it.column.name), default) {
+                (Some(_), _) => format!("c.{name}"),
+                (None, Some(default)) => format!("{default} AS {name}"),
+                (None, None) => format!("(NULL::{table}).{name}"),
+            }
+        });
         format!(
             "WITH staged AS (SELECT holdfast_row, coalesce(b.holdfast_copies, 0) AS holdfast_before, coalesce(a.holdfast_copies, 0) AS holdfast_after, {} FROM {}),
 live AS (SELECT s.holdfast_row, l.ctid AS holdfast_place, row_number() OVER (PARTITION BY s.holdfast_row) AS holdfast_copy
@@ -259,144 +332,6 @@ WHERE EXISTS (SELECT FROM counted WHERE holdfast_live <> holdfast_before)",
             text_of("l.", self.names()),
             text_of("s.", self.names()),
             Vec::from_iter(values).join(", "),
-        )
-    }
-
-    /// Makes the rows that meet a condition conflicts that nothing overwrites.
-    fn block(&self, reason: &str, condition: &str) -> String {
-        format!(
-            "UPDATE {} t SET holdfast_applies = false, holdfast_conflict = {}\n  WHERE t.holdfast_applies AND {condition};\n",
-            self.target(),
-            literal(reason)
-        )
-    }
-
-    /// Returns the condition that the undo leaves some columns of a live row as they are.
-    fn keeps(&self, columns: &[String]) -> String {
-        format!(
-            "EXISTS (SELECT FROM ONLY {} l WHERE l.ctid = t.holdfast_place AND {} = {})",
-            self.live.quoted,
-            text_of("l.", columns),
-            text_of("t.", columns)
-        )
-    }
-
-    fn check_identities(&self) -> Option<String> {
-        let fixed = self
-            .live
-            .columns
-            .iter()
-            .filter(|it| it.is_fixed && !self.key_names().any(|key| *key == it.column.name));
-        let fixed = Vec::from_iter(fixed.map(|it| it.column.name.clone()));
-        let condition = format!(
-            "t.holdfast_action = 'update' AND NOT {}",
-            self.keeps(&fixed)
-        );
-        (!fixed.is_empty()).then(|| self.block("an identity column cannot be set back", &condition))
-    }
-
-    fn check_unique(&self, index: &UniqueIndex) -> String {
-        let parts = index.parts.iter().enumerate();
-        let values = Vec::from_iter(
-            parts
-                .clone()
-                .map(|(number, (value, ..))| format!("{value} AS part_{number}")),
-        )
-        .join(", ");
-        let is_equal = join_all(parts.map(|(number, (.., it))| {
-            it.compare(
-                &format!("other.part_{number}"),
-                &format!("own.part_{number}"),
-            )
-        }));
-        let (target, predicate) = (self.target(), index.predicate.as_deref().unwrap_or("true"));
-        let condition = format!(
-            "t.holdfast_action <> 'delete' AND t.holdfast_row IN (SELECT own.holdfast_row
-  FROM (SELECT holdfast_row, {values} FROM {target} WHERE holdfast_applies AND holdfast_action <> 'delete' AND {predicate}) own
-  JOIN (SELECT ctid AS place, {values} FROM ONLY {} WHERE {predicate}) other ON {is_equal}
-  WHERE NOT EXISTS (SELECT FROM {target} x WHERE x.holdfast_applies AND x.holdfast_place = other.place))",
-            self.live.quoted
-        );
-        self.block(
-            &format!("another row has its value in index {}", index.name),
-            &condition,
-        )
-    }
-
-    fn lock_parents(&self, key: &ForeignKey) -> String {
-        format!(
-            "PERFORM FROM {} p WHERE EXISTS (SELECT FROM {} t WHERE {}) FOR KEY SHARE OF p;\n",
-            key.parent.rows,
-            self.target(),
-            key.connect("p", "t")
-        )
-    }
-
-    /// Returns the condition that a live row of this table has a target row `x` that meets another.
-    fn has_target(&self, alias: &str, condition: &str) -> String {
-        format!(
-            "EXISTS (SELECT FROM {} x WHERE x.holdfast_place = {alias}.ctid AND {alias}.tableoid = {} AND ({condition}))",
-            self.target(),
-            self.live.regclass()
-        )
-    }
-
-    /// Finds the rows that would refer to no parent, or to another one that has taken its key.
-    fn check_parents(&self, key: &ForeignKey, work: &UndoWork) -> String {
-        let is_replaced = format!("x.holdfast_applies OR x.holdfast_conflict = '{KEY_TAKEN}'");
-        let stays = work
-            .tables_at(&key.parent)
-            .map(|parent| format!("NOT {}", parent.has_target("p", &is_replaced)));
-        let is_parent = join_all([key.connect("p", "t")].into_iter().chain(stays));
-        let lacks_new_parent = work.tables_at(&key.parent).map(|parent| {
-            format!("NOT EXISTS (SELECT FROM {} p WHERE p.holdfast_applies AND p.holdfast_action <> 'delete' AND {})", parent.target(), key.connect("p", "t"))
-        });
-        let conditions = [
-            format!(
-                "t.holdfast_action <> 'delete' AND num_nulls({}) = 0",
-                list_columns("t.", &key.child.columns)
-            ),
-            format!("NOT {}", self.keeps(&key.child.columns)),
-            format!(
-                "NOT EXISTS (SELECT FROM {} p WHERE {is_parent})",
-                key.parent.rows
-            ),
-        ];
-        self.block(
-            &format!("its parent in {} is gone", key.parent.name),
-            &join_all(conditions.into_iter().chain(lacks_new_parent)),
-        )
-    }
-
-    /// Finds the rows whose key would go although others still refer to it.
-    fn check_children(&self, key: &ForeignKey, work: &UndoWork) -> String {
-        let differs = |left: &str, right: &str, end: &KeyEnd| {
-            format!(
-                "{} <> {}",
-                text_of(left, &end.columns),
-                text_of(right, &end.columns)
-            )
-        };
-        let lets_go = format!(
-            "x.holdfast_applies AND (x.holdfast_action = 'delete' OR {})",
-            differs("x.", "c.", &key.child)
-        );
-        let stays = work
-            .tables_at(&key.child)
-            .map(|child| format!("NOT {}", child.has_target("c", &lets_go)));
-        let is_child = join_all([key.connect("p", "c")].into_iter().chain(stays));
-        let condition = format!(
-            "t.holdfast_place IN (SELECT p.ctid FROM {} y JOIN ONLY {} p ON p.ctid = y.holdfast_place
-  WHERE y.holdfast_applies AND (y.holdfast_action = 'delete' OR {})
-  AND EXISTS (SELECT FROM {} c WHERE {is_child}))",
-            self.target(),
-            self.live.quoted,
-            differs("y.", "p.", &key.parent),
-            key.child.rows
-        );
-        self.block(
-            &format!("rows of {} refer to it", key.child.name),
-            &condition,
         )
     }
 }

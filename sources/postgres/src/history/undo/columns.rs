@@ -1,12 +1,15 @@
 //! Matches the columns of two stored states with those of the live table.
 //!
 //! A renamed column is followed by its number. A dropped one is left out, and an added one keeps its
-//! values or gets its default. A changed type must hold every old value unchanged.
+//! values or gets its default. A changed type must hold every old value unchanged. A column that only
+//! the later state has starts with the value that it was added with.
 
 use tokio_postgres::types::Type;
 
-use super::live_tables::{Equality, LiveColumn, LiveTable};
-use crate::history::difference::{ProjectedColumn, Projection};
+use super::live_constraints::Operator;
+use super::live_tables::{LiveColumn, LiveTable};
+use crate::history::difference::{EarlierValue, ProjectedColumn, Projection};
+use crate::log::carry::{AddedValue, find_value};
 use crate::server::layout::{Column, Layout};
 
 /// The columns that an undo compares and writes.
@@ -15,31 +18,33 @@ pub(super) struct ColumnMatch {
     /// The live columns, in the order of the projection.
     pub(super) columns: Vec<Column>,
     /// For each column of the key.
-    pub(super) equalities: Vec<Equality>,
+    pub(super) operators: Vec<Operator>,
     /// The names of the columns whose values cannot come back.
     pub(super) dropped: Vec<String>,
+    /// The names of those that were added between the states, with values that are unknown.
+    pub(super) unknown: Vec<String>,
 }
 
 impl ColumnMatch {
-    /// Fails with the reason if the table has changed too much.
-    pub(super) fn find([before, after]: [&Layout; 2], live: &LiveTable) -> Result<Self, String> {
+    /// Fails with the reason if the table has changed too much. `added` has the values that new columns
+    /// began with, if they are known.
+    pub(super) fn find(
+        [before, after]: [&Layout; 2],
+        live: &LiveTable,
+        added: Option<&[AddedValue]>,
+    ) -> Result<Self, String> {
         let mut own = Self {
             projection: Projection::default(),
             columns: Vec::new(),
-            equalities: Vec::new(),
+            operators: Vec::new(),
             dropped: Vec::new(),
+            unknown: Vec::new(),
         };
         let mut places = Vec::new();
         for (earlier, old) in before.columns.iter().enumerate() {
             let later = after.column(old.attnum);
-            let is_own = |it: &&LiveColumn| {
-                if live.is_original {
-                    it.column.attnum == old.attnum
-                } else {
-                    it.column.name == later.map_or(old, |it| it.1).name
-                }
-            };
-            let (Some((later, new)), Some(now)) = (later, live.columns.iter().find(is_own)) else {
+            let now = later.and_then(|(_, new)| find_live(live, new));
+            let (Some((later, new)), Some(now)) = (later, now) else {
                 own.dropped.push(old.name.clone());
                 continue;
             };
@@ -62,7 +67,8 @@ impl ColumnMatch {
             }
             places.push(earlier);
             own.projection.columns.push(ProjectedColumn {
-                places: [earlier, later],
+                earlier: EarlierValue::Column(earlier),
+                later,
                 width: integer_bytes(&now.column).unwrap_or_default(),
             });
             own.columns.push(Column {
@@ -73,6 +79,7 @@ impl ColumnMatch {
         if own.columns.is_empty() {
             return Err("it has none of its columns any more".to_owned());
         }
+        own.add_new_columns([before, after], live, added);
         if before
             .key_columns()
             .map(|it| it.attnum)
@@ -85,29 +92,56 @@ impl ColumnMatch {
             own.projection.key = key
                 .collect::<Option<_>>()
                 .ok_or("a column of its key was dropped")?;
-            own.equalities = own
-                .find_equalities(live)
-                .ok_or("it no longer has its key")?;
+            own.operators = own.find_operators(live).ok_or("it no longer has its key")?;
         }
         Ok(own)
     }
 
+    fn add_new_columns(
+        &mut self,
+        [before, after]: [&Layout; 2],
+        live: &LiveTable,
+        added: Option<&[AddedValue]>,
+    ) {
+        let columns = after.columns.iter().enumerate();
+        for (later, new) in columns.filter(|(_, it)| before.column(it.attnum).is_none()) {
+            let Some(now) = find_live(live, new) else {
+                self.dropped.push(new.name.clone());
+                continue;
+            };
+            let is_usable = !new.as_text
+                && !now.is_generated
+                && new.type_oid == now.column.type_oid
+                && !before.generated.contains(&new.name);
+            let Some(added) = added.filter(|_| is_usable) else {
+                self.unknown.push(now.column.name.clone());
+                continue;
+            };
+            self.projection.columns.push(ProjectedColumn {
+                earlier: EarlierValue::Added(find_value(added, new.attnum)),
+                later,
+                width: 0,
+            });
+            self.columns.push(now.column.clone());
+        }
+    }
+
     /// Finds the operators of a unique index on exactly the key.
-    fn find_equalities(&self, live: &LiveTable) -> Option<Vec<Equality>> {
+    fn find_operators(&self, live: &LiveTable) -> Option<Vec<Operator>> {
         let key = &self.projection.key;
         let mut indexes = live
-            .unique_indexes
+            .indexes
             .iter()
-            .filter(|it| it.predicate.is_none() && it.parts.len() == key.len());
+            .filter(|it| it.is_unique && it.predicate.is_none() && it.parts.len() == key.len());
         let found = indexes.find_map(|index| {
             let part_of = |place: &usize| {
                 index
                     .parts
                     .iter()
-                    .find(|(_, attnum, _)| *attnum == self.columns[*place].attnum)
+                    .find(|part| part.attnum == self.columns[*place].attnum)
             };
             key.iter()
-                .map(|place| Some(part_of(place)?.2.clone()))
+                .map(|place| Some(part_of(place)?.operator.clone()))
                 .collect()
         });
         found.or_else(|| key.is_empty().then(Vec::new))
@@ -121,6 +155,16 @@ impl ColumnMatch {
     pub(super) fn place_of(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name == name)
     }
+}
+
+fn find_live<'a>(live: &'a LiveTable, stored: &Column) -> Option<&'a LiveColumn> {
+    live.columns.iter().find(|it| {
+        if live.is_original {
+            it.column.attnum == stored.attnum
+        } else {
+            it.column.name == stored.name
+        }
+    })
 }
 
 fn integer_bytes(column: &Column) -> Option<usize> {

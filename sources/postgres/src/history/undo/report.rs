@@ -2,9 +2,10 @@
 
 use holdfast_source::Notes;
 use holdfast_types::changes::{ChangeKind, ColumnChange, RowCounts, RowDifference};
-use holdfast_types::undo::{Conflict, TableUndo, UndoPlan};
+use holdfast_types::undo::{Conflict, OnConflict, TableUndo, UndoPlan};
 use holdfast_types::{Fault, RowCount};
 
+use super::live_constraints::RuleIndex;
 use super::staging::text_of;
 use super::writes::Action;
 use super::{CONTEXT, SILENCE_TRIGGERS, UndoTable, UndoWork};
@@ -34,7 +35,7 @@ pub(super) async fn describe_tables(
         let is_needed = |name: &&String| {
             let mut actions = [Action::Insert, Action::Delete].into_iter();
             *name == Action::Update.privilege()
-                || actions.any(|it| *name == it.privilege() && table.may(it, work.on_conflict))
+                || actions.any(|it| *name == it.privilege() && table.may(it, work))
         };
         let missing = Vec::from_iter(
             live.missing_privileges
@@ -71,11 +72,23 @@ pub(super) async fn describe_tables(
                 live.name
             ));
         }
-        if table.may(Action::Insert, work.on_conflict) {
+        if table.needs_lock(work) {
+            plan.notes.push(format!(
+                "all writes to {} wait while the undo runs, because it has a deferrable constraint and triggers do not fire",
+                live.name
+            ));
+        }
+        if table.may(Action::Insert, work) {
             describe_new_columns(table, work, plan);
         }
     }
     if work.silences_triggers() {
+        for key in work.foreign_keys.iter().filter(|key| key.has_period) {
+            plan.blockers.push(format!(
+                "the foreign key of {} has a period, and can only be checked if triggers fire: let them",
+                key.child.name
+            ));
+        }
         let silencing = format!("BEGIN; {SILENCE_TRIGGERS}");
         let silenced = run(session, CONTEXT, &silencing).await;
         run(session, CONTEXT, "ROLLBACK").await?;
@@ -92,25 +105,26 @@ pub(super) async fn describe_tables(
 /// Describes the columns for which the rows that come back have no values.
 fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan) {
     let own = &table.live.name;
-    for new in table
-        .live
-        .columns
-        .iter()
-        .filter(|it| table.columns.place_of(&it.column.name).is_none())
-    {
+    for new in table.newer_columns() {
         let name = &new.column.name;
         let mut keys = work
             .foreign_keys
             .iter()
             .filter(|key| table.is_at(&key.child));
-        if new.has_default
-            && work.silences_triggers()
-            && keys.any(|key| key.child.columns.contains(name))
-        {
-            plan.blockers.push(format!("the foreign key on column {name} of {own} can only be checked if triggers fire: let them"));
+        let is_deferred = |index: &RuleIndex| {
+            index.is_deferrable
+                && index
+                    .parts
+                    .iter()
+                    .any(|it| [0, new.column.attnum].contains(&it.attnum))
+        };
+        let needs_triggers = keys.any(|key| key.child.columns.contains(name))
+            || table.live.indexes.iter().any(is_deferred);
+        if new.has_default && needs_triggers && work.silences_triggers() {
+            plan.blockers.push(format!("a constraint on the new column {name} of {own} can only be checked if triggers fire: let them"));
         } else if new.column.not_null && !new.has_default {
             plan.blockers.push(format!("column {name} of {own} is new, and has neither a default nor nulls: give it a default"));
-        } else if !new.is_generated {
+        } else {
             plan.notes.push(format!(
                 "column {name} of {own} is new: rows that come back get its default"
             ));
@@ -122,7 +136,7 @@ async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fault> {
     ask_within(LONG_DEADLINE, session, CONTEXT, sql).await
 }
 
-/// Counts the target rows of the tables that have any.
+/// Counts the target rows of each table.
 pub(super) async fn count_rows(
     session: &Session,
     work: &UndoWork,
@@ -133,7 +147,7 @@ pub(super) async fn count_rows(
             format!("count(*) FILTER (WHERE holdfast_applies AND holdfast_action = '{it}')")
         });
         let sql = format!(
-            "SELECT {}, count(holdfast_conflict) FROM {} HAVING count(*) > 0",
+            "SELECT {}, count(holdfast_conflict) FROM {}",
             counts.join(", "),
             table.target()
         );
@@ -155,12 +169,55 @@ pub(super) async fn count_rows(
     Ok(tables)
 }
 
-/// Makes text fit for the connection, even if the database does not know its encoding.
-fn readable(session: &Session, text: &str) -> String {
-    let text = format!("left({text}, {})", MAX_SHOWN + 1);
-    match session.info().server_encoding.as_str() {
-        "SQL_ASCII" => format!("encode(convert_to({text}, 'SQL_ASCII'), 'escape')"),
-        _ => text,
+/// Whether an undo writes anything to a table, or has a conflict there.
+pub(super) fn has_rows(table: &TableUndo) -> bool {
+    table.rows.weight() + table.conflicts > 0
+}
+
+/// Describes the later writes that a merge keeps.
+pub(super) async fn describe_kept(
+    session: &Session,
+    work: &UndoWork,
+) -> Result<Vec<String>, Fault> {
+    let mut notes = Vec::new();
+    let merged = work.tables.iter().filter(|table| {
+        work.on_conflict == OnConflict::Merge && table.difference.counts.updated > 0
+    });
+    for table in merged {
+        let name = &table.live.name;
+        for row in ask(session, &table.count_later_writes()).await? {
+            if let deleted @ 1.. = row.number(0)? {
+                notes.push(format!(
+                    "{name}: deleted since, and not put back: {}",
+                    count_noun(deleted)
+                ));
+            }
+            if let written @ 1.. = row.number(1)? {
+                notes.push(format!(
+                    "{name}: later values are kept in {}; one that was computed from a wrong value, as a counter is, stays wrong",
+                    count_noun(written)
+                ));
+            }
+        }
+    }
+    Ok(notes)
+}
+
+/// How values are sent to a plan.
+#[derive(Debug, Clone, Copy)]
+enum Spelling {
+    Plain,
+    /// Bytes outside ASCII are escaped, because the connection's encoding may lack their characters.
+    Escaped,
+}
+
+impl Spelling {
+    fn spell(self, text: &str) -> String {
+        let text = format!("left({text}, {})", MAX_SHOWN + 1);
+        match self {
+            Self::Plain => text,
+            Self::Escaped => format!("encode(convert_to({text}, getdatabaseencoding()), 'escape')"),
+        }
     }
 }
 
@@ -181,6 +238,7 @@ impl UndoTable {
         &self,
         session: &Session,
         kind: ChangeKind,
+        spelling: Spelling,
     ) -> Result<Vec<RowDifference>, Fault> {
         let values = |alias: &str| {
             let value = |name: &String| {
@@ -191,13 +249,13 @@ impl UndoTable {
             };
             format!(
                 "to_json(ARRAY[{}])",
-                Vec::from_iter(self.names().map(|name| readable(session, &value(name)))).join(", ")
+                Vec::from_iter(self.names().map(|name| spelling.spell(&value(name)))).join(", ")
             )
         };
         let sql = format!(
             "SELECT {}, {}, {} FROM (SELECT * FROM {} WHERE holdfast_applies AND holdfast_action = '{}' ORDER BY holdfast_row LIMIT {SAMPLES_PER_ACTION}) t
             LEFT JOIN ONLY {} l ON l.ctid = t.holdfast_place ORDER BY holdfast_row",
-            readable(session, &self.row_name()),
+            spelling.spell(&self.row_name()),
             values("l"),
             values("t"),
             self.target(),
@@ -228,21 +286,37 @@ impl UndoTable {
     }
 }
 
-/// Adds samples and conflicts to a plan that has its tables.
+/// Adds the tables to a plan, with their samples and conflicts.
 pub(super) async fn add_rows(
     session: &Session,
     work: &UndoWork,
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
+    plan.tables = count_rows(session, work).await?;
+    plan.notes.extend(describe_kept(session, work).await?);
+    let mut plain = plan.clone();
+    let is_plain = session.info().server_encoding != "SQL_ASCII"
+        && session
+            .attempt(add_values(session, work, &mut plain, Spelling::Plain))
+            .await?
+            .is_ok();
+    if is_plain {
+        *plan = plain;
+    } else {
+        add_values(session, work, plan, Spelling::Escaped).await?;
+    }
+    plan.tables.retain(has_rows);
+    Ok(())
+}
+
+async fn add_values(
+    session: &Session,
+    work: &UndoWork,
+    plan: &mut UndoPlan,
+    spelling: Spelling,
+) -> Result<(), Fault> {
     let mut samples = 0;
-    for counted in &mut plan.tables {
-        let Some(table) = work
-            .tables
-            .iter()
-            .find(|table| table.live.name == counted.table)
-        else {
-            continue;
-        };
+    for (counted, table) in plan.tables.iter_mut().zip(&work.tables) {
         let kinds = [
             (ChangeKind::Insert, counted.rows.inserted),
             (ChangeKind::Update, counted.rows.updated),
@@ -254,12 +328,12 @@ pub(super) async fn add_rows(
         {
             counted
                 .samples
-                .extend(table.read_samples(session, kind).await?);
+                .extend(table.read_samples(session, kind, spelling).await?);
         }
         samples += counted.samples.len();
         let sql = format!(
             "SELECT {}, holdfast_conflict, holdfast_applies FROM {} t WHERE holdfast_conflict IS NOT NULL ORDER BY holdfast_row LIMIT {}",
-            readable(session, &table.row_name()),
+            spelling.spell(&table.row_name()),
             table.target(),
             MAX_CONFLICTS - plan.conflicts.len()
         );
@@ -280,13 +354,17 @@ pub(super) struct Outcome {
     tables: Vec<TableUndo>,
     /// The conflicts by table and reason, each with whether they are overwritten.
     conflicts: Vec<(String, bool)>,
+    /// See [`describe_kept`].
+    kept: Vec<String>,
     /// Whether some rows need nothing.
     is_partly_done: bool,
 }
 
 impl Outcome {
     pub(super) async fn read(session: &Session, work: &UndoWork) -> Result<Self, Fault> {
-        let (tables, mut conflicts) = (count_rows(session, work).await?, Vec::new());
+        let mut tables = count_rows(session, work).await?;
+        tables.retain(has_rows);
+        let mut conflicts = Vec::new();
         for table in &work.tables {
             let sql = format!(
                 "SELECT holdfast_conflict, holdfast_applies, count(*) FROM {} WHERE holdfast_conflict IS NOT NULL GROUP BY 1, 2 ORDER BY 1",
@@ -318,6 +396,7 @@ impl Outcome {
         Ok(Self {
             tables,
             conflicts,
+            kept: describe_kept(session, work).await?,
             is_partly_done,
         })
     }
@@ -341,7 +420,7 @@ impl Outcome {
         Err(Fault::precondition(format!(
             "conflicts have stopped the undo: {conflicts}{done}"
         ))
-        .hint("its plan lists them; skip or overwrite them"))
+        .hint("its plan lists them; merge, skip or overwrite them"))
     }
 
     /// Reports what was committed, and returns the number of rows.
@@ -358,7 +437,8 @@ impl Outcome {
                 .map(|(count, what)| format!("{} {what}", count_noun(count)));
             notes.add(format!("{table}: {}", Vec::from_iter(parts).join(", ")));
         }
-        if self.tables.is_empty() {
+        self.kept.iter().for_each(|note| notes.add(note));
+        if self.tables.is_empty() && self.kept.is_empty() {
             notes.add("every row is already as it was before the changes");
         }
         for (conflicts, is_overwritten) in self.conflicts {

@@ -4,8 +4,8 @@ use holdfast_types::undo::{OnConflict, UndoPlan};
 use holdfast_types::{ByteCount, Fault, printable};
 use std::fmt::Write;
 
-use super::checks::{compare_rows, make_block};
-use super::writes::write_rows;
+use super::checks::compare_rows;
+use super::writes::{fail_if, write_rows};
 use super::{CONTEXT, SILENCE_TRIGGERS, UndoTable, UndoWork};
 use crate::history::difference::Side;
 use crate::layer::catalog::from_json;
@@ -84,8 +84,8 @@ async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Resul
     Ok(script.concat())
 }
 
-/// Lists the conflicts, and fails if they stop the undo.
-fn write_conflicts(work: &UndoWork) -> String {
+/// Returns the query for the conflicts.
+fn select_conflicts(work: &UndoWork) -> String {
     let select = |table: &UndoTable| {
         format!(
             "SELECT {} AS \"table\", {} AS \"row\", holdfast_conflict AS conflict, holdfast_applies AS overwritten\n  FROM {} t WHERE holdfast_conflict IS NOT NULL",
@@ -94,18 +94,34 @@ fn write_conflicts(work: &UndoWork) -> String {
             table.target()
         )
     };
-    let conflicts = Vec::from_iter(work.tables.iter().map(select)).join("\nUNION ALL ");
-    let stop = make_block(&format!(
-        "IF EXISTS ({conflicts}) THEN\n  RAISE EXCEPTION 'conflicts have stopped the undo';\nEND IF;\n"
+    Vec::from_iter(work.tables.iter().map(select)).join("\nUNION ALL ")
+}
+
+/// Returns the checks that the writing statement makes itself, because psql may go on after an error.
+fn write_guards(work: &UndoWork, database: &str) -> String {
+    let mut guards = vec![fail_if(
+        &format!("current_database() <> {}", literal(database)),
+        &format!("this undo is for database {database}"),
+    )];
+    let mut has_failed = Vec::new();
+    for table in &work.tables {
+        has_failed.extend(Side::BOTH.map(|side| {
+            let (_, rows) = table.difference.rows_of(side);
+            format!("(SELECT count(*) FROM {}) <> {rows}", table.staged(side))
+        }));
+    }
+    if work.silences_triggers() {
+        has_failed.push("current_setting('session_replication_role') <> 'replica'".to_owned());
+    }
+    guards.push(fail_if(
+        &has_failed.join("\n  OR "),
+        "an earlier statement of the undo has failed",
     ));
-    format!(
-        "\n-- List the conflicts.\n{conflicts};\n{}",
-        if work.on_conflict == OnConflict::Stop {
-            &stop
-        } else {
-            ""
-        }
-    )
+    if work.on_conflict == OnConflict::Stop {
+        let has_conflicts = format!("EXISTS ({})", select_conflicts(work));
+        guards.push(fail_if(&has_conflicts, "conflicts have stopped the undo"));
+    }
+    guards.concat()
 }
 
 /// Builds the script. The session must have the staged rows.
@@ -132,6 +148,8 @@ pub(super) async fn write(
             .iter()
             .map(|note| format!("-- Note: {}\n", printable(note))),
     );
+    let problems = plan.problems.iter().chain(&plan.blockers);
+    script.extend(problems.map(|it| format!("-- Problem: {}\n", printable(it))));
     let settings = data_settings(session.info()).replace("SET ", "\nSET LOCAL ");
     script.push(format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED;{settings}\nSET LOCAL client_encoding = 'UTF8';\n{}\n{}",
@@ -151,8 +169,12 @@ pub(super) async fn write(
             "\n-- Lock the live rows, and compare them.\n{}",
             compare_rows(work, true)
         ));
-        script.push(write_conflicts(work));
-        script.push(format!("\n-- Set the rows back.\n{}", write_rows(work)));
+        script.push(format!(
+            "\n-- List the conflicts.\n{};\n",
+            select_conflicts(work)
+        ));
+        let writing = write_rows(work, &write_guards(work, &plan.database));
+        script.push(format!("\n-- Set the rows back.\n{writing}"));
     }
     script.extend(work.tables.iter().map(|table| {
         format!(

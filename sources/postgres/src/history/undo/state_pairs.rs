@@ -6,7 +6,7 @@
 
 use holdfast_types::changes::{ChangeFilter, RowCounts, TransactionId, TransactionSummary};
 use holdfast_types::undo::Undo;
-use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
+use holdfast_types::{ErrorCode, Fault, Millis, RowSum, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::listing;
@@ -14,11 +14,13 @@ use crate::history::patterns::TablePatterns;
 use crate::history::states::{Cut, WholeState};
 use crate::history::walk::{Part, Visitor};
 use crate::history::windows::DatabaseHistory;
+use crate::layer::fingerprint::RowForms;
 use crate::layer::lineage::broken;
 use crate::log::summary::OtherTransactions;
 use crate::server::layout::{Layout, Oid, WalPosition};
+use crate::server::value_shape::ValueShape;
 use crate::state::moment::TableStates;
-use crate::state::{DatabaseState, SelectedRelation};
+use crate::state::{DatabaseState, SelectedRelation, TableReader};
 
 /// By how much whole states may widen a period at either end.
 const MAX_WIDENING: Millis = Millis(5 * 60_000);
@@ -39,8 +41,10 @@ pub(super) struct TablePair {
     pub(super) is_emptied: bool,
     /// Whether the rows that it gained are those of other transactions.
     pub(super) only_deleted: bool,
-    /// What the transaction did, if the states are not exactly around it.
+    /// What the log says that the transaction did.
     expected: Option<RowCounts>,
+    /// Whether the states lie exactly around the changes.
+    is_exact: bool,
 }
 
 impl TablePair {
@@ -55,10 +59,21 @@ impl TablePair {
             }
             _ => true,
         };
-        (!fits).then(|| {
+        let why = if self.is_exact {
+            "its stored rows do not match the numbers that the log has for the transaction"
+        } else {
             "the log lacks its rows, and other changes at about that time hide which they were"
-                .to_owned()
-        })
+        };
+        (!fits).then(|| why.to_owned())
+    }
+
+    pub(super) fn has_only_updates(&self) -> bool {
+        self.expected.is_some_and(|it| it.weight() == it.updated)
+    }
+
+    /// Whether the changes may have updated any of its rows.
+    pub(super) fn may_have_updates(&self) -> bool {
+        self.expected.is_none_or(|it| it.updated > 0)
     }
 }
 
@@ -70,6 +85,15 @@ pub(super) struct UndoneChanges<'a, 'b> {
     /// The tables that cannot be undone, each with the reason.
     pub(super) refused: BTreeMap<String, String>,
     pub(super) notes: Vec<String>,
+    pub(super) included: TablePatterns,
+    excluded: TablePatterns,
+    /// All tables that were or may have been changed.
+    pub(super) changed: BTreeSet<String>,
+    /// Those of them that the request neither chooses nor excludes.
+    pub(super) left_out: BTreeSet<String>,
+    /// For a transaction, the tables that the log cannot show and that it may have changed, unless they
+    /// are excluded.
+    pub(super) unlogged: BTreeSet<String>,
     /// The times of the whole states around a transaction.
     around: Option<[Timestamp; 2]>,
 }
@@ -86,20 +110,38 @@ impl<'a, 'b> UndoneChanges<'a, 'b> {
             pairs: Vec::new(),
             refused: BTreeMap::new(),
             notes: Vec::new(),
+            included: TablePatterns::new(history, &undo.scope.tables)?,
+            excluded: TablePatterns::new(history, &undo.exclude_tables)?,
+            changed: BTreeSet::new(),
+            left_out: BTreeSet::new(),
+            unlogged: BTreeSet::new(),
             around: None,
         };
-        let (included, excluded) = (
-            TablePatterns::new(history, &undo.scope.tables)?,
-            TablePatterns::new(history, &undo.exclude_tables)?,
-        );
-        let is_chosen = |table: &str| included.selects(table) && !excluded.has(table);
         match undo.commit {
-            Some(commit) => Box::pin(own.pair_transaction(undo, commit, &is_chosen)).await?,
-            None => {
-                Box::pin(own.pair_period(undo.scope.since, undo.scope.until, &is_chosen)).await?
-            }
+            Some(commit) => Box::pin(own.pair_transaction(undo, commit)).await?,
+            None => Box::pin(own.pair_period(undo.scope.since, undo.scope.until)).await?,
         }
         Ok(own)
+    }
+
+    /// Records the tables that were changed, and returns those to undo.
+    fn choose(&mut self, mut changed: BTreeSet<String>) -> BTreeSet<String> {
+        // The truncation of a partitioned table names it too, but only its partitions have rows.
+        let layouts = self.history.list_layouts();
+        let (stored, empty): (Vec<_>, Vec<_>) = layouts.partition(|it| it.handling.has_rows());
+        let stored = BTreeSet::from_iter(stored.into_iter().map(Layout::display_name));
+        for name in empty
+            .into_iter()
+            .map(Layout::display_name)
+            .filter(|it| !stored.contains(it))
+        {
+            changed.remove(&name);
+        }
+        let names = changed.iter().filter(|it| !self.excluded.has(it)).cloned();
+        let (chosen, left_out) = names.partition(|it| self.included.selects(it));
+        self.left_out = left_out;
+        self.changed = changed;
+        chosen
     }
 
     /// Returns a table in both its states.
@@ -141,27 +183,31 @@ impl<'a, 'b> UndoneChanges<'a, 'b> {
         [before, after]: [TableStates; 2],
         names: &BTreeSet<String>,
     ) -> BTreeMap<String, String> {
-        let oids = |states: &TableStates| {
-            BTreeMap::from_iter(
-                states
-                    .state
-                    .relations
-                    .iter()
-                    .map(|it| (it.layout.display_name(), it.layout.oid)),
-            )
+        // A dot in a name can make two tables print alike.
+        let find_oids = |states: &TableStates| {
+            let mut oids: BTreeMap<String, Vec<Oid>> = BTreeMap::new();
+            for layout in states.state.relations.iter().map(|it| &it.layout) {
+                oids.entry(layout.display_name())
+                    .or_default()
+                    .push(layout.oid);
+            }
+            oids
         };
-        let (earlier, later, mut missing) = (oids(&before), oids(&after), BTreeMap::new());
+        let [earlier, later] = [&before, &after].map(find_oids);
+        let mut missing = BTreeMap::new();
         for name in names {
+            let has_gap = before.gaps.contains_key(name) || after.gaps.contains_key(name);
             let why = match (earlier.get(name), later.get(name)) {
-                (Some(oid), Some(same)) if oid == same => {
-                    self.pairs.push(TablePair {
+                (Some(oids), Some(same)) if oids == same && !has_gap => {
+                    self.pairs.extend(oids.iter().map(|oid| TablePair {
                         name: name.clone(),
                         oid: *oid,
                         states: self.states.len(),
                         is_emptied: false,
                         only_deleted: false,
                         expected: None,
-                    });
+                        is_exact: false,
+                    }));
                     continue;
                 }
                 (Some(_), Some(_)) => "another table has taken its name",
@@ -212,40 +258,79 @@ impl<'a, 'b> UndoneChanges<'a, 'b> {
         Ok(first)
     }
 
-    async fn pair_transaction(
+    /// Finds the unlogged tables that differ between the whole states around a transaction, or that
+    /// those lack.
+    async fn find_unlogged_changes(
         &mut self,
-        undo: &Undo,
-        commit: u64,
-        is_chosen: &(dyn Fn(&str) -> bool + Sync),
+        transaction: &TransactionSummary,
     ) -> Result<(), Fault> {
+        let history = self.history;
+        let unlogged = history.newest().unlogged_tables().map(Layout::display_name);
+        self.unlogged = unlogged.filter(|it| !self.excluded.has(it)).collect();
+        if self.unlogged.is_empty() {
+            return Ok(());
+        }
+        let [Some(before), Some(after)] = history
+            .find_whole_states(&|state| state.has(transaction))
+            .await?
+        else {
+            return Ok(());
+        };
+        let before = self.sum_unlogged(&before).await?;
+        let after = self.sum_unlogged(&after).await?;
+        self.unlogged.retain(|name| {
+            before
+                .get(name)
+                .is_none_or(|sum| after.get(name) != Some(sum))
+        });
+        Ok(())
+    }
+
+    async fn sum_unlogged(&self, whole: &WholeState) -> Result<BTreeMap<String, RowSum>, Fault> {
+        let chain = self.history.chain;
+        let is_wanted = |layout: &Layout| self.unlogged.contains(&layout.display_name());
+        let state = self.history.select_whole(whole, &is_wanted).await?.state;
+        let mut sums = BTreeMap::new();
+        for relation in &state.relations {
+            let opening = TableReader::open(
+                &state,
+                relation,
+                None,
+                chain.scratch_dirs,
+                chain.layer_reader,
+            );
+            let forms = RowForms::new(&relation.layout, |it| ValueShape::of_column(it, None));
+            if let Ok(sum) = opening.await?.sum(forms, chain.layer_reader).await? {
+                sums.insert(relation.layout.display_name(), sum.stored);
+            }
+        }
+        Ok(sums)
+    }
+
+    async fn pair_transaction(&mut self, undo: &Undo, commit: u64) -> Result<(), Fault> {
         let transaction = find_transaction(self.history, undo, commit).await?;
-        let names = BTreeSet::from_iter(
-            transaction
-                .tables
-                .keys()
-                .filter(|it| is_chosen(it))
-                .cloned(),
-        );
+        let names = self.choose(transaction.tables.keys().cloned().collect());
         if names.is_empty() {
             let changed = list(transaction.tables.keys().cloned());
             return Err(Fault::not_found(format!(
                 "the transaction changed none of the chosen tables, but only {changed}"
             )));
         }
-        let unlogged = self
-            .history
-            .newest()
-            .unlogged_tables()
-            .map(Layout::display_name);
-        let unlogged = list(unlogged.filter(|it| is_chosen(it)));
-        if !unlogged.is_empty() {
-            self.notes.push(format!("the log does not show whether the transaction also changed {unlogged}: undo a period for those"));
-        }
+        Box::pin(self.find_unlogged_changes(&transaction)).await?;
         self.pair_exactly(
             [commit, commit + 1].map(|at| Cut::Position(WalPosition(at))),
             &names,
         )
         .await?;
+        // The layers of release 0.2.0 have no numbers, and count insertions as updates.
+        if transaction.number.is_some() {
+            for pairs in self.pairs.chunk_by_mut(|one, next| one.name == next.name) {
+                if let [pair] = pairs {
+                    pair.expected = transaction.tables.get(&pair.name).copied();
+                    pair.is_exact = true;
+                }
+            }
+        }
         if self.refused.is_empty() {
             return Ok(());
         }
@@ -299,12 +384,7 @@ impl<'a, 'b> UndoneChanges<'a, 'b> {
         Ok(())
     }
 
-    async fn pair_period(
-        &mut self,
-        since: Timestamp,
-        until: Timestamp,
-        is_chosen: &(dyn Fn(&str) -> bool + Sync),
-    ) -> Result<(), Fault> {
+    async fn pair_period(&mut self, since: Timestamp, until: Timestamp) -> Result<(), Fault> {
         let history = self.history;
         let (first, last) = (
             history.catalog(0).ended_at,
@@ -343,7 +423,7 @@ impl<'a, 'b> UndoneChanges<'a, 'b> {
                     .map(Layout::display_name),
             );
         }
-        names.retain(|it| is_chosen(it));
+        let names = self.choose(names);
         self.pair_exactly([since, until].map(Cut::Time), &names)
             .await?;
         if self.refused.is_empty() {
@@ -376,7 +456,7 @@ impl<'a, 'b> UndoneChanges<'a, 'b> {
 }
 
 /// Joins the first items, and counts the others.
-fn list(items: impl Iterator<Item = String>) -> String {
+pub(super) fn list(items: impl Iterator<Item = String>) -> String {
     let mut items = Vec::from_iter(items);
     if let Some(more @ 1..) = items.len().checked_sub(MAX_NAMED) {
         items.splice(MAX_NAMED.., [format!("and {more} more")]);
@@ -392,12 +472,8 @@ fn choose_database<'a, 'b>(
     let mut matching = Vec::new();
     for history in databases {
         let patterns = TablePatterns::new(history, &undo.scope.tables)?;
-        let mut entries = history
-            .windows
-            .iter()
-            .flat_map(|window| &history.catalog(window.place).relations);
-        if undo.commit.is_some() || entries.any(|entry| patterns.has(&entry.layout.display_name()))
-        {
+        let mut layouts = history.list_layouts();
+        if undo.commit.is_some() || layouts.any(|it| patterns.has(&it.display_name())) {
             matching.push(history);
         }
     }

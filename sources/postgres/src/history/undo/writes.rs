@@ -6,13 +6,23 @@
 use holdfast_types::{fail_point, undo::OnConflict};
 
 use super::checks::make_block;
+use super::constraint_checks::WRITTEN;
 use super::live_tables::OwnedSequence;
-use super::staging::list_columns;
+use super::staging::{list_columns, text_of};
 use super::{UndoTable, UndoWork};
 use crate::server::identifier::{literal, quote};
 
 /// Up to this distance, a sequence is advanced by taking its values, which can never set it back.
 const MAX_SEQUENCE_STEPS: u32 = 100_000;
+
+/// Without these, an update finds each live row by its address, in the order of the target rows. `jit`
+/// would take the cost of a disabled scan for real.
+const UNORDERED_PLANS: [&str; 4] = [
+    "enable_hashjoin",
+    "enable_mergejoin",
+    "enable_seqscan",
+    "jit",
+];
 
 /// What an undo may do to a table. The order frees keys before it takes them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,12 +47,13 @@ impl Action {
 
 impl UndoTable {
     /// Whether a target row can have an action. No statement needs a privilege without a reason.
-    pub(super) fn may(&self, action: Action, on_conflict: OnConflict) -> bool {
-        let (counts, overwrites) = (self.difference.counts, on_conflict == OnConflict::Overwrite);
+    pub(super) fn may(&self, action: Action, work: &UndoWork) -> bool {
+        let counts = self.difference.counts;
+        let overwrites = work.on_conflict == OnConflict::Overwrite;
         match action {
             Action::Delete => counts.inserted > 0 || overwrites && !self.columns.has_key(),
             Action::Update => {
-                self.columns.has_key() && (counts.updated > 0 || overwrites && counts.deleted > 0)
+                self.columns.has_key() && (counts.updated > 0 || self.replaces_rows(work))
             }
             Action::Insert => {
                 counts.deleted > 0 || overwrites && (counts.updated > 0 || !self.columns.has_key())
@@ -50,8 +61,19 @@ impl UndoTable {
         }
     }
 
+    /// Whether an update may set any column.
+    fn replaces_rows(&self, work: &UndoWork) -> bool {
+        let overwrites = work.on_conflict == OnConflict::Overwrite;
+        overwrites && self.difference.counts.deleted > 0 || self.pairs_keys(work)
+    }
+
+    /// Whether an update sets a column, which is given by its index.
+    pub(super) fn sets(&self, place: usize, work: &UndoWork) -> bool {
+        self.difference.updated_columns.contains(&place) || self.replaces_rows(work)
+    }
+
     /// Returns the statement for an action, which returns the addresses of the new rows.
-    fn write(&self, action: Action, on_conflict: OnConflict) -> Option<String> {
+    fn write(&self, action: Action, work: &UndoWork) -> Option<String> {
         let (table, target) = (&self.live.quoted, self.target());
         let is_own = format!(
             "t.holdfast_applies AND t.holdfast_action = '{}'",
@@ -62,26 +84,29 @@ impl UndoTable {
                 "DELETE FROM ONLY {table} l USING {target} t WHERE {is_own} AND l.ctid = t.holdfast_place RETURNING l.tableoid, NULL::tid"
             ),
             Action::Update => {
-                let replaces_rows =
-                    on_conflict == OnConflict::Overwrite && self.difference.counts.deleted > 0;
                 let is_fixed = |name: &String| {
                     self.live
                         .columns
                         .iter()
                         .any(|it| it.is_fixed && it.column.name == *name)
                 };
-                let set = self.names().enumerate().filter(|(place, name)| {
-                    (replaces_rows || self.difference.updated_columns.contains(place))
-                        && !is_fixed(name)
-                });
+                let set = self
+                    .names()
+                    .enumerate()
+                    .filter(|(place, name)| self.sets(*place, work) && !is_fixed(name));
                 let mut set =
                     Vec::from_iter(set.map(|(_, name)| format!("{0} = t.{0}", quote(name))));
                 if fail_point::is_active("undo-sets-one-column") {
                     set.truncate(1);
                 }
                 let set = Some(set.join(", ")).filter(|it| !it.is_empty())?;
+                let order = if self.orders_updates(work) {
+                    " ORDER BY holdfast_wave"
+                } else {
+                    ""
+                };
                 format!(
-                    "UPDATE ONLY {table} l SET {set} FROM {target} t WHERE {is_own} AND l.ctid = t.holdfast_place RETURNING l.tableoid, l.ctid"
+                    "UPDATE ONLY {table} l SET {set} FROM (SELECT * FROM {target} t WHERE {is_own}{order}) t WHERE l.ctid = t.holdfast_place RETURNING l.tableoid, l.ctid"
                 )
             }
             Action::Insert => format!(
@@ -92,16 +117,56 @@ impl UndoTable {
         })
     }
 
-    /// Fails if the action of a foreign key has changed a row after it was written.
-    fn check_written(&self) -> String {
-        format!(
-            "IF EXISTS (SELECT FROM pg_temp.holdfast_written w WHERE w.relation = {} AND w.place IS NOT NULL
-  AND NOT EXISTS (SELECT FROM ONLY {} l WHERE l.ctid = w.place)) THEN
-  RAISE EXCEPTION USING ERRCODE = '23503', MESSAGE = {};\nEND IF;\n",
-            self.live.regclass(),
-            self.live.quoted,
-            literal(&format!("a cascade would change rows of {} that the undo has written", self.live.name))
-        )
+    fn orders_updates(&self, work: &UndoWork) -> bool {
+        self.ordering_indexes(work).next().is_some()
+    }
+
+    /// Returns the statements that fail if the rows are not as planned at the end.
+    fn check_result(&self, work: &UndoWork) -> Vec<String> {
+        let (live, target) = (&self.live, self.target());
+        let written = format!(
+            "pg_temp.holdfast_written w WHERE w.relation = {}",
+            live.regclass()
+        );
+        let fail_on = |rows: &str, message: &str| fail_if(&format!("EXISTS ({rows})"), message);
+        let unplanned = format!(
+            "rows of {} would not be as planned, because a cascade or a trigger changes them",
+            live.name
+        );
+        if !work.fires_triggers && !live.has_replica_triggers {
+            let differing = format!(
+                "SELECT {} FROM {target} t WHERE {WRITTEN}\n  EXCEPT ALL SELECT {} FROM ONLY {} l, {written} AND l.ctid = w.place",
+                text_of("t.", self.names()),
+                text_of("l.", self.names()),
+                live.quoted
+            );
+            return vec![fail_on(&differing, &unplanned)];
+        }
+        // Its own triggers may set columns or write a row again, but the row must be there.
+        let mut checks = Vec::new();
+        if self.columns.has_key() {
+            let is_own = self.match_key(|name| format!("t.{name}"));
+            let missing = format!(
+                "SELECT FROM {target} t WHERE {WRITTEN} AND NOT EXISTS (SELECT FROM ONLY {} l WHERE {is_own})",
+                live.quoted
+            );
+            checks.push(fail_on(&missing, &unplanned));
+        }
+        let mut others = work.tables.iter().filter(|it| it.number != self.number);
+        if others
+            .any(|it| work.fires_triggers && it.live.has_triggers || it.live.has_replica_triggers)
+        {
+            let rewritten = format!(
+                "SELECT FROM {written} AND w.place IS NOT NULL AND NOT EXISTS (SELECT FROM ONLY {} l WHERE l.ctid = w.place)",
+                live.quoted
+            );
+            let message = format!(
+                "a trigger writes rows of {} that the undo sets back too, which would count twice: exclude that table",
+                live.name
+            );
+            checks.push(fail_on(&rewritten, &message));
+        }
+        checks
     }
 
     /// Moves a sequence past the rows that come back, because `TRUNCATE` may have restarted it.
@@ -127,14 +192,21 @@ END IF;\n",
     }
 }
 
-/// Builds the statement. It fails unless every row was written as planned.
-pub(super) fn write_rows(work: &UndoWork) -> String {
+/// Returns a statement of PL/pgSQL that fails if a condition holds.
+pub(super) fn fail_if(condition: &str, message: &str) -> String {
+    format!(
+        "IF {condition} THEN\n  RAISE EXCEPTION USING ERRCODE = '55000', MESSAGE = {};\nEND IF;\n",
+        literal(message)
+    )
+}
+
+/// Builds the statement, which begins with `guards`. It fails unless every row was written as planned.
+pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
     let actions = Action::ALL
         .into_iter()
         .flat_map(|action| work.tables.iter().map(move |table| (action, table)));
-    let writes = actions.filter(|(action, table)| table.may(*action, work.on_conflict));
-    let writes =
-        Vec::from_iter(writes.filter_map(|(action, table)| table.write(action, work.on_conflict)));
+    let writes = actions.filter(|(action, table)| table.may(*action, work));
+    let writes = Vec::from_iter(writes.filter_map(|(action, table)| table.write(action, work)));
     if writes.is_empty() {
         return String::new();
     }
@@ -143,11 +215,18 @@ pub(super) fn write_rows(work: &UndoWork) -> String {
         .enumerate()
         .map(|(number, write)| format!("step_{number} AS ({write})"));
     let results = (0..writes.len()).map(|number| format!("TABLE step_{number}"));
-    let mut body = vec![format!(
+    let mut body = vec![guards.to_owned()];
+    let keeps_order = work.tables.iter().any(|table| table.orders_updates(work));
+    let set_joins = |value: &str| {
+        let settings = UNORDERED_PLANS.map(|name| format!("SET LOCAL {name} TO {value};"));
+        keeps_order.then(|| settings.join(" ") + "\n")
+    };
+    body.extend(set_joins("off"));
+    body.push(format!(
         "CREATE TEMPORARY TABLE holdfast_written (relation oid, place tid) ON COMMIT DROP;\nWITH {}\nINSERT INTO pg_temp.holdfast_written {};\n",
         Vec::from_iter(steps).join(",\n"),
         Vec::from_iter(results).join(" UNION ALL ")
-    )];
+    ));
     // A trigger may skip a row, or write it again.
     if !work.fires_triggers {
         let planned = work.tables.iter().map(|table| {
@@ -158,17 +237,19 @@ pub(super) fn write_rows(work: &UndoWork) -> String {
         });
         body.push(format!(
             "GET DIAGNOSTICS holdfast_count = ROW_COUNT;\nIF holdfast_count <> {} THEN
-  RAISE EXCEPTION USING ERRCODE = '40001', MESSAGE = 'some rows were changed during the undo';\nEND IF;\nANALYZE pg_temp.holdfast_written;\n",
+  RAISE EXCEPTION USING ERRCODE = '40001', MESSAGE = 'some rows were changed during the undo';\nEND IF;\n",
             Vec::from_iter(planned).join(" + ")
         ));
-        let children = work
-            .tables
-            .iter()
-            .filter(|table| work.foreign_keys.iter().any(|key| table.is_at(&key.child)));
-        body.extend(children.map(UndoTable::check_written));
     }
+    body.extend(set_joins("DEFAULT"));
+    // Deferred triggers fire here.
+    body.push("SET CONSTRAINTS ALL IMMEDIATE;\nANALYZE pg_temp.holdfast_written;\n".to_owned());
+    body.extend(
+        work.tables
+            .iter()
+            .flat_map(|table| table.check_result(work)),
+    );
     // A sequence stays advanced, so nothing may fail after it.
-    body.push("SET CONSTRAINTS ALL IMMEDIATE;\n".to_owned());
     for table in work
         .tables
         .iter()

@@ -1,0 +1,329 @@
+//! An undo is right, or writes nothing.
+
+use holdfast_tests::Output;
+
+use super::scene::{Scene, assert_ends};
+
+/// A transaction that the chain has.
+struct Accident {
+    scene: Scene,
+    number: String,
+}
+
+impl Accident {
+    /// Backs up `tables`, and runs `sql` as one transaction.
+    fn stage(tables: &str, sql: &str) -> Self {
+        let scene = Scene::new(tables);
+        let backup = "holdfast backup $SERVER/shop INTO ./c";
+        scene.types(&format!("{backup} --start-chain")).assert_ok();
+        let number = scene.sql(&format!(
+            "BEGIN; {sql}; SELECT pg_current_xact_id(); COMMIT"
+        ));
+        scene
+            .types(&format!("{backup} --append --revision-history"))
+            .assert_ok();
+        Self { scene, number }
+    }
+
+    fn undo(&self, more: &str) -> Output {
+        let number = &self.number;
+        self.scene.types(&format!(
+            "holdfast undo ./c --to $SERVER/shop --transaction {number} {more}"
+        ))
+    }
+
+    fn rows(&self, table: &str) -> String {
+        self.scene.sql(&format!(
+            "SELECT string_agg(t::text, ' ' ORDER BY t::text) FROM {table} t"
+        ))
+    }
+}
+
+const TOUCH: &str =
+    "CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END'";
+
+/// A table with the rows 1 and 2, and what keeps row 1 out later.
+const CONSTRAINTS: [(&str, &str); 8] = [
+    (
+        "v int, w int, UNIQUE NULLS NOT DISTINCT (v, w)",
+        "INSERT INTO {t} VALUES (3, 1)",
+    ),
+    (
+        "v int, w int GENERATED ALWAYS AS (abs(v)) STORED UNIQUE",
+        "INSERT INTO {t} VALUES (3, -1)",
+    ),
+    (
+        "v int, EXCLUDE USING gist (int4range(v, v + 1) WITH &&)",
+        "INSERT INTO {t} VALUES (3, 1)",
+    ),
+    (
+        "v int, EXCLUDE USING gist (int4range(v, v + 1) WITH &&) DEFERRABLE",
+        "INSERT INTO {t} VALUES (3, 1)",
+    ),
+    ("v int UNIQUE DEFERRABLE", "INSERT INTO {t} VALUES (3, 1)"),
+    (
+        "v int",
+        "CREATE UNIQUE INDEX ON {t} ((CASE WHEN v > 0 THEN 'a' ELSE 'A' END || abs(v)) COLLATE any_case);
+         INSERT INTO {t} VALUES (3, -1)",
+    ),
+    ("v int", "ALTER TABLE {t} ADD CHECK (v > 1)"),
+    (
+        "v int",
+        "ALTER TABLE {t} ADD w int GENERATED ALWAYS AS (nullif(v, 1)) STORED NOT NULL",
+    ),
+];
+
+#[test]
+fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
+    let tables = Vec::from_iter((0..CONSTRAINTS.len()).map(|number| format!("t{number}")));
+    let creations = tables.iter().zip(CONSTRAINTS).map(|(table, (columns, _))| {
+        format!(
+            "CREATE TABLE {table} (id int PRIMARY KEY, {columns}); INSERT INTO {table} VALUES (1, 1), (2, 2);
+             CREATE TRIGGER touch BEFORE UPDATE ON {table} FOR EACH ROW EXECUTE FUNCTION touch();"
+        )
+    });
+    let schema = format!(
+        "{TOUCH}; CREATE COLLATION any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false); {}",
+        Vec::from_iter(creations).concat()
+    );
+    let deletions = Vec::from_iter(tables.iter().map(|table| format!("DELETE FROM {table}")));
+    let accident = Accident::stage(&schema, &deletions.join("; "));
+    for (table, (_, later)) in tables.iter().zip(CONSTRAINTS) {
+        accident.scene.sql(&later.replace("{t}", table));
+    }
+    let plan = accident.undo("--on-conflict skip --json").json();
+    let conflicts = plan["conflicts"].as_array().expect("a list").iter();
+    let keys = Vec::from_iter(conflicts.map(|it| it["key"].clone()));
+    assert_eq!(keys, ["id=1"; CONSTRAINTS.len()], "{plan}");
+    assert_ends(
+        &accident.undo("--on-conflict skip --apply"),
+        8,
+        "not undone",
+    );
+    for table in &tables {
+        let ids = accident
+            .scene
+            .sql(&format!("SELECT id FROM {table} WHERE id < 3"));
+        assert_eq!(ids, "2", "{table}");
+    }
+}
+
+#[test]
+fn keys_that_have_moved_are_set_back_with_all_that_depends_on_them() {
+    let accident = Accident::stage(
+        r#"CREATE TABLE places (id int PRIMARY KEY, place int UNIQUE);
+        INSERT INTO places SELECT n, n FROM generate_series(1, 4) n;
+        CREATE TABLE products (id int PRIMARY KEY, code text COLLATE "C" UNIQUE);
+        CREATE TABLE stock (id int PRIMARY KEY, code text COLLATE "POSIX" REFERENCES products (code) ON DELETE CASCADE);
+        INSERT INTO products VALUES (1, 'a'); INSERT INTO stock VALUES (1, 'a');
+        CREATE TABLE items (id int PRIMARY KEY, name text); INSERT INTO items VALUES (1, 'a'), (2, 'b');
+        CREATE TABLE added (id int PRIMARY KEY);
+        CREATE TABLE ranks (id int PRIMARY KEY, rank int UNIQUE); INSERT INTO ranks SELECT n, n FROM generate_series(1, 8) n"#,
+        "UPDATE places SET place = place - 1 WHERE id < 3; UPDATE places SET place = 0 - place WHERE id > 2;
+        UPDATE places SET place = 7 + place WHERE id > 2; UPDATE products SET id = 101;
+        UPDATE items SET id = id + 100; INSERT INTO added VALUES (7), (8); UPDATE ranks SET rank = rank - 1",
+    );
+    accident.scene.sql(
+        "ALTER TABLE items ADD price int; UPDATE items SET price = 5;
+        ALTER TABLE added ADD price int DEFAULT 1; UPDATE added SET price = NULL WHERE id = 7",
+    );
+    let undone = accident.undo("--on-conflict overwrite --apply");
+    assert_ends(
+        &undone,
+        8,
+        "2 rows of public.places (it has swapped a unique value with another row)",
+    );
+    assert_ends(
+        &undone,
+        8,
+        "1 row of public.added (it has values in newer columns)",
+    );
+    assert_eq!(accident.rows("places"), "(1,1) (2,2) (3,4) (4,3)");
+    assert_eq!(accident.rows("products"), "(1,a)");
+    assert_eq!(accident.rows("stock"), "(1,a)");
+    assert_eq!(accident.rows("items"), "(1,a,5) (2,b,5)");
+    assert_eq!(accident.rows("added"), "(7,)");
+    assert_eq!(
+        accident.scene.sql("SELECT bool_and(id = rank) FROM ranks"),
+        "t"
+    );
+}
+
+#[test]
+fn a_merge_keeps_every_later_write() {
+    let accident = Accident::stage(
+        "CREATE TABLE t (id int PRIMARY KEY, a text, b text, c text);
+        INSERT INTO t SELECT n, 'a', 'b', 'c' FROM generate_series(1, 4) n",
+        "UPDATE t SET a = 'bad', b = 'bad'",
+    );
+    accident.scene.sql(
+        "UPDATE t SET c = 'later' WHERE id = 2; UPDATE t SET a = 'mended' WHERE id = 3; DELETE FROM t WHERE id = 4",
+    );
+    let stopped = accident.undo("--apply");
+    assert!(
+        stopped.code != 0 && stopped.stderr.contains("--on-conflict merge"),
+        "{}",
+        stopped.stderr
+    );
+
+    // With these settings, psql goes on after an error.
+    let wrong = accident.rows("t");
+    accident.undo("--sql stops.sql").assert_ok();
+    accident
+        .scene
+        .types("psql -X -v ON_ERROR_ROLLBACK=on $SERVER/shop -f stops.sql")
+        .assert_ok();
+    assert_eq!(accident.rows("t"), wrong);
+
+    assert_ends(
+        &accident.undo("--on-conflict merge --apply"),
+        0,
+        "later values are kept in 1 row",
+    );
+    assert_eq!(accident.rows("t"), "(1,a,b,c) (2,a,b,later) (3,mended,b,c)");
+}
+
+#[test]
+fn what_an_accident_has_reached_comes_back_or_is_named() {
+    let accident = Accident::stage(
+        r#"CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1);
+        CREATE TABLE lines (id int PRIMARY KEY REFERENCES orders ON DELETE CASCADE); INSERT INTO lines VALUES (1);
+        CREATE TABLE heir (PRIMARY KEY (id)) INHERITS (orders); INSERT INTO heir VALUES (2);
+        CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id);
+        CREATE TABLE events_1 PARTITION OF events DEFAULT; INSERT INTO events VALUES (1);
+        CREATE SCHEMA a; CREATE SCHEMA "a.b";
+        CREATE TABLE a."b.c" (id int PRIMARY KEY); INSERT INTO a."b.c" VALUES (1);
+        CREATE TABLE "a.b".c (id int PRIMARY KEY); INSERT INTO "a.b".c VALUES (2);
+        CREATE UNLOGGED TABLE cache (id int); CREATE UNLOGGED TABLE quiet (id int);
+        CREATE TYPE state AS ENUM ('open', 'done');
+        CREATE TABLE tasks (id int PRIMARY KEY, s state); INSERT INTO tasks VALUES (1, 'done')"#,
+        r#"DELETE FROM orders; TRUNCATE events; DELETE FROM a."b.c"; DELETE FROM "a.b".c; DELETE FROM tasks;
+        INSERT INTO cache VALUES (1)"#,
+    );
+    let scene = &accident.scene;
+    scene.server.psql("postgres", "CREATE DATABASE staging");
+    scene
+        .server
+        .psql("staging", "CREATE TABLE orders (id int PRIMARY KEY)");
+    let elsewhere = format!(
+        "holdfast undo ./c --to $SERVER/staging --transaction {} --table orders -T lines -T heir --apply",
+        accident.number
+    );
+    let assert_refused = |output: Output, words: &str| {
+        assert!(
+            output.code != 0 && output.stderr.contains(words),
+            "{}",
+            output.stderr
+        );
+    };
+    assert_refused(
+        scene.types(&elsewhere),
+        "is not the database shop that was backed up",
+    );
+    scene
+        .types(&format!("{elsewhere} --other-database"))
+        .assert_ok();
+    assert_refused(
+        accident.undo("--exclude-table lnies --apply"),
+        "matches lnies",
+    );
+
+    let narrow = accident.undo("--table orders --apply");
+    assert_ends(
+        &narrow,
+        8,
+        "public.lines is not undone, but a cascade from public.orders",
+    );
+    assert_ends(
+        &narrow,
+        8,
+        "public.heir is not undone, but it inherits from public.orders",
+    );
+
+    scene.sql(
+        "ALTER TYPE state RENAME VALUE 'done' TO 'archived'; ALTER TYPE state ADD VALUE 'done'",
+    );
+    assert_refused(
+        accident.undo("--apply"),
+        "public.tasks (a label of its enum type was renamed",
+    );
+    let rest = accident.undo("--exclude-table tasks --apply");
+    assert_ends(
+        &rest,
+        8,
+        "public.cache is not undone, but it is not in the change log",
+    );
+    assert!(!rest.stderr.contains("quiet"), "{}", rest.stderr);
+    let rows =
+        ["orders", "lines", "events", r#"a."b.c""#, r#""a.b".c"#].map(|it| accident.rows(it));
+    assert_eq!(rows, ["(1) (2)", "(1)", "(1)", "(1)", "(2)"]);
+}
+
+#[test]
+fn no_cascade_removes_the_rows_that_come_back() {
+    let accident = Accident::stage(
+        "CREATE TABLE users (id int PRIMARY KEY, mail text UNIQUE); INSERT INTO users VALUES (1, 'a');
+        CREATE TABLE orders (id int PRIMARY KEY, mail text REFERENCES users (mail) ON DELETE CASCADE);
+        INSERT INTO orders VALUES (1, 'a')",
+        "DELETE FROM users; INSERT INTO users VALUES (2, 'a')",
+    );
+    let undone = accident.undo("--fire-triggers --on-conflict skip --apply");
+    assert_ends(&undone, 8, "rows of public.orders refer to it");
+}
+
+#[test]
+fn a_trigger_that_fires_does_not_count_twice() {
+    let accident = Accident::stage(
+        "CREATE TABLE items (id int PRIMARY KEY); CREATE TABLE totals (id int PRIMARY KEY, n int);
+        CREATE FUNCTION tally() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+            UPDATE public.totals SET n = n + CASE tg_op WHEN 'INSERT' THEN 1 ELSE -1 END; RETURN NULL; END$$;
+        CREATE TRIGGER tally AFTER INSERT OR DELETE ON items FOR EACH ROW EXECUTE FUNCTION tally();
+        INSERT INTO totals VALUES (1, 0); INSERT INTO items VALUES (1), (2)",
+        "DELETE FROM items",
+    );
+    let twice = accident.undo("--fire-triggers --apply");
+    assert!(
+        twice.code != 0 && twice.stderr.contains("count twice"),
+        "{}",
+        twice.stderr
+    );
+    accident
+        .undo("--fire-triggers --exclude-table totals --apply")
+        .assert_ok();
+    assert_eq!(accident.rows("totals"), "(1,2)");
+}
+
+#[tokio::test]
+async fn a_wrong_backfill_of_a_new_column_is_undone() {
+    let scene = Scene::new(
+        "CREATE TABLE accounts (id int PRIMARY KEY); INSERT INTO accounts VALUES (1), (2)",
+    );
+    let _follower = scene.follow().await;
+    let number = scene.sql(
+        "ALTER TABLE accounts ADD is_admin bool NOT NULL DEFAULT false;
+        BEGIN; UPDATE accounts SET is_admin = true; SELECT pg_current_xact_id(); COMMIT",
+    );
+    scene.types("holdfast point create later ./c").assert_ok();
+    let accident = Accident { scene, number };
+    accident.undo("--apply").assert_ok();
+    assert_eq!(accident.rows("accounts"), "(1,f) (2,f)");
+}
+
+#[test]
+fn a_key_is_found_as_where_finds_it() {
+    let accident = Accident::stage(
+        "CREATE EXTENSION citext; CREATE TABLE t (a char(5), b citext, c numeric, v int, PRIMARY KEY (a, b, c));
+        INSERT INTO t VALUES ('AB', 'Oak', 1.50, 1)",
+        "UPDATE t SET v = 4711",
+    );
+    let ask = || {
+        let key = "--key a=AB --key b=oak --key c=1.5";
+        let shown = accident.scene.types(&format!(
+            "holdfast changes ./c --table t {key} --server $SERVER/shop"
+        ));
+        shown.stdout + &shown.stderr
+    };
+    assert!(ask().contains("4711"), "{}", ask());
+    accident.scene.sql("DELETE FROM t");
+    assert!(ask().contains("exactly as it is spelt"), "{}", ask());
+}
