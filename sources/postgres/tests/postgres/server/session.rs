@@ -304,22 +304,22 @@ async fn a_limit_on_transactions_does_not_end_an_exported_snapshot() {
 async fn a_session_gives_way_if_another_must_wait_behind_a_copy_of_the_database() {
     let server = Server::of_test();
     let database = server.create_database("wanted");
-    let (env, dsn) = (env(), dsn(server, &database));
-    let connect = || Session::connect(&env, &dsn, Purpose::Control);
-    let first = connect().await.expect("a session");
-    let sql = format!("CREATE DATABASE {database}_copy TEMPLATE {database}");
-    let copying = std::thread::spawn(move || server.try_psql("postgres", &sql));
-    let is_locked = "SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.objid
-        WHERE l.mode = 'ShareLock' AND d.datname = current_database()";
-    while first.query(is_locked, &[]).await.expect("locks").is_empty() {
-        assert!(!copying.is_finished());
-    }
-    let second = first.connect_another(connect()).await;
+    let env = env();
+    let connect = async |database: &str| {
+        Session::connect(&env, &dsn(server, database), Purpose::Control).await
+    };
+    let first = connect(&database).await.expect("a session");
+    let application = connect("postgres").await.expect("a session");
+    let copy = format!("CREATE DATABASE {database}_copy TEMPLATE {database}");
+    let yielding = async {
+        let lock = "SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.objid
+            WHERE l.mode = 'ShareLock' AND d.datname = current_database()";
+        while first.query(lock, &[]).await.expect("locks").is_empty() {}
+        let second = first.connect_another(connect(&database)).await;
+        drop(first);
+        second
+    };
+    let (copied, second) = tokio::join!(application.execute(&copy), yielding);
+    copied.expect("a copy");
     assert_eq!(second.expect_err("it yields").code, ErrorCode::Unavailable);
-    drop(first);
-    // The session's task must run to close its connection.
-    while !copying.is_finished() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    copying.join().expect("no panic").expect("a copy");
 }
