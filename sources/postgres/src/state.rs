@@ -60,6 +60,8 @@ pub(crate) struct DatabaseState {
     pub(crate) layers: Vec<LayerCatalog>,
     /// The state has the commits before this LSN. With `None`, it has all.
     pub(crate) upto: Option<WalPosition>,
+    /// Whether it stands for a later time than the end of its layers, because the log has nothing since.
+    pub(crate) is_after_idle_time: bool,
     /// The changes of the last layer, if they are not in the collection's layers.
     pub(crate) log: Option<Arc<LoggedState>>,
     /// The relations that can be read, sorted by OID.
@@ -74,6 +76,7 @@ impl DatabaseState {
         Self {
             layers,
             upto: None,
+            is_after_idle_time: false,
             log: None,
             relations: Vec::new(),
             mismatches: Vec::new(),

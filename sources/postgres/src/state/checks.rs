@@ -15,6 +15,8 @@ pub(crate) struct TableCheck {
     /// The number of rows, if they were counted.
     rows: Option<u64>,
     sum: Option<RowSum>,
+    /// Whether the sum is that of an earlier time, since which the log shows no change.
+    is_sum_older: bool,
     /// A later layer's finding that concerns this state.
     mismatch: Option<Mismatch>,
 }
@@ -30,6 +32,7 @@ impl TableCheck {
             layout: relation.layout.clone(),
             rows: sum.map(|it| it.rows.0).or(entry.and_then(|it| it.rows)),
             sum,
+            is_sum_older: state.is_after_idle_time,
             mismatch: find_mismatch(state, relation)?.cloned(),
         })
     }
@@ -51,7 +54,7 @@ impl TableCheck {
                 format!("has {rows} rows, but their values differ from those that the server had")
             }
             // The server's own rows prove this state, whatever happened later.
-            (_, Some(_)) => return Ok(()),
+            (_, Some(_)) if !self.is_sum_older => return Ok(()),
             _ => return self.check_later_layers(),
         };
         Err(Fault::corrupted(format!("table {table} {difference}"))
@@ -92,6 +95,7 @@ fn find_mismatch<'a>(
     // A later time has the position of a layer's end if the log shows nothing in between.
     let is_later = |equal: WalPosition| match state.upto {
         Some(upto) => equal <= upto,
+        None if state.is_after_idle_time => equal <= newest.catalog.end,
         None => equal < newest.catalog.end,
     };
     // A point may end after a layer that it does not continue.

@@ -119,6 +119,9 @@ impl LogRestore<'_> {
         let covered = Box::pin(self.check(selected, &mut gaps, &mut new_databases)).await?;
         selected.new_databases = new_databases;
         if gaps.is_empty() {
+            let ended_at = selected.newest()?.catalog.ended_at;
+            selected.state.is_after_idle_time =
+                covered.is_none() && self.as_of.time() > Some(ended_at);
             return Ok(covered.map_or(Extension::None, |it| Extension::Log(Box::new(it))));
         }
         let earlier = self.choose_earlier(selected, covered, &mut gaps).await?;
