@@ -15,6 +15,12 @@ const RELATIONS: &str = "
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE relkind IN ('r', 'p', 'm', 'S') AND nspname ~ '^g[0-9]+_'";
 
+/// The condition that `c` is no view of a hash partition.
+pub(crate) const IS_NO_VIEW_OF_A_HASH: &str = "NOT EXISTS (
+    SELECT FROM pg_rewrite r JOIN pg_depend ON classid = r.tableoid AND objid = r.oid
+        JOIN pg_inherits ON inhrelid = refobjid JOIN pg_partitioned_table ON partrelid = inhparent
+    WHERE ev_class = c.oid AND ev_type = '1' AND partstrat = 'h')";
+
 const LARGE_OBJECTS: &str =
     "SELECT format('%s %s %s %s %s', oid, lomowner::regrole, md5(lo_get(oid)),
         coalesce(lomacl, acldefault('L', lomowner)), obj_description(oid, 'pg_largeobject'))
@@ -75,7 +81,8 @@ impl State {
     pub(crate) fn read(session: &Session) -> Result<Self> {
         let mut state = Self::default();
         let row = print_value("ROW(whole.*)");
-        for [kind, name, is_filled, owner] in session.rows(RELATIONS)? {
+        let relations = format!("{RELATIONS} AND {IS_NO_VIEW_OF_A_HASH}");
+        for [kind, name, is_filled, owner] in session.rows(&relations)? {
             let (part, sql) = match kind.as_str() {
                 "S" => (
                     Part::Sequence,

@@ -11,11 +11,11 @@ use crate::program::Invocation;
 use crate::script::Reader;
 use crate::servers::DATABASE;
 use crate::session::Session;
-use crate::state::{Part, State, print_value};
+use crate::state::{IS_NO_VIEW_OF_A_HASH, Part, State, print_value};
 
 /// Each table and view with its full name, the name that the session's search path allows, the columns
 /// of its key, and all its columns in the order of their names. A hash partition may have other rows on
-/// another server, so only its parent is read.
+/// another server, so only its parent is read. A detachment that has not ended counts as not begun.
 const RELATIONS: &str = "
     SELECT format('%I.%I', nspname, relname), c.oid::regclass,
         (SELECT string_agg(quote_ident(attname), ', ') FROM pg_constraint
@@ -26,7 +26,7 @@ const RELATIONS: &str = "
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE relkind IN ('r', 'p', 'v') AND nspname ~ '^g[0-9]+_' AND NOT EXISTS (
         SELECT FROM pg_inherits JOIN pg_partitioned_table ON partrelid = inhparent WHERE inhrelid = c.oid AND partstrat = 'h')
-    ORDER BY 1";
+        AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid AND inhdetachpending)";
 
 /// The parts of a statement, and the source's answers to them.
 #[derive(Debug)]
@@ -46,7 +46,8 @@ pub(crate) fn ask(source: &Server, reader: Reader) -> Result<Option<Query>> {
         answers: State::default(),
     };
     let session = Session::open_as_user(source, DATABASE)?;
-    for [full_name, name, key, columns] in session.rows(RELATIONS)? {
+    let relations = format!("{RELATIONS} AND {IS_NO_VIEW_OF_A_HASH}");
+    for [full_name, name, key, columns] in session.rows(&relations)? {
         let mut select = format!(
             "SELECT {} FROM {name} whole",
             print_value(&format!("ROW({columns})"))

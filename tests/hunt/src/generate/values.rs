@@ -164,7 +164,10 @@ impl Values {
                     candidates.push(build_array(&name, random, &mut draw));
                 }
             } else {
-                candidates.extend(LITERALS.lines().map(|literal| format!("{literal}::{name}")));
+                // Another server may have an object with this number, and print its name.
+                let is_unsafe = |literal: &str| name.starts_with("reg") && literal == "'32767'";
+                let literals = LITERALS.lines().filter(|it| !is_unsafe(it));
+                candidates.extend(literals.map(|literal| format!("{literal}::{name}")));
             }
             let mut texts = BTreeSet::new();
             let accepted = self.evaluate(&candidates, oid)?.into_iter();

@@ -147,6 +147,12 @@ impl Application {
     fn track(&mut self, statement: &Statement, group: Option<Group>) -> BTreeSet<Group> {
         let session = statement.session;
         self.statements += 1;
+        // An open transaction sees the new name of a schema only when it next takes a lock.
+        if statement.sql.starts_with("ALTER SCHEMA") {
+            let mut others = self.open.iter().filter(|it| it.session != session);
+            let is_in_use = |group: &Group| others.any(|it| it.groups.contains(group));
+            self.diverged_groups.extend(group.filter(is_in_use));
+        }
         let Some(place) = self.open.iter().position(|it| it.session == session) else {
             if statement.begins_transaction() {
                 self.open.push(OpenTransaction {

@@ -70,6 +70,7 @@ impl SettleContext<'_> {
         let unfit = self.find_unfit(folded, view);
         let altered = self.find_altered(view);
         let strays = list_stray_names(history, view);
+        let renamed = self.list_renamed(view);
         let now = BTreeMap::from_iter(view.relations.iter().map(|it| (it.oid, it)));
         let is_published = view.stamps.publication == log.publication;
         let must_copy = self.must_copy.lock().clone();
@@ -86,13 +87,16 @@ impl SettleContext<'_> {
             let may_hide_keys = stamp.may_hide_key_updates(&then.standing)
                 && history.tally(*oid).has_plain_updates
                 && truncation.is_none_or(|it| it.xid != seen.file_node_xid);
+            let name = then.layout.name.as_str();
+            let has_stray_namesake = strays.contains(name);
             let has_own_lines = is_published
                 && stamp.continues(&then.standing, &then.layout)
-                && !strays.contains(then.layout.name.as_str())
+                && (!has_stray_namesake || renamed.contains(name))
                 && !history.keyless.contains(oid);
+            let is_touched = altered.contains(oid) || truncation.is_some() || has_stray_namesake;
             let trust = match (has_own_lines, unfit.contains(oid)) {
                 (true, false) if may_hide_keys => Trust::HidesKeys,
-                (true, false) if altered.contains(oid) || truncation.is_some() => Trust::Whole,
+                (true, false) if is_touched => Trust::Whole,
                 (true, false) => continue,
                 (true, true) if stamp.can_carry_from(&then.standing) => Trust::OnlyKeys,
                 _ => Trust::Nothing,
@@ -122,6 +126,16 @@ impl SettleContext<'_> {
         }
         view.sizes.extend(sizes);
         Ok(doubts)
+    }
+
+    /// Returns the names of the planned tables that may have had lines under another schema's name.
+    /// They explain stray lines, so their namesakes are only compared.
+    fn list_renamed(&self, view: &DatabaseSnapshot) -> BTreeSet<&str> {
+        let renamed = self.window.planned.iter().filter(|(oid, then)| {
+            let now = view.stamps.relations.get(oid);
+            now.is_none_or(|now| !now.standing.continues(&then.standing, &then.layout))
+        });
+        renamed.map(|(_, it)| it.layout.name.as_str()).collect()
     }
 
     /// Returns the planned tables whose file, columns, key or types were written.
