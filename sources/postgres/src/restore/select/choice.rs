@@ -2,7 +2,7 @@
 
 use holdfast_source::LoggedRestore;
 use holdfast_types::{
-    DatabaseName, ErrorCode, ExclusionPatterns, Fault, TableName, Target, with_ending,
+    DatabaseName, ErrorCode, ExclusionPatterns, Fault, TableName, Target, TimeRequest, with_ending,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,10 +66,12 @@ fn choose_all(restore: &LoggedRestore, layer: &LayerCatalog) -> TargetDatabase {
     TargetDatabase::Existing(tables.map(|entry| staged(&entry.layout, None)).collect())
 }
 
-/// Selects the same names in a later state of a database. They may be those of other tables by then.
+/// Selects the same names and patterns in a later state of a database. They may be those of other tables
+/// by then.
 ///
 /// # Errors
-/// `NotFound` if it lacks one of them. `NotCovered` if a pattern of the request matches more there.
+/// `NotFound` if it lacks one of them. `NotCovered` if a pattern of the request matches more there, and
+/// the request has new names only for the others.
 pub(super) fn choose_again(
     restore: &LoggedRestore,
     selected: &SelectedDatabase,
@@ -79,13 +81,31 @@ pub(super) fn choose_again(
         return Ok(choose_all(restore, later));
     };
     let database = &later.catalog.facts.name;
-    let own = names.iter().filter(|name| name.database == *database);
+    let options = &restore.job_options;
+    let patterns: Vec<&TableName> = options
+        .log_point
+        .iter()
+        .flat_map(|point| &point.patterns)
+        .collect();
+    let mut own = Vec::from_iter(names.iter());
+    if restore.tables.is_empty() {
+        // Without a given time, a table that is gone is meant too, and leads to an earlier state.
+        let is_at_time = options
+            .log_point
+            .as_ref()
+            .is_some_and(|it| !it.is_upper_bound)
+            && options
+                .fallback
+                .as_ref()
+                .is_some_and(|it| it.request != TimeRequest::Latest);
+        own.retain(|name| !is_at_time || !patterns.iter().any(|it| it.covers(name)));
+        own.extend(&patterns);
+    }
+    let own = own.into_iter().filter(|name| name.database == *database);
     let own: Vec<TableName> = own.cloned().collect();
     let choices = choose_tables(restore, &own, |_| Ok((later.catalog.database, later)))?;
 
-    let exclude = restore.job_options.exclude.read()?;
-    let point = restore.job_options.log_point.iter();
-    let patterns: Vec<&TableName> = point.flat_map(|point| &point.patterns).collect();
+    let exclude = options.exclude.read()?;
     let chosen: BTreeSet<Oid> = (choices.iter())
         .flat_map(|(.., into)| into.tables().unwrap_or_default())
         .collect();
