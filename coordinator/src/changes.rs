@@ -3,23 +3,24 @@
 
 mod chains;
 mod request;
+mod transactions;
 mod undo;
 mod views;
 
 use holdfast_proto::{ChangeQuery, v1};
 use holdfast_types::changes::{
-    ChangeBucket, ChangeFilter, ChangeList, ListedTransaction, RowHistory, RowQuery, TransactionId,
+    ChangeBucket, ChangeFilter, ChangeList, ListedTransaction, RowFilter, RowHistory, RowQuery,
 };
 use holdfast_types::{ErrorCode, Fault, MemberName};
 use std::cmp::Reverse;
 
-use self::chains::{ChainMember, ChainSearch};
-use self::request::ChangeRequest;
+use self::chains::ChainSearch;
+use self::request::{ChangeRequest, read_kinds};
 use crate::access::call;
 use crate::core::Core;
 
-pub(crate) use request::Continuation;
-pub(crate) use undo::{plan_undo, resolve_side, submit_undo};
+pub(crate) use request::{Continuation, check_level};
+pub(crate) use undo::{has_new_options, plan_undo, resolve_side, submit_undo};
 
 const DEFAULT_LIMIT: u32 = 20;
 const MAX_LIMIT: u32 = 1000;
@@ -35,6 +36,14 @@ fn read_limit(limit: u32, what: &str) -> Result<u32, Fault> {
     }
 }
 
+fn name_missing_server(fault: Fault) -> Fault {
+    if fault.code != ErrorCode::NotFound {
+        return fault;
+    }
+    Fault::invalid("a condition needs a server to evaluate it")
+        .hint("name one with --server, or register the source that was backed up")
+}
+
 /// Lists transactions.
 pub(crate) async fn list_changes(
     core: &Core,
@@ -44,13 +53,11 @@ pub(crate) async fn list_changes(
     let parsed = ChangeRequest::read(core, request.scope, continuation)?;
     let limit = read_limit(request.limit, "transactions")?;
     let filter = ChangeFilter {
-        scope: parsed.scope.clone(),
-        transaction: parsed.transaction,
-        kinds: request
-            .kinds
-            .iter()
-            .map(|kind| kind.parse())
-            .collect::<Result<_, _>>()?,
+        kinds: read_kinds(&request.kinds)?,
+        rows: RowFilter {
+            columns: request.columns,
+            condition: request.condition,
+        },
         min_rows: request.min_rows,
         is_by_size: request.largest,
         // One more shows whether the list is cut.
@@ -60,12 +67,19 @@ pub(crate) async fn list_changes(
         } else {
             read_limit(request.buckets, "buckets")?
         },
+        ..parsed.filter()
     };
     let mut search = ChainSearch::begin(core, &parsed).await?;
     let mut buckets = vec![ChangeBucket::default(); filter.buckets as usize];
     let (mut found, mut notes, mut kept_until): (Vec<(MemberName, ListedTransaction)>, _, _) =
         (Vec::new(), Vec::new(), None);
-    while let Some(members) = search.next_chain().await? {
+    while let Some(mut members) = search.next_chain().await? {
+        if !filter.rows.condition.is_empty() {
+            for member in &mut members {
+                let connected = member.connect_to(core, &request.source, call::check_restore_into);
+                connected.map_err(name_missing_server)?;
+            }
+        }
         for (member, list) in search
             .ask_all::<ChangeList>(members, &ChangeQuery::List(filter.clone()))
             .await?
@@ -86,6 +100,7 @@ pub(crate) async fn list_changes(
     // The logs of two chains overlap for a moment.
     found.sort_by_key(|(member, it)| (Reverse(it.rank()), member.clone()));
     found.dedup();
+    notes.dedup();
     notes.extend(search.finish()?);
     Ok(v1::ListChangesResponse {
         has_more: found.len() > limit as usize,
@@ -113,7 +128,7 @@ pub(crate) async fn show_row(
             .map(|(name, value)| (name.trim().to_owned(), value.to_owned()))
     };
     let key: Option<Vec<_>> = request.key.iter().map(read_column).collect();
-    let (Some(key), 1, None) = (key, parsed.scope.tables.len(), parsed.transaction) else {
+    let (Some(key), 1, []) = (key, parsed.scope.tables.len(), &parsed.transactions[..]) else {
         return Err(Fault::invalid(
             "a row is named by one table, and by column=value for each column of its key",
         ));
@@ -146,6 +161,13 @@ pub(crate) async fn show_row(
                     has_table = true;
                 }
                 Err(fault) if fault.code == ErrorCode::NotFound => missing = Some(fault),
+                // The table may have had another key in an older chain.
+                Err(fault) if has_table && fault.code == ErrorCode::InvalidArgument => {
+                    notes.push(format!(
+                        "not read in the chain of {}: {}",
+                        member.start, fault.message
+                    ));
+                }
                 Err(fault) => return Err(fault),
             }
         }
@@ -167,54 +189,4 @@ pub(crate) async fn show_row(
         notes,
         continuation: String::new(),
     })
-}
-
-/// Finds a transaction in the newest chain that has it.
-async fn find_transaction(
-    search: &mut ChainSearch<'_>,
-    id: TransactionId,
-) -> Result<(ChainMember, ListedTransaction), Fault> {
-    let mut filter = ChangeFilter {
-        scope: search.request.scope.clone(),
-        transaction: Some(id),
-        kinds: Vec::new(),
-        min_rows: 0,
-        is_by_size: false,
-        limit: 1,
-        buckets: 0,
-    };
-    filter.scope.tables.clear();
-    let (query, mut kept_until) = (ChangeQuery::List(filter), None);
-    while let Some(members) = search.next_chain().await? {
-        let mut found = Vec::new();
-        for (member, list) in search.ask_all::<ChangeList>(members, &query).await? {
-            kept_until = kept_until.max(list.kept_until);
-            found.extend(list.transactions.into_iter().map(|it| (member.clone(), it)));
-        }
-        if found.len() > 1 {
-            let places = Vec::from_iter(found.iter().map(|(member, it)| {
-                format!("database {} of member {}", it.database, member.name())
-            }));
-            return Err(Fault::invalid(format!(
-                "several transactions have the id {id}: in {}",
-                places.join(", and in ")
-            ))
-            .hint("name the member or the database"));
-        }
-        if let Some(only) = found.pop() {
-            return Ok(only);
-        }
-    }
-    let mut why = search.finish()?;
-    why.push(match kept_until {
-        Some(until) => format!("it has the changes until {until}"),
-        None => {
-            "it has kept no changes: those need a recovery point, or revision history".to_owned()
-        }
-    });
-    Err(Fault::not_found(format!(
-        "the collection has no transaction {id} that changed rows; {}",
-        why.join("; ")
-    ))
-    .hint("list the transactions with `holdfast changes`"))
 }

@@ -5,6 +5,7 @@ mod definitions;
 mod listing;
 mod one_shot;
 mod random;
+mod random_sets;
 mod rows;
 
 use holdfast_tests::Output;

@@ -171,15 +171,23 @@ impl TransactionSummary {
         })
     }
 
+    /// Returns all ids of a transaction.
+    pub fn ids(&self) -> impl Iterator<Item = TransactionId> + use<> {
+        let number = self.number.map(TransactionId::Number);
+        number
+            .into_iter()
+            .chain(self.commit.map(TransactionId::Commit))
+    }
+
     /// Returns the shortest id of a transaction. A stand-in has none.
     #[must_use]
     pub fn id(&self) -> Option<TransactionId> {
-        (self.number.map(TransactionId::Number)).or(self.commit.map(TransactionId::Commit))
+        self.ids().next()
     }
 }
 
 /// A transaction, as a user names it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TransactionId {
     /// The low 32 bits of its number: `88123`.
     Number(u32),
@@ -272,6 +280,53 @@ pub struct ChangeFilter {
     pub limit: u32,
     /// The number of equal parts of the period for which all changes are counted.
     pub buckets: u32,
+    /// Only these. Empty for all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub transactions: Vec<TransactionId>,
+    /// Only those with such a change of a row.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rows: RowFilter,
+}
+
+impl ChangeFilter {
+    /// Creates the filter for the newest transaction in a scope.
+    #[must_use]
+    pub fn of(scope: ChangeScope) -> Self {
+        Self {
+            scope,
+            transaction: None,
+            kinds: Vec::new(),
+            min_rows: 0,
+            is_by_size: false,
+            limit: 1,
+            buckets: 0,
+            transactions: Vec::new(),
+            rows: RowFilter::default(),
+        }
+    }
+
+    /// Whether release 0.3.0 would ignore a part of it.
+    #[must_use]
+    pub fn needs_level_3(&self) -> bool {
+        !self.transactions.is_empty() || !self.rows.is_empty()
+    }
+}
+
+/// Selects changes by the values of their rows. One change must pass both tests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowFilter {
+    /// Only updates that give one of these columns another value. Empty for all changes.
+    pub columns: Vec<String>,
+    /// An SQL condition on the new row, or on the deleted one. Empty for all changes.
+    pub condition: String,
+}
+
+impl RowFilter {
+    /// Whether every change passes it.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.columns.is_empty() && self.condition.is_empty()
+    }
 }
 
 /// A transaction that a filter selected.

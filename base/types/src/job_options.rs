@@ -12,7 +12,7 @@ use crate::name_pattern::NamePattern;
 use crate::scratch_mark::ScratchMark;
 use crate::source::TableName;
 use crate::spec::JobSpec;
-use crate::undo::Undo;
+use crate::undo::{LaterChain, Undo};
 use crate::units::Millis;
 
 /// The maximum number of patterns in one option.
@@ -70,6 +70,10 @@ pub struct JobOptions {
     pub condition: String,
     /// Makes a restore an undo: it creates nothing, and sets rows of the live database back.
     pub undo: Option<Box<Undo>>,
+    /// For an undo, the chains after its own, oldest first. Only the leader sets them.
+    pub later_chains: Vec<LaterChain>,
+    /// Makes a worker of release 0.3.0 refuse an undo or a question, of which it would ignore a part.
+    pub needs_new_worker: bool,
     /// For a restore, the patterns of the tables with which a database opens before the others.
     pub first_tables: Vec<String>,
 }
@@ -125,6 +129,8 @@ pub(crate) enum StoredOption {
     FirstTables(Vec<String>),
     Compare,
     NextFull(Box<NextFull>),
+    LaterChains(Vec<LaterChain>),
+    NeedsNewWorker,
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -162,6 +168,11 @@ impl From<JobOptions> for Vec<StoredOption> {
             patterns(options.first_tables, StoredOption::FirstTables),
             options.compare.then_some(StoredOption::Compare),
             options.next_full.map(StoredOption::NextFull),
+            (!options.later_chains.is_empty())
+                .then_some(StoredOption::LaterChains(options.later_chains)),
+            options
+                .needs_new_worker
+                .then_some(StoredOption::NeedsNewWorker),
         ];
         all.into_iter().flatten().collect()
     }
@@ -194,6 +205,8 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::AlertRows(rule) => options.alert_rows = Some(rule),
                 StoredOption::Condition(condition) => options.condition = condition,
                 StoredOption::Undo(undo) => options.undo = Some(undo),
+                StoredOption::LaterChains(chains) => options.later_chains = chains,
+                StoredOption::NeedsNewWorker => options.needs_new_worker = true,
                 StoredOption::FirstTables(list) => options.first_tables = list,
             }
         }
@@ -226,6 +239,8 @@ impl JobOptions {
     pub fn needs_level_3(&self) -> bool {
         self.compare
             || self.next_full.is_some()
+            || !self.later_chains.is_empty()
+            || self.needs_new_worker
             || self.undo.as_deref().is_some_and(Undo::needs_level_3)
     }
 
@@ -395,6 +410,11 @@ mod tests {
             alert_rows: Some(AlertRule::Percent(20)),
             condition: "note = 'x'".into(),
             undo: None,
+            later_chains: vec![LaterChain {
+                layers: Vec::new(),
+                key: None,
+            }],
+            needs_new_worker: true,
             first_tables: vec!["orders".into()],
             fallback: Some(Fallback {
                 points: Vec::new(),

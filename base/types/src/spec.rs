@@ -452,7 +452,12 @@ impl JobSpec {
     pub fn chain_keys(&self) -> impl Iterator<Item = &ChainKey> {
         let next = self.job_options().and_then(|it| it.next_full.as_ref());
         let next = next.and_then(|full| full.key.as_ref());
-        self.encryption().into_iter().chain(next)
+        let later = self
+            .job_options()
+            .into_iter()
+            .flat_map(|it| &it.later_chains);
+        let later = later.filter_map(|chain| chain.key.as_ref());
+        self.encryption().into_iter().chain(next).chain(later)
     }
 
     /// Like [`Self::chain_keys`], but mutably.
@@ -460,12 +465,17 @@ impl JobSpec {
         let keys = match self {
             Self::Backup(spec) => {
                 let next = spec.job_options.next_full.as_mut();
-                [
+                vec![
                     spec.encryption.as_mut(),
                     next.and_then(|it| it.key.as_mut()),
                 ]
             }
-            other => [other.encryption_mut(), None],
+            Self::Restore(spec) => {
+                let later = spec.job_options.later_chains.iter_mut();
+                let later = later.map(|chain| chain.key.as_mut());
+                later.chain([spec.encryption.as_mut()]).collect()
+            }
+            other => vec![other.encryption_mut()],
         };
         keys.into_iter().flatten()
     }

@@ -5,9 +5,16 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::added;
-use crate::changes::{ChangeScope, RowCounts, RowDifference, TransactionId};
+use crate::chain_key::ChainKey;
+use crate::changes::{
+    ChangeFilter, ChangeKind, ChangeScope, RowCounts, RowDifference, RowFilter, TransactionId,
+    TransactionSummary,
+};
+use crate::digest::Digest;
 use crate::error::Fault;
+use crate::layer_path::LayerPath;
 use crate::source::DatabaseName;
+use crate::units::Millis;
 
 /// What an undo does with a row that it cannot simply set back.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +64,46 @@ impl FromStr for OnConflict {
     }
 }
 
+/// Chooses some of the transactions in a period.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransactionChoice {
+    /// Only those with these commits. Empty for all.
+    pub commits: Vec<u64>,
+    /// As in [`ChangeFilter`].
+    pub kinds: Vec<ChangeKind>,
+    /// As in [`ChangeFilter`].
+    pub min_rows: u64,
+    /// As in [`ChangeFilter`].
+    pub rows: RowFilter,
+}
+
+impl TransactionChoice {
+    /// Returns the filter that lists the same transactions.
+    #[must_use]
+    pub fn filter(&self, scope: &ChangeScope) -> ChangeFilter {
+        let commits = self.commits.iter().copied();
+        ChangeFilter {
+            transactions: commits.map(TransactionId::Commit).collect(),
+            kinds: self.kinds.clone(),
+            min_rows: self.min_rows,
+            rows: self.rows.clone(),
+            ..ChangeFilter::of(scope.clone())
+        }
+    }
+}
+
+/// What an undo takes back of its period.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UndoPart {
+    /// Its one transaction, or else all changes.
+    #[default]
+    Whole,
+    /// Some transactions.
+    Transactions(TransactionChoice),
+    /// The loss of the values of these columns.
+    DroppedColumns(Vec<String>),
+}
+
 /// The changes to undo in one database, and how.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undo {
@@ -75,26 +122,33 @@ pub struct Undo {
     /// Whether the live database may be another one than that of the backup, such as a restored copy.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub allows_other_database: bool,
+    /// What it takes back.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub part: UndoPart,
 }
 
 impl Undo {
     /// Whether coordinators of release 0.3.0 cannot decode it.
     #[must_use]
     pub fn needs_level_3(&self) -> bool {
-        self.on_conflict == OnConflict::Merge || self.allows_other_database
+        self.on_conflict == OnConflict::Merge
+            || self.allows_other_database
+            || self.part != UndoPart::Whole
     }
 }
 
 impl fmt::Display for Undo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scope = &self.scope;
-        match self.commit {
-            Some(commit) => write!(f, "UNDO TRANSACTION '{}'", TransactionId::Commit(commit))?,
-            None => write!(
-                f,
-                "UNDO CHANGES SINCE '{}' UNTIL '{}'",
-                scope.since, scope.until
-            )?,
+        let period = format!("SINCE '{}' UNTIL '{}'", scope.since, scope.until);
+        match (self.commit, &self.part) {
+            (Some(commit), _) => write!(f, "UNDO TRANSACTION '{}'", TransactionId::Commit(commit))?,
+            (None, UndoPart::Whole) => write!(f, "UNDO CHANGES {period}")?,
+            // A condition has values, which not everybody may see who sees a job.
+            (None, UndoPart::Transactions(_)) => write!(f, "UNDO CHOSEN TRANSACTIONS {period}")?,
+            (None, UndoPart::DroppedColumns(names)) => {
+                write!(f, "UNDO DROP COLUMN {}", names.join(", "))?
+            }
         }
         if !scope.tables.is_empty() {
             write!(f, " OF TABLE {}", scope.tables.join(", "))?;
@@ -153,4 +207,22 @@ pub struct UndoPlan {
     pub notes: Vec<String>,
     /// The undo as a script, if that was asked for.
     pub script: String,
+    /// The number of transactions that were chosen, if the undo chooses some.
+    #[serde(default)]
+    pub chosen_count: u64,
+    /// The first and the last few of them, oldest first.
+    #[serde(default)]
+    pub chosen: Vec<TransactionSummary>,
+    /// An estimate of how long the undo locks its rows.
+    #[serde(default)]
+    pub lock_time: Millis,
+}
+
+/// A chain that follows the one of an undo, and has more of its period.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaterChain {
+    /// Its layers, with the digests of their manifests.
+    pub layers: Vec<(LayerPath, Digest)>,
+    /// Its key, if it is encrypted.
+    pub key: Option<ChainKey>,
 }

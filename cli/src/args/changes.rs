@@ -1,5 +1,6 @@
 //! Arguments of `changes` and `undo`.
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, ValueHint};
 use holdfast_types::AsOf;
 use holdfast_types::changes::{ChangeKind, TransactionId};
@@ -11,9 +12,9 @@ use super::{CollectionChoice, RawAddress, times};
 /// Selects changes in a collection.
 #[derive(Debug, Args)]
 pub struct ScopeArgs {
-    /// Only this transaction, by its number or the LSN of its commit
-    #[arg(long, value_name = "ID", conflicts_with_all = ["since", "until"])]
-    pub transaction: Option<TransactionId>,
+    /// Only this transaction, by its number or the LSN of its commit; may be repeated
+    #[arg(long, value_name = "ID", value_delimiter = ',', conflicts_with_all = ["since", "until"])]
+    pub transaction: Vec<TransactionId>,
     /// After this time, such as "2 hours ago" or 06:00, in this machine's time zone
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
     pub since: Option<AsOf>,
@@ -28,26 +29,48 @@ pub struct ScopeArgs {
     pub source: CollectionChoice,
 }
 
-/// Arguments of `changes`.
+/// Selects transactions by what they changed.
 #[derive(Debug, Args)]
-pub struct ChangesArgs {
-    /// Only changes of this kind: insert, update, delete, truncate or schema; may be repeated
+pub struct FilterArgs {
+    /// Only transactions with changes of this kind: insert, update, delete, truncate or schema; may be
+    /// repeated
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     pub kind: Vec<ChangeKind>,
     /// Only transactions with at least this many such rows, truncations and dropped tables
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     pub min_rows: u64,
+    /// Only transactions with an update that changes this column; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub column: Vec<String>,
+    /// Only transactions with a new or deleted row that meets this SQL condition, such as
+    /// "price = old.price * 100"
+    #[arg(long = "where", value_name = "CONDITION", value_parser = NonEmptyStringValueParser::new())]
+    pub condition: Option<String>,
+}
+
+impl FilterArgs {
+    pub(crate) fn list_kinds(&self) -> Vec<String> {
+        self.kind.iter().map(|it| it.as_str().to_owned()).collect()
+    }
+}
+
+/// Arguments of `changes`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("values").args(["key", "condition"])))]
+pub struct ChangesArgs {
+    #[command(flatten)]
+    pub filter: FilterArgs,
     /// List the largest first, instead of the newest
     #[arg(long)]
     pub largest: bool,
     /// Show the versions of one row of --table; repeat for each column of its key
-    #[arg(long, value_name = "COLUMN=VALUE", requires = "table", conflicts_with_all = ["kind", "min_rows", "largest", "transaction"])]
+    #[arg(long, value_name = "COLUMN=VALUE", requires = "table", conflicts_with_all = ["kind", "min_rows", "column", "largest", "transaction"])]
     pub key: Vec<String>,
     /// The most transactions or versions to show
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub limit: u32,
-    /// With --key: a server that shows the values of rare types. A cluster asks the source
-    #[arg(long, value_name = "postgres://ROLE@HOST", requires = "key", help_heading = HERE)]
+    /// A server that evaluates --where, or shows rare types for --key. A cluster asks the source
+    #[arg(long, value_name = "postgres://ROLE@HOST", requires = "values", help_heading = HERE)]
     pub server: Option<RawAddress>,
     /// Use the collection from this process, without a cluster
     #[arg(long, help_heading = HERE)]
@@ -58,8 +81,7 @@ pub struct ChangesArgs {
 
 /// Arguments of `undo`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("changes").args(["transaction", "since"]).required(true)))]
-#[command(mut_arg("since", |flag| flag.requires("until").requires("table")))]
+#[command(group(ArgGroup::new("changes").args(["transaction", "since", "dropped_column"]).required(true).multiple(true)))]
 pub struct UndoArgs {
     /// Write the rows, after showing the plan. Without this, a terminal is asked
     #[arg(long)]
@@ -67,6 +89,11 @@ pub struct UndoArgs {
     /// Instead, write a script for review and for psql; - is standard output
     #[arg(long, value_name = "FILE", conflicts_with = "apply", value_hint = ValueHint::FilePath)]
     pub sql: Option<String>,
+    /// Bring back the values of this dropped column of --table; may be repeated
+    #[arg(long, value_name = "NAME", requires = "table")]
+    pub dropped_column: Vec<String>,
+    #[command(flatten)]
+    pub filter: FilterArgs,
     /// What to do if rows were changed again since: stop, merge, skip or overwrite
     #[arg(long, value_name = "WHAT", default_value = "stop")]
     pub on_conflict: OnConflict,

@@ -37,7 +37,7 @@ impl ScopeArgs {
             tables: self.table.clone(),
             since: time(self.since)?,
             until: time(self.until)?,
-            transaction: wire_text(self.transaction),
+            transaction: Vec::from_iter(self.transaction.iter().map(ToString::to_string)).join(","),
             continuation: String::new(),
         })
     }

@@ -36,12 +36,12 @@ async fn show(
         context.output,
         Some(arguments.scope.wire(context, api, stores).await?),
     );
+    let source = if arguments.server.is_some() {
+        LOCAL_SOURCE
+    } else {
+        ""
+    };
     if !arguments.key.is_empty() {
-        let source = if arguments.server.is_some() {
-            LOCAL_SOURCE
-        } else {
-            ""
-        };
         let request = v1::ShowRowRequest {
             scope,
             key: arguments.key.clone(),
@@ -57,12 +57,11 @@ async fn show(
     }
     let request = v1::ListChangesRequest {
         scope,
-        kinds: arguments
-            .kind
-            .iter()
-            .map(|kind| kind.as_str().to_owned())
-            .collect(),
-        min_rows: arguments.min_rows,
+        kinds: arguments.filter.list_kinds(),
+        min_rows: arguments.filter.min_rows,
+        columns: arguments.filter.column.clone(),
+        condition: arguments.filter.condition.clone().unwrap_or_default(),
+        source: source.to_owned(),
         largest: arguments.largest,
         limit: arguments.limit,
         buckets: 0,
@@ -75,6 +74,6 @@ async fn show(
     if list.has_more {
         output.note("there are more: raise --limit, or narrow the period, the tables or the kinds");
     }
-    let is_missing = arguments.scope.transaction.is_some() && list.transactions.is_empty();
+    let is_missing = !arguments.scope.transaction.is_empty() && list.transactions.is_empty();
     Ok(if is_missing { Exit::NotFound } else { Exit::Ok })
 }

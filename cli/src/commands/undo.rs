@@ -71,8 +71,14 @@ async fn plan_and_submit(
         into_db: arguments.into_db.clone().unwrap_or_default(),
         script: arguments.sql.is_some(),
         other_database: Some(arguments.other_database),
+        kinds: arguments.filter.list_kinds(),
+        min_rows: arguments.filter.min_rows,
+        columns: arguments.filter.column.clone(),
+        condition: arguments.filter.condition.clone().unwrap_or_default(),
+        dropped_columns: arguments.dropped_column.clone(),
     };
     let mut plan = plan_undo(api, request.clone()).await?;
+    check_release(&request, &plan)?;
     let obstacle = find_obstacle(&plan, arguments.on_conflict);
     let will_run = arguments.apply && obstacle.is_none() && !plan.tables.is_empty();
     // Standard output has one document: the script, the job, or else the plan.
@@ -107,6 +113,19 @@ async fn plan_and_submit(
     let job = submitted.job;
     announce(context, submitted, arguments.detach);
     Ok(Progress::Submitted(job))
+}
+
+/// Refuses the plan of a cluster that has ignored options, and so would undo the whole period.
+fn check_release(request: &v1::UndoRequest, plan: &v1::UndoPlan) -> Result<(), Fault> {
+    let lists = [&request.kinds, &request.columns, &request.dropped_columns];
+    let is_narrowed = lists.iter().any(|it| !it.is_empty())
+        || request.min_rows > 0
+        || !request.condition.is_empty();
+    if is_narrowed && plan.description.starts_with("UNDO CHANGES") {
+        let message = "the cluster's release cannot undo a part of a period; nothing was changed";
+        return Err(Fault::unsupported(message).hint("upgrade it, or undo without it by --to"));
+    }
+    Ok(())
 }
 
 fn find_obstacle(plan: &v1::UndoPlan, on_conflict: OnConflict) -> Option<Fault> {

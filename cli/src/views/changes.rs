@@ -1,6 +1,9 @@
 //! Transactions, the versions of a row, and the plan of an undo.
 
-use holdfast_client::changes::{count_conflicts, describe_action, describe_column};
+use holdfast_client::changes::{
+    count_conflicts, describe_action, describe_chosen, describe_column, describe_lock_time,
+    is_of_columns,
+};
 use holdfast_client::{Zone, v1};
 use holdfast_types::printable;
 
@@ -48,7 +51,11 @@ pub(crate) fn transactions_text(list: &v1::ListChangesResponse) -> String {
             until => format!("nothing matches; the collection has the changes until {}", show_time(until)),
         };
     }
-    let has_members = has_members(list.transactions.iter());
+    list_transactions(&list.transactions)
+}
+
+fn list_transactions(transactions: &[v1::Transaction]) -> String {
+    let has_members = has_members(transactions.iter());
     let mut table = Table::new(&[
         "time",
         "transaction",
@@ -59,7 +66,7 @@ pub(crate) fn transactions_text(list: &v1::ListChangesResponse) -> String {
         "deleted",
         "other",
     ]);
-    for transaction in &list.transactions {
+    for transaction in transactions {
         let since = Some(&transaction.since)
             .filter(|it| !it.is_empty())
             .map(|it| format!("since {}", show_time(it)));
@@ -97,7 +104,7 @@ pub(crate) fn transactions_text(list: &v1::ListChangesResponse) -> String {
             ]
         });
         let mut lines = Vec::from_iter(rows.chain(objects));
-        if list.transactions.len() > 1 && lines.len() > MAX_LINES {
+        if transactions.len() > 1 && lines.len() > MAX_LINES {
             let more = lines.split_off(MAX_LINES - 1).len();
             lines.push([
                 format!("and {more} more"),
@@ -176,8 +183,15 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
             it.id,
             show_time(&it.time)
         ),
+        None if plan.chosen_count > 0 => {
+            format!("undo of {}, in database {database}", describe_chosen(plan))
+        }
+        None if is_of_columns(plan) => format!("undo of a dropped column, in database {database}"),
         None => format!("undo of a period, in database {database}"),
     }];
+    if !plan.chosen.is_empty() {
+        parts.push(list_transactions(&plan.chosen));
+    }
     let mut counts = Table::new(&["table", "put back", "set back", "remove", "conflicts"]);
     let mut samples = Table::new(&["sample", "table", "row", "values"]);
     for table in &plan.tables {
@@ -217,17 +231,19 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
             .filter(|it| !it.is_empty())
             .map(|it| it.to_string()),
     );
+    let lock_time = describe_lock_time(plan);
     let unlisted = count_conflicts(plan).saturating_sub(plan.conflicts.len() as u64);
     let lines = (unlisted > 0)
         .then(|| format!("{unlisted} more conflicts are not listed: a script lists all"))
         .into_iter();
     let lines = lines.chain(
-        (plan.tables.is_empty() && plan.problems.is_empty())
+        (plan.tables.is_empty() && plan.problems.is_empty() && plan.blockers.is_empty())
             .then(|| "nothing to undo: every row is as it was before".to_owned()),
     );
     let lines = lines.chain(
         plan.notes
             .iter()
+            .chain(&lock_time)
             .map(|it| format!("note: {}", printable(it))),
     );
     let problems = plan.problems.iter();

@@ -89,7 +89,13 @@ impl ControlApi for Guard {
         &self,
         it: v1::ListChangesRequest,
     ) -> Result<v1::ListChangesResponse, Fault> {
-        let rule = Rule::read("ListChanges", Stores(EITHER)).scope(&it.scope);
+        // A condition shows which values the rows have.
+        let roles = if it.condition.is_empty() {
+            EITHER
+        } else {
+            RESTORER
+        };
+        let rule = Rule::read("ListChanges", Stores(roles)).scope(&it.scope);
         self.run(rule, self.inner.list_changes(it)).await
     }
 

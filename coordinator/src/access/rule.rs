@@ -199,6 +199,11 @@ impl Rule {
             .with("other_database", request.other_database == Some(true))
             .with("fire_triggers", request.fire_triggers)
             .with("exclude_tables", request.exclude_tables.join(","))
+            .with("kinds", request.kinds.join(","))
+            .with("min_rows", request.min_rows)
+            .with("columns", request.columns.join(","))
+            .with("has_condition", !request.condition.is_empty())
+            .with("dropped_columns", request.dropped_columns.join(","))
     }
 
     /// Adds the settings of a restore test to the audit entry. Their rights are checked behind the

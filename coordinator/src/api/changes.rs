@@ -14,6 +14,8 @@ impl Coordinator {
         &self,
         request: v1::ListChangesRequest,
     ) -> Result<v1::ListChangesResponse, Fault> {
+        let has_row_filter = !request.columns.is_empty() || !request.condition.is_empty();
+        changes::check_level(self.core(), has_row_filter)?;
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
@@ -60,6 +62,7 @@ impl Coordinator {
         &self,
         request: v1::UndoRequest,
     ) -> Result<v1::UndoPlan, Fault> {
+        changes::check_level(self.core(), changes::has_new_options(&request))?;
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
@@ -83,6 +86,7 @@ impl Coordinator {
         &self,
         mut request: v1::UndoRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
+        changes::check_level(self.core(), changes::has_new_options(&request))?;
         self.ensure_key(&mut request.request_key);
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,

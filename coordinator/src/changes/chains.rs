@@ -39,6 +39,19 @@ impl ChainMember {
         &self.spec.members[0].from
     }
 
+    /// Adds the options of its specification to a question, because an order does not carry them.
+    fn extend(&self, query: &ChangeQuery) -> ChangeQuery {
+        let options = &self.spec.job_options;
+        let has_new_filter = matches!(query, ChangeQuery::List(it) if it.needs_level_3());
+        if !has_new_filter && !options.needs_level_3() {
+            return query.clone();
+        }
+        ChangeQuery::Extended {
+            query: Box::new(query.clone()),
+            later_chains: options.later_chains.clone(),
+        }
+    }
+
     /// Gives the member the address of its counterpart in a source, or in the one that was backed up.
     pub(super) fn connect_to(
         &mut self,
@@ -82,6 +95,8 @@ pub(super) struct ChainSearch<'a> {
     /// Why chains could not be read.
     failures: Vec<Fault>,
     has_opened: bool,
+    /// Whether the next chain is wanted even if it has ended before the period.
+    pub(super) needs_earlier: bool,
     /// The names of the members and databases in the opened chains.
     members: BTreeSet<MemberName>,
     databases: BTreeSet<String>,
@@ -116,6 +131,7 @@ impl<'a> ChainSearch<'a> {
             remaining,
             failures: Vec::from_iter(unread),
             has_opened: false,
+            needs_earlier: false,
             members: BTreeSet::new(),
             databases: BTreeSet::new(),
         })
@@ -127,6 +143,7 @@ impl<'a> ChainSearch<'a> {
             let what = format!("listing the collected log in {}", self.request.collection);
             let since = self.request.scope.since;
             if self.has_opened
+                && !self.needs_earlier
                 && chain.end.wall < since
                 && self
                     .core
@@ -295,7 +312,7 @@ impl<'a> ChainSearch<'a> {
         let what = CheckWhat::Changes(Box::new(ChangeOrder {
             id,
             spec,
-            query: query.clone(),
+            query: member.extend(query),
         }));
         ask_until_answered(core, &present.term, (kind, &record), what, "read changes").await
     }

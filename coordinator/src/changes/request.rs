@@ -1,7 +1,7 @@
 //! Reads the scope of a question about changes, and lets it outlast one call.
 
 use holdfast_proto::v1;
-use holdfast_types::changes::{ChangeScope, TransactionId};
+use holdfast_types::changes::{ChangeFilter, ChangeKind, ChangeScope, TransactionId};
 use holdfast_types::{AsOf, Exclusions, Fault, MemberName, Millis, Timestamp};
 use std::fmt;
 use std::time::Duration;
@@ -16,6 +16,12 @@ const DEFAULT_PERIOD: Millis = Millis(24 * 3_600_000);
 /// How far ahead of this coordinator's clock a member's may be, so that a period until now has its
 /// newest commits.
 const CLOCK_LEAD: Millis = Millis(5 * 60_000);
+
+/// The number of transactions that one request may name.
+const MAX_TRANSACTIONS: usize = 10_000;
+
+/// The command level of the coordinators that know the filters of rows.
+const FILTER_LEVEL: u32 = 3;
 
 /// How long one call works before it returns a continuation. The timeouts of clients are longer.
 const CALL_TIME: Duration = Duration::from_secs(35);
@@ -78,7 +84,8 @@ pub(super) struct ChangeRequest {
     pub(super) scope: ChangeScope,
     /// Whether the caller has given both ends of the period.
     pub(super) has_period: bool,
-    pub(super) transaction: Option<TransactionId>,
+    /// Empty if none is named.
+    pub(super) transactions: Vec<TransactionId>,
     pub(super) continuation: Continuation,
 }
 
@@ -92,7 +99,42 @@ pub(super) fn check_patterns(tables: &[String]) -> Result<(), Fault> {
     .map(drop)
 }
 
+fn read_transactions(text: &str) -> Result<Vec<TransactionId>, Fault> {
+    let ids = text.split(',').filter(|_| !text.is_empty());
+    if ids.clone().count() > MAX_TRANSACTIONS {
+        let message = format!("more than {MAX_TRANSACTIONS} transactions are named");
+        return Err(Fault::invalid(message).hint("choose them by a period and filters"));
+    }
+    let mut ids: Vec<TransactionId> = ids.map(str::parse).collect::<Result<_, _>>()?;
+    ids.sort_unstable();
+    ids.dedup();
+    Ok(ids)
+}
+
+pub(super) fn read_kinds(kinds: &[String]) -> Result<Vec<ChangeKind>, Fault> {
+    kinds.iter().map(|kind| kind.parse()).collect()
+}
+
+/// Refuses what a leader of release 0.3.0 would partly ignore, while the cluster may have one.
+pub(crate) fn check_level(core: &Core, is_new: bool) -> Result<(), Fault> {
+    if is_new && !core.replica.decodes(FILTER_LEVEL) {
+        let message = "a coordinator of an earlier release does not know these options";
+        return Err(Fault::precondition(message).hint("upgrade all coordinators first"));
+    }
+    Ok(())
+}
+
 impl ChangeRequest {
+    /// Returns the filter for its scope and its transactions.
+    pub(super) fn filter(&self) -> ChangeFilter {
+        let mut filter = ChangeFilter::of(self.scope.clone());
+        match self.transactions.as_slice() {
+            [only] => filter.transaction = Some(*only),
+            several => filter.transactions = several.to_vec(),
+        }
+        filter
+    }
+
     pub(super) fn read(
         core: &Core,
         wire: Option<v1::ChangeScope>,
@@ -106,10 +148,11 @@ impl ChangeRequest {
                 .transpose()
         };
         let (since, until) = (time(&wire.since)?, time(&wire.until)?);
-        let transaction = given(&wire.transaction).map(|it| it.parse()).transpose()?;
-        let default_since = match transaction {
-            Some(_) => Timestamp::default(),
-            None => until.unwrap_or(continuation.now).minus(DEFAULT_PERIOD),
+        let transactions = read_transactions(&wire.transaction)?;
+        let default_since = if transactions.is_empty() {
+            until.unwrap_or(continuation.now).minus(DEFAULT_PERIOD)
+        } else {
+            Timestamp::default()
         };
         check_patterns(&wire.tables)?;
         let scope = ChangeScope {
@@ -130,7 +173,7 @@ impl ChangeRequest {
             member: given(&wire.member).map(|it| it.parse()).transpose()?,
             scope,
             has_period: since.and(until).is_some(),
-            transaction,
+            transactions,
             continuation,
         })
     }

@@ -1,16 +1,20 @@
 //! Plans and submits undos, and finds the state on either side of a transaction.
 
 use holdfast_proto::{ChangeQuery, v1};
-use holdfast_types::changes::{ListedTransaction, TransactionSide};
-use holdfast_types::undo::{Undo, UndoPlan};
+use holdfast_types::changes::{ListedTransaction, RowFilter, TransactionSide};
+use holdfast_types::undo::{LaterChain, TransactionChoice, Undo, UndoPart, UndoPlan};
 use holdfast_types::{ErrorCode, Fault, Hlc, JobSpec, Lsn, Millis, SourceName, Target, Timestamp};
 
 use super::chains::{ChainMember, ChainSearch};
-use super::request::{ChangeRequest, Continuation, check_patterns};
-use super::{find_transaction, views};
+use super::request::{ChangeRequest, Continuation, check_patterns, read_kinds};
+use super::transactions::find_transactions;
+use super::views;
 use crate::access::call;
 use crate::core::Core;
 use crate::submit::{catch_up, earlier_job, own_key, propose};
+
+/// The number of chains that one undo reads.
+const MAX_CHAINS: usize = 32;
 
 /// An undo, and the member that it writes to.
 struct ResolvedUndo {
@@ -42,27 +46,24 @@ impl ResolvedUndo {
             allows_other_database: request
                 .other_database
                 .unwrap_or(!request.into_db.is_empty()),
+            part: read_part(request)?,
         };
-        let (mut member, transaction) = match parsed.transaction {
-            Some(id) => {
-                let (member, found) = find_transaction(search, id).await?;
-                let (time, scope) = (found.summary.time, &mut undo.scope);
-                (scope.since, scope.until) =
-                    (found.summary.since.unwrap_or(time).minus(Millis(1)), time);
-                (scope.database, undo.commit) =
-                    (Some(found.database.clone()), found.summary.commit);
-                (member, Some(found))
-            }
-            None if parsed.has_period && !parsed.scope.tables.is_empty() => {
-                (find_period(search).await?, None)
-            }
-            None => {
-                let message = "name a transaction, or else tables and both ends of a period";
-                return Err(
-                    Fault::invalid(message).hint("list the transactions with `holdfast changes`")
-                );
-            }
+        let mut transaction = None;
+        let chains = if parsed.transactions.is_empty() {
+            check_period(parsed, &undo.part)?;
+            search.needs_earlier = matches!(undo.part, UndoPart::DroppedColumns(_));
+            find_period(search).await?
+        } else if undo.part == UndoPart::Whole {
+            let mut found = find_transactions(search).await?;
+            narrow_to(&mut undo, &found.listed);
+            transaction = found.listed.pop().filter(|_| undo.commit.is_some());
+            found.chains
+        } else {
+            let message = "named transactions cannot be combined with filters or dropped columns";
+            return Err(Fault::invalid(message).hint("give a period instead of the transactions"));
         };
+        let mut member = join_chains(chains)?;
+        member.spec.job_options.needs_new_worker = undo.part != UndoPart::Whole;
         member.connect_to(core, &request.into_source, check_right)?;
         Ok(Self {
             member,
@@ -85,11 +86,71 @@ impl ResolvedUndo {
     }
 }
 
-/// Finds the only member of the newest chain that starts before a period.
-async fn find_period(search: &mut ChainSearch<'_>) -> Result<ChainMember, Fault> {
+/// Whether a request has options that release 0.3.0 lacks, and would ignore.
+pub(crate) fn has_new_options(request: &v1::UndoRequest) -> bool {
+    read_part(request).is_ok_and(|part| part != UndoPart::Whole)
+}
+
+fn read_part(request: &v1::UndoRequest) -> Result<UndoPart, Fault> {
+    let choice = TransactionChoice {
+        commits: Vec::new(),
+        kinds: read_kinds(&request.kinds)?,
+        min_rows: request.min_rows,
+        rows: RowFilter {
+            columns: request.columns.clone(),
+            condition: request.condition.clone(),
+        },
+    };
+    let has_filters = choice != TransactionChoice::default();
+    match (has_filters, request.dropped_columns.as_slice()) {
+        (false, []) => Ok(UndoPart::Whole),
+        (true, []) => Ok(UndoPart::Transactions(choice)),
+        (false, names) => Ok(UndoPart::DroppedColumns(names.to_vec())),
+        (true, _) => Err(
+            Fault::invalid("dropped columns cannot be combined with filters")
+                .hint("undo one after the other"),
+        ),
+    }
+}
+
+/// Refuses a request that might undo far more than was meant.
+fn check_period(request: &ChangeRequest, part: &UndoPart) -> Result<(), Fault> {
+    let has_tables = !request.scope.tables.is_empty();
+    let message = match part {
+        UndoPart::Whole if !request.has_period || !has_tables => {
+            "name a transaction, or else tables and both ends of a period"
+        }
+        UndoPart::Transactions(_) if !request.has_period => "filters need both ends of a period",
+        UndoPart::DroppedColumns(_) if !has_tables => "name the table that has lost the column",
+        _ => return Ok(()),
+    };
+    Err(Fault::invalid(message).hint("list the changes with `holdfast changes`"))
+}
+
+/// Makes an undo one of exactly these transactions.
+fn narrow_to(undo: &mut Undo, listed: &[ListedTransaction]) {
+    let summaries = || listed.iter().map(|it| &it.summary);
+    let starts = summaries().map(|it| it.since.unwrap_or(it.time).minus(Millis(1)));
+    let scope = &mut undo.scope;
+    scope.since = starts.min().unwrap_or(scope.since);
+    scope.until = summaries().map(|it| it.time).max().unwrap_or(scope.until);
+    scope.database = listed.first().map(|it| it.database.clone());
+    match Vec::from_iter(summaries().filter_map(|it| it.commit)) {
+        commits if commits.len() == 1 => undo.commit = Some(commits[0]),
+        commits => {
+            undo.part = UndoPart::Transactions(TransactionChoice {
+                commits,
+                ..TransactionChoice::default()
+            });
+        }
+    }
+}
+
+/// Finds the only member of each chain, back to the newest one that starts before a period.
+async fn find_period(search: &mut ChainSearch<'_>) -> Result<Vec<ChainMember>, Fault> {
     let since = search.request.scope.since;
     // A database of a full may have ended before the full itself. The source knows that.
-    let mut oldest = None;
+    let mut chains = Vec::new();
     while let Some(mut members) = search.next_chain().await? {
         if members.len() > 1 {
             let names = Vec::from_iter(members.iter().map(|it| it.name().as_str())).join(", ");
@@ -98,13 +159,37 @@ async fn find_period(search: &mut ChainSearch<'_>) -> Result<ChainMember, Fault>
                     .hint("name one of them"),
             );
         }
-        oldest = members.pop().or(oldest);
-        if oldest.as_ref().is_some_and(|it| it.start <= since) {
+        chains.append(&mut members);
+        if chains.last().is_some_and(|it| it.start <= since) {
             break;
         }
     }
     search.finish()?;
-    oldest.ok_or_else(|| Fault::new(ErrorCode::NotCovered, format!("no backup precedes {since}")))
+    if chains.is_empty() {
+        return Err(Fault::new(
+            ErrorCode::NotCovered,
+            format!("no backup precedes {since}"),
+        ));
+    }
+    Ok(chains)
+}
+
+/// Returns the oldest of some chains, which are given newest first, with the others as its later ones.
+fn join_chains(mut chains: Vec<ChainMember>) -> Result<ChainMember, Fault> {
+    if chains.len() > MAX_CHAINS {
+        let message = format!("the period has more than {MAX_CHAINS} full backups");
+        return Err(Fault::invalid(message).hint("undo one part after another, the latest first"));
+    }
+    let mut oldest = chains
+        .pop()
+        .ok_or_else(|| Fault::internal("an undo has no chain"))?;
+    chains.retain(|it| it.name() == oldest.name());
+    let later = chains.into_iter().rev().map(|it| LaterChain {
+        layers: it.spec.layers,
+        key: it.spec.encryption,
+    });
+    oldest.spec.job_options.later_chains = later.collect();
+    Ok(oldest)
 }
 
 /// Compares an undo with the live rows.
@@ -129,7 +214,7 @@ pub(crate) async fn plan_undo(
             .as_ref()
             .map(|it| views::transaction(resolved.member.name(), it)),
         source: resolved.member.spec.source.to_string(),
-        ..views::plan(plan)
+        ..views::plan(resolved.member.name(), plan)
     })
 }
 
@@ -186,15 +271,9 @@ pub(crate) async fn resolve_side(
     };
     let continuation = Continuation::of(core, None)?;
     let parsed = ChangeRequest::read(core, Some(scope), continuation)?;
-    let finding = async {
-        find_transaction(
-            &mut ChainSearch::begin(core, &parsed).await?,
-            side.transaction,
-        )
-        .await
-    };
-    let (member, ListedTransaction { summary, .. }) =
-        continuation.limit(finding, |_| Err(too_slow())).await?;
+    let finding = async { find_transactions(&mut ChainSearch::begin(core, &parsed).await?).await };
+    let found = continuation.limit(finding, |_| Err(too_slow())).await?;
+    let (member, summary) = (&found.chains[0], &found.listed[0].summary);
     if side.is_after || summary.since.is_some() {
         request.as_of =
             Lsn::at(summary.commit.unwrap_or_default() + u64::from(side.is_after)).to_string();

@@ -74,7 +74,13 @@ pub(super) fn row_change(row: RowDifference) -> v1::RowChange {
 }
 
 /// Converts the part of a plan that the worker knows.
-pub(super) fn plan(plan: UndoPlan) -> v1::UndoPlan {
+pub(super) fn plan(member: &MemberName, plan: UndoPlan) -> v1::UndoPlan {
+    let chosen = plan.chosen.into_iter().map(|summary| ListedTransaction {
+        database: plan.database.clone(),
+        summary,
+        weight: 0,
+    });
+    let chosen = chosen.map(|it| transaction(member, &it)).collect();
     let tables = plan.tables.into_iter().map(|it| v1::TableUndo {
         table: it.table,
         put_back: it.rows.inserted,
@@ -97,6 +103,9 @@ pub(super) fn plan(plan: UndoPlan) -> v1::UndoPlan {
         problems: plan.problems,
         notes: plan.notes,
         script: plan.script,
+        chosen_count: plan.chosen_count,
+        chosen,
+        lock_millis: plan.lock_time.0,
         ..v1::UndoPlan::default()
     }
 }

@@ -82,6 +82,36 @@ pub fn count_rows(plan: &v1::UndoPlan) -> u64 {
         .sum()
 }
 
+/// Counts the transactions that a plan has chosen, and says which of them it lists.
+#[must_use]
+pub fn describe_chosen(plan: &v1::UndoPlan) -> String {
+    match (plan.chosen_count, plan.chosen.len() as u64) {
+        (1, _) => "1 transaction".to_owned(),
+        (count, listed) if count == listed => format!("{count} transactions"),
+        (count, listed) => format!(
+            "{count} transactions (the first and last {} are listed)",
+            listed / 2
+        ),
+    }
+}
+
+/// Whether a plan brings back the values of dropped columns.
+#[must_use]
+pub fn is_of_columns(plan: &v1::UndoPlan) -> bool {
+    plan.description.starts_with("UNDO DROP COLUMN")
+}
+
+/// Says how long the application waits for an undo, if that writes anything.
+#[must_use]
+pub fn describe_lock_time(plan: &v1::UndoPlan) -> Option<String> {
+    let time = match plan.lock_millis {
+        0 => return None,
+        1..1000 => "less than a second".to_owned(),
+        millis => format!("about {} s", millis.div_ceil(1000)),
+    };
+    (count_rows(plan) > 0).then(|| format!("writes to these rows wait for the undo, for {time}"))
+}
+
 /// Returns the word for what an undo does to a row, by the kind of its change.
 #[must_use]
 pub fn describe_action(kind: &str) -> &'static str {

@@ -176,6 +176,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("shortfalls", shortfall_commands(), 2),
         ("points", crate::follow::point_commands(), 2),
         ("comparisons", crate::comparisons::commands(), 2),
+        ("undos", crate::undos::commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);

@@ -35,6 +35,7 @@ mod specs;
 mod targets;
 mod transitions;
 mod trend;
+mod undos;
 mod users;
 mod world;
 mod year;

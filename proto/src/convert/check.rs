@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_types::changes::{ChangeFilter, RowQuery};
-use holdfast_types::undo::Undo;
+use holdfast_types::undo::{LaterChain, Undo};
 use holdfast_types::{
     CopySpec, Digest, ExportPart, Fault, HoldId, JobOptions, JobSpec, MemberRecord, RestoreSpec,
     SourceKind, TableName, Target,
@@ -102,6 +102,13 @@ pub enum ChangeQuery {
         undo: Undo,
         /// Whether the plan includes a script.
         with_script: bool,
+    },
+    /// A question of which a worker of release 0.3.0 would ignore a part. It cannot decode this one.
+    Extended {
+        /// The question.
+        query: Box<ChangeQuery>,
+        /// For a plan, the chains after that of the order.
+        later_chains: Vec<LaterChain>,
     },
 }
 

@@ -5,6 +5,7 @@ use holdfast_types::changes::{ChangeFilter, ChangeList, RowHistory, RowQuery};
 use holdfast_types::undo::{Undo, UndoPlan};
 use holdfast_types::{Fault, RowCount};
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use crate::logged::LayerReader;
 use crate::notes::Notes;
@@ -14,7 +15,7 @@ use crate::steps::Steps;
 /// compacted ones. Every method may be dropped at any await.
 #[async_trait]
 pub trait ChangeHistory: Debug + Send + Sync {
-    /// Lists transactions, without contacting the member.
+    /// Lists transactions. The member is only contacted to evaluate a condition.
     async fn list(
         &self,
         filter: &ChangeFilter,
@@ -28,12 +29,13 @@ pub trait ChangeHistory: Debug + Send + Sync {
         layer_reader: &dyn LayerReader,
     ) -> Result<RowHistory, Fault>;
 
-    /// Compares an undo with the member's rows, and changes none of them.
+    /// Compares an undo with the member's rows, and changes none of them. `chains` are those of its
+    /// period, oldest first.
     async fn plan_undo(
         &self,
         undo: &Undo,
         with_script: bool,
-        layer_reader: &dyn LayerReader,
+        chains: &[Arc<dyn LayerReader>],
     ) -> Result<UndoPlan, Fault>;
 
     /// Undoes changes in one transaction, and returns the number of rows that it wrote. Calling it
@@ -41,7 +43,7 @@ pub trait ChangeHistory: Debug + Send + Sync {
     async fn undo(
         &self,
         undo: &Undo,
-        layer_reader: &dyn LayerReader,
+        chains: &[Arc<dyn LayerReader>],
         notes: &Notes,
         steps: &Steps,
     ) -> Result<RowCount, Fault>;

@@ -1,16 +1,26 @@
 //! Looks into the changes that a chain has kept, and undoes them.
 //!
-//! * `windows` finds what has a database's changes: the collected log, or layers with history.
+//! * `windows` finds what has a database's changes: the collected log, or layers with history. `chains`
+//!   joins those of several chains.
 //! * `walk` passes their summaries to a `listing`, and `row_versions` follows one key through them.
 //! * `states` selects the rows at a moment as a restore does, and `difference` compares two states.
-//! * `undo` turns that difference around, and writes it to the live database.
+//! * In a table's `stretches`, its `lines` become `trails`, which have each change with its old row. A
+//!   `row_filter` tests those.
+//! * `undo` turns a difference around, and writes it to the live database.
 
+mod chains;
 mod difference;
+mod label_map;
+mod lines;
 mod listing;
 mod patterns;
+mod row_filter;
 mod row_versions;
 mod states;
+mod stretches;
 mod table_rows;
+mod trails;
+mod transaction_test;
 mod undo;
 mod values;
 mod walk;
@@ -71,29 +81,31 @@ impl PostgresHistory {
     async fn prepare(
         &self,
         undo: &Undo,
-        layer_reader: &dyn LayerReader,
+        chains: &[Arc<dyn LayerReader>],
         steps: &Steps,
     ) -> Result<PreparedUndo, Fault> {
         let server = self
             .server
             .as_ref()
             .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
-        let log = layer_reader.whole_log();
-        let chain = self.chain(layer_reader, log.as_deref())?;
-        let mut databases = DatabaseHistory::open_all(chain, &undo.scope).await?;
-        for _ in 0..LOG_POLLS {
-            // A period may end now, which the collected log has yet to reach.
-            if undo.commit.is_some() || !databases.iter().any(|it| it.will_reach(undo.scope.until))
-            {
-                break;
+        let logs = Vec::from_iter(chains.iter().map(|it| it.whole_log()));
+        let mut polls = 0;
+        loop {
+            let mut opened = Vec::new();
+            for (layer_reader, log) in chains.iter().zip(&logs) {
+                let chain = self.chain(layer_reader.as_ref(), log.as_deref())?;
+                opened.push(DatabaseHistory::open_all(chain, &undo.scope).await?);
             }
+            // A period may end now, which the collected log has yet to reach.
+            let mut newest = opened.last().into_iter().flatten();
+            let is_behind =
+                undo.commit.is_none() && newest.any(|it| it.will_reach(undo.scope.until));
+            if !is_behind || polls == LOG_POLLS {
+                return Box::pin(PreparedUndo::new(&self.env, server, undo, &opened, steps)).await;
+            }
+            polls += 1;
             tokio::time::sleep(LOG_POLL).await;
-            databases = DatabaseHistory::open_all(chain, &undo.scope).await?;
         }
-        Box::pin(PreparedUndo::new(
-            &self.env, server, undo, &databases, steps,
-        ))
-        .await
     }
 }
 
@@ -108,7 +120,7 @@ impl ChangeHistory for PostgresHistory {
         let databases =
             DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &filter.scope)
                 .await?;
-        Box::pin(listing::list(&databases, filter)).await
+        Box::pin(listing::list(&databases, filter, self.server.as_ref())).await
     }
 
     async fn show_row(
@@ -133,20 +145,20 @@ impl ChangeHistory for PostgresHistory {
         &self,
         undo: &Undo,
         with_script: bool,
-        layer_reader: &dyn LayerReader,
+        chains: &[Arc<dyn LayerReader>],
     ) -> Result<UndoPlan, Fault> {
-        let prepared = self.prepare(undo, layer_reader, &Steps::default()).await?;
+        let prepared = self.prepare(undo, chains, &Steps::default()).await?;
         Box::pin(prepared.plan(with_script)).await
     }
 
     async fn undo(
         &self,
         undo: &Undo,
-        layer_reader: &dyn LayerReader,
+        chains: &[Arc<dyn LayerReader>],
         notes: &Notes,
         steps: &Steps,
     ) -> Result<RowCount, Fault> {
-        let prepared = self.prepare(undo, layer_reader, steps).await?;
+        let prepared = self.prepare(undo, chains, steps).await?;
         Box::pin(prepared.apply(notes, steps)).await
     }
 }

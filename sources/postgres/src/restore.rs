@@ -63,6 +63,7 @@ pub(crate) use load::loadable_values::Detour;
 pub use load::loadable_values::LoadableValues;
 pub(crate) use load::postponed_rows::find_reading_tables;
 pub(crate) use load::rejected_rows::{RowDifferences, is_check_violation};
+pub(crate) use plan::condition::{describe_misfit, enclose, try_predicate};
 pub(crate) use plan::definitions::select_definitions;
 pub use plan::{
     Finding, Level, RestoredDatabase, TablePlan, TargetFacts, keep_rights, limit_rights,

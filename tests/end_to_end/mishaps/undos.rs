@@ -43,7 +43,7 @@ const TOUCH: &str =
     "CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END'";
 
 /// A table with the rows 1 and 2, and what keeps row 1 out later.
-const CONSTRAINTS: [(&str, &str); 8] = [
+const CONSTRAINTS: [(&str, &str); 9] = [
     (
         "v int, w int, UNIQUE NULLS NOT DISTINCT (v, w)",
         "INSERT INTO {t} VALUES (3, 1)",
@@ -67,6 +67,7 @@ const CONSTRAINTS: [(&str, &str); 8] = [
          INSERT INTO {t} VALUES (3, -1)",
     ),
     ("v int", "ALTER TABLE {t} ADD CHECK (v > 1)"),
+    ("v amount", "ALTER DOMAIN number ADD CHECK (value > 1)"),
     (
         "v int",
         "ALTER TABLE {t} ADD w int GENERATED ALWAYS AS (nullif(v, 1)) STORED NOT NULL",
@@ -83,7 +84,8 @@ fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
         )
     });
     let schema = format!(
-        "{TOUCH}; CREATE COLLATION any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false); {}",
+        "{TOUCH}; CREATE DOMAIN number int NOT NULL; CREATE DOMAIN amount number;
+        CREATE COLLATION any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false); {}",
         Vec::from_iter(creations).concat()
     );
     let deletions = Vec::from_iter(tables.iter().map(|table| format!("DELETE FROM {table}")));
@@ -150,6 +152,176 @@ fn keys_that_have_moved_are_set_back_with_all_that_depends_on_them() {
 }
 
 #[test]
+fn a_row_that_has_moved_is_neither_lost_nor_doubled_nor_mixed_up() {
+    let accident = Accident::stage(
+        "CREATE TABLE people (id int PRIMARY KEY, name text); INSERT INTO people VALUES (1, 'a'), (2, 'b');
+        CREATE TABLE notes (person int REFERENCES people ON UPDATE CASCADE);
+        CREATE TABLE items (id int PRIMARY KEY); INSERT INTO items VALUES (1), (2);
+        CREATE TABLE tasks (id int, state text, v int, PRIMARY KEY (id, state)) PARTITION BY LIST (state);
+        CREATE TABLE open PARTITION OF tasks FOR VALUES IN ('open'); CREATE TABLE done PARTITION OF tasks DEFAULT;
+        INSERT INTO tasks VALUES (1, 'open', 0), (2, 'open', 0);
+        CREATE TABLE prices (id int PRIMARY KEY, price int, name text); INSERT INTO prices VALUES (1, 1), (2, 2), (3, 3), (4, 4)",
+        "UPDATE people SET id = id - 1; UPDATE items SET id = id + 100; UPDATE tasks SET state = 'done';
+        INSERT INTO tasks VALUES (3, 'open', 0); UPDATE prices SET price = 0",
+    );
+    let scene = &accident.scene;
+    scene.sql(
+        "INSERT INTO notes VALUES (1); DELETE FROM items WHERE id = 101; UPDATE tasks SET v = 9 WHERE id = 1;
+        UPDATE tasks SET state = 'done' WHERE id = 3;
+        UPDATE prices SET id = -id WHERE id < 3; UPDATE prices SET id = id + 3 WHERE id < 0;
+        DELETE FROM prices WHERE id = 3; INSERT INTO prices VALUES (3, 0, 'gift')",
+    );
+    scene
+        .types("holdfast backup $SERVER/shop INTO ./c --append --revision-history")
+        .assert_ok();
+    let undone = accident.undo("--on-conflict merge --apply");
+    assert_ends(
+        &undone,
+        8,
+        "1 row of public.open (it got another key or partition since)",
+    );
+    assert_eq!(accident.rows("people"), "(0,a) (1,b)");
+    assert_eq!(accident.rows("items"), "(2)");
+    assert_eq!(accident.rows("prices"), "(1,0,) (2,0,) (3,0,gift) (4,4,)");
+    assert_eq!(accident.rows("tasks"), "(1,done,9) (2,open,0) (3,done,0)");
+}
+
+#[test]
+fn filters_neither_take_nor_lose_what_good_transactions_did() {
+    let scene = Scene::new(
+        "CREATE TABLE t (id int PRIMARY KEY, v int, note text); INSERT INTO t VALUES (1, 1), (2, 2), (3, 0);
+        CREATE TABLE heir (PRIMARY KEY (id)) INHERITS (t)",
+    );
+    let backup = "holdfast backup $SERVER/shop INTO ./c";
+    scene.types(&format!("{backup} --start-chain")).assert_ok();
+    let since = scene.now();
+    for sql in [
+        "UPDATE t SET id = 10, v = v * 100 WHERE id = 1",
+        "UPDATE t SET note = 'good' WHERE id = 10",
+        "UPDATE t SET id = 20, v = v * 100 WHERE id = 10",
+        "UPDATE t SET v = v * 100 WHERE id = 2",
+        "DELETE FROM t WHERE id = 3",
+    ] {
+        scene.sql(sql);
+    }
+    let until = scene.now();
+    scene
+        .types(&format!("{backup} --append --revision-history"))
+        .assert_ok();
+    let filters = format!("--since {since} --until {until} --table t --where 'v = old.v * 100'");
+    let undone = scene.types(&format!(
+        "holdfast undo ./c --to $SERVER/shop {filters} --on-conflict merge --apply"
+    ));
+    assert_ends(
+        &undone,
+        8,
+        "public.heir is not undone, but it inherits from public.t",
+    );
+    assert_eq!(
+        scene.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"),
+        "(2,2,) (20,10000,good)"
+    );
+}
+
+#[test]
+fn transactions_on_both_sides_of_a_new_full_are_undone_together() {
+    let scene = Scene::new(
+        "CREATE TABLE t (id int PRIMARY KEY, price int, note text); INSERT INTO t VALUES (1, 1), (2, 2)",
+    );
+    scene.types("echo 'a long passphrase' > key").assert_ok();
+    let holdfast = |line: &str| scene.types(&format!("holdfast {line} --passphrase-file key"));
+    let since = scene.now();
+    let mut numbers = Vec::new();
+    for note in ["first", "second"] {
+        holdfast("backup $SERVER/shop INTO ./c --start-chain").assert_ok();
+        numbers.push(
+            scene.sql(
+                "BEGIN; UPDATE t SET price = price * 100; SELECT pg_current_xact_id(); COMMIT",
+            ),
+        );
+        scene.sql(&format!(
+            "UPDATE t SET note = '{note}'; UPDATE t SET price = 7 WHERE id = 2"
+        ));
+        holdfast("backup $SERVER/shop INTO ./c --append --revision-history").assert_ok();
+    }
+    scene.sql("ALTER TABLE t RENAME price TO cost");
+    holdfast("backup $SERVER/shop INTO ./c --append --revision-history").assert_ok();
+    let renamed = holdfast("changes ./c --column cost --json").json();
+    assert_eq!(
+        renamed["transactions"].as_array().map(Vec::len),
+        Some(2),
+        "those of this chain"
+    );
+    let filters = "--column price --where 'price = old.price * 100' --server $SERVER/shop";
+    let listed = holdfast(&format!("changes ./c --since {since} {filters} --json")).json();
+    let listed = listed["transactions"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .rev();
+    assert_eq!(Vec::from_iter(listed.map(|it| it["id"].clone())), numbers);
+
+    let undo = format!(
+        "undo ./c --to $SERVER/shop --transaction {} --apply",
+        numbers.join(",")
+    );
+    assert_ends(
+        &holdfast(&undo),
+        4,
+        "other transactions changed it in between",
+    );
+    assert_ends(
+        &holdfast(&format!("{undo} --on-conflict merge")),
+        0,
+        "undo of 2 transactions",
+    );
+    assert_eq!(
+        scene.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"),
+        "(1,1,second) (2,7,second)"
+    );
+}
+
+#[tokio::test]
+async fn a_bad_migration_of_a_busy_table_is_repaired() {
+    let scene = Scene::new(
+        "CREATE TABLE t (id int PRIMARY KEY, v int, note text); INSERT INTO t SELECT n, 0, n FROM generate_series(1, 4) n",
+    );
+    let _follower = scene.follow().await;
+    let number = scene.sql(
+        "BEGIN; ALTER TABLE t ADD w int DEFAULT 5; UPDATE t SET v = -1, w = 6 WHERE id > 2; SELECT pg_current_xact_id(); COMMIT;
+        UPDATE t SET v = 2 WHERE id IN (2, 4)",
+    );
+    scene.types("holdfast point create first ./c").assert_ok();
+    let accident = Accident { scene, number };
+    assert_eq!(accident.undo("--on-conflict skip --apply").code, 8);
+    assert_eq!(
+        accident.rows("t"),
+        "(1,0,1,5) (2,2,2,5) (3,0,3,5) (4,2,4,6)"
+    );
+
+    let scene = &accident.scene;
+    scene.sql(
+        "BEGIN; UPDATE t SET note = 'last' WHERE id = 1; INSERT INTO t VALUES (5, 0, 'new'); ALTER TABLE t DROP note;
+        DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (6); COMMIT",
+    );
+    scene.types("holdfast point create second ./c").assert_ok();
+    let undo = || {
+        scene.types("holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict merge --apply")
+    };
+    let addition = r#"ALTER TABLE public.t ADD COLUMN "note" text;"#;
+    assert_ends(&undo(), 4, addition);
+    scene.sql(&format!("{addition} UPDATE t SET note = 'mine' WHERE id = 3; DELETE FROM t WHERE id = 4; INSERT INTO t VALUES (4)"));
+    scene.wait_for_log().await;
+    assert_ends(
+        &undo(),
+        8,
+        "1 row of public.t (it was deleted since, and a row with its key",
+    );
+    let notes = scene.sql("SELECT string_agg(format('%s %s', id, note), ', ' ORDER BY id) FROM t");
+    assert_eq!(notes, "1 last, 3 mine, 4 , 5 new, 6 ");
+}
+
+#[test]
 fn a_merge_keeps_every_later_write() {
     let accident = Accident::stage(
         "CREATE TABLE t (id int PRIMARY KEY, a text, b text, c text);
@@ -196,8 +368,9 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
         CREATE TABLE "a.b".c (id int PRIMARY KEY); INSERT INTO "a.b".c VALUES (2);
         CREATE UNLOGGED TABLE cache (id int); CREATE UNLOGGED TABLE quiet (id int);
         CREATE TYPE state AS ENUM ('open', 'done');
-        CREATE TABLE tasks (id int PRIMARY KEY, s state); INSERT INTO tasks VALUES (1, 'done')"#,
-        r#"DELETE FROM orders; TRUNCATE events; DELETE FROM a."b.c"; DELETE FROM "a.b".c; DELETE FROM tasks;
+        CREATE TABLE tasks (id int PRIMARY KEY, s state, past state[]); INSERT INTO tasks VALUES (1, 'done', '{open,NULL,done}');
+        CREATE TYPE step AS (s state); CREATE TABLE nested (id int PRIMARY KEY, s step); INSERT INTO nested VALUES (1, '(done)')"#,
+        r#"DELETE FROM orders; TRUNCATE events; DELETE FROM a."b.c"; DELETE FROM "a.b".c; DELETE FROM tasks; DELETE FROM nested;
         INSERT INTO cache VALUES (1)"#,
     );
     let scene = &accident.scene;
@@ -245,9 +418,13 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
     );
     assert_refused(
         accident.undo("--apply"),
-        "public.tasks (a label of its enum type was renamed",
+        "exactly: public.nested (a label of its enum type was renamed",
     );
-    let rest = accident.undo("--exclude-table tasks --apply");
+    let rest = accident.undo("--exclude-table nested --apply");
+    assert_eq!(
+        accident.rows("tasks"),
+        r#"(1,archived,"{open,NULL,archived}")"#
+    );
     assert_ends(
         &rest,
         8,

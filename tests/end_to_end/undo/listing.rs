@@ -87,6 +87,15 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
     };
     assert!(sql("SHOW CHANGES FOR TABLE 'customers' HERE WITH largest").contains(&accident));
     assert!(sql("SHOW ROW 'id=1' FOR TABLE 'sales' HERE").contains("paid"));
+    let paid = sql("SHOW CHANGES HERE WITH columns = ('state'), where = 'id = 1'");
+    assert_eq!(paid.matches("public.sales").count(), 1, "{paid}");
+    let both = sql(&format!(
+        "UNDO TRANSACTION '{first},{accident}' HERE DRY RUN"
+    ));
+    assert!(
+        both.contains("transactions") && both.contains("state: new"),
+        "{both}"
+    );
     assert!(sql(&format!("UNDO TRANSACTION {accident} HERE DRY RUN")).contains("put back"));
     assert!(sql(&format!("UNDO TRANSACTION {accident} HERE")).contains("succeeded"));
     assert_eq!(scene.psql("SELECT count(*) FROM sales"), "200");

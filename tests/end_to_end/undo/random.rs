@@ -103,7 +103,10 @@ impl Workload {
                 "UPDATE parents SET value = {new}, large = repeat('{new}', 3000) WHERE id = {parent}"
             ),
             3 => format!("DELETE FROM parents WHERE id = {parent}"),
-            4 | 5 => format!("INSERT INTO children VALUES ({new}, {new}, {parent})"),
+            // Right after a deletion, it would look like a move to another partition.
+            4 | 5 => format!(
+                "INSERT INTO logged VALUES ({new}); INSERT INTO children VALUES ({new}, {new}, {parent})"
+            ),
             6 => format!("UPDATE children SET value = {new}, parent = {parent} WHERE id = {child}"),
             7 => format!("UPDATE children SET id = {new} WHERE id = {child}"),
             8 => format!("DELETE FROM children WHERE id = {child}"),
@@ -149,8 +152,37 @@ impl Workload {
     }
 }
 
+/// Returns the old and the new key of each child that some statements move.
+fn list_moves(statements: &str) -> impl Iterator<Item = [String; 2]> {
+    statements.split("; ").filter_map(|sql| {
+        let (new, old) = sql
+            .strip_prefix("UPDATE children SET id = ")?
+            .split_once(" WHERE id = ")?;
+        Some([old, new].map(|id| format!("id={id}")))
+    })
+}
+
+/// Returns the keys that the moves of a transaction connect with a row's own, or none.
+fn find_group(accident: &str, (table, key): &RowName) -> BTreeSet<String> {
+    let mut groups: Vec<BTreeSet<String>> = Vec::new();
+    for [old, new] in list_moves(accident).filter(|_| table.contains("children")) {
+        match groups.iter_mut().find(|it| it.contains(&old)) {
+            Some(group) => group.extend([new]),
+            None => groups.push([old, new].into()),
+        }
+    }
+    groups
+        .into_iter()
+        .find(|it| it.contains(key))
+        .unwrap_or_default()
+}
+
 /// Returns the conflicts, and the state after an undo that skips them.
-fn predict([before, after, live]: [&State; 3]) -> (BTreeSet<RowName>, State) {
+fn predict(
+    [before, after, live]: [&State; 3],
+    accident: &str,
+    later: &str,
+) -> (BTreeSet<RowName>, State) {
     let names = BTreeSet::from_iter(before.keys().chain(after.keys()));
     let changed = Vec::from_iter(
         names
@@ -174,7 +206,30 @@ fn predict([before, after, live]: [&State; 3]) -> (BTreeSet<RowName>, State) {
         .map(|it| (*it).clone());
     let (mut undone, mut conflicts): (BTreeSet<_>, BTreeSet<_>) =
         open.partition(|it| live.get(it) == after.get(it));
+    let is_grouped = |one: &RowName, other: &RowName| {
+        other.0.contains("children") && find_group(accident, one).contains(&other.1)
+    };
+    let has_moved_since = |name: &&&RowName| {
+        name.0.contains("children")
+            && find_group(accident, name).is_empty()
+            && list_moves(later).any(|[old, _]| old == name.1)
+    };
+    conflicts.extend(
+        changed
+            .iter()
+            .filter(has_moved_since)
+            .map(|it| (*it).clone()),
+    );
+    let is_altered = |name: &&RowName| live.get(name) != after.get(name);
     loop {
+        let troubled = Vec::from_iter(
+            conflicts
+                .iter()
+                .chain(after.keys().filter(is_altered))
+                .cloned(),
+        );
+        conflicts
+            .extend(undone.extract_if(.., |own| troubled.iter().any(|it| is_grouped(own, it))));
         let mut state = live.clone();
         state.retain(|name, _| !undone.contains(name));
         state.extend(
@@ -225,7 +280,7 @@ async fn play_round(scene: &Scene, workload: &mut Workload) -> bool {
     }
     println!("undoing {accident}\nafter {later}");
 
-    let (conflicts, expected) = predict([&before, &after, &live]);
+    let (conflicts, expected) = predict([&before, &after, &live], &accident, &later);
     let plan = scene.undo(&number, &["--json"]);
     assert_eq!(
         plan.code == 0,

@@ -21,7 +21,7 @@ const MAX_TABLES: usize = 6;
 const RANGES: [(u64, &str); 4] = [(1, "Last hour"), (6, "6 hours"), (24, "Day"), (168, "Week")];
 
 /// The fields that narrow the list.
-const FILTERS: [&str; 4] = ["from", "table", "kind", "order"];
+const FILTERS: [&str; 6] = ["from", "table", "kind", "column", "where", "order"];
 
 /// A period, and what a worker has answered about it.
 struct Listing {
@@ -51,6 +51,9 @@ impl Listing {
             largest: !cx.flag("order"),
             limit,
             buckets: BUCKETS,
+            columns: given("column"),
+            condition: cx.raw_param("where").to_owned(),
+            source: String::new(),
         };
         Ok(Self {
             changes,
@@ -119,6 +122,10 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         form.filters method="get" action=(path_of(source, "changes")) data-step {
             @for name in ["since", "until", "hours"].into_iter().filter(|it| cx.flag(it)) { input type="hidden" name=(name) value=(cx.param(name)); }
             input type="search" name="table" value=(cx.param("table")) placeholder="Table, such as orders" aria-label="Table";
+            input type="search" name="column" value=(cx.param("column")) placeholder="Changed column" aria-label="Changed column";
+            @if cx.may(Role::Restorer, source) {
+                input type="search" name="where" value=(cx.param("where")) placeholder="Condition, such as price = 0" aria-label="Condition";
+            }
             label { span.visually-hidden { "Kind" } (ui::select("kind", cx.param("kind"), [("", "Any kind")].into_iter().chain(kinds))) }
             label { span.visually-hidden { "Order" } (ui::select("order", cx.param("order"), [("", "Largest first"), ("newest", "Newest first")])) }
             @if listing.changes.collections.len() > 1 {
@@ -129,7 +136,41 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         }
         div.card { (ui::list("Transactions", &["Time", "Transaction", "Changes", "Actions|unseen"], rows)) }
         (render_notes(&answer.notes))
+        @if cx.may(Role::Restorer, source) { (render_wider_undos(cx, source, &listing)) }
     })
+}
+
+/// Offers the undos that are of no single line of the list.
+fn render_wider_undos(cx: &Context, source: &str, listing: &Listing) -> Markup {
+    let undo = path_of(source, "undo");
+    let [since, until] = &listing.period;
+    let mut fields = Vec::from(FILTERS.map(|name| (name, cx.param(name))));
+    let is_filtered = ["kind", "column", "where"].iter().any(|it| cx.flag(it));
+    // The collection may not have reached the end of the period.
+    let mut ends = [until, &listing.answer.kept_until];
+    ends.sort_by_key(|it| it.parse::<Timestamp>().ok());
+    let newest = listing.answer.transactions.first().filter(|_| is_filtered);
+    if let Some(it) = newest {
+        fields.extend([("member", it.member.as_str()), ("database", &it.database)]);
+        fields.extend([("since", since.as_str()), ("until", ends[0])]);
+    }
+    html! {
+        @if newest.is_some() {
+            div.actions { a.button href=(ui::href(&undo, &fields)) data-step { "Undo all that match" } }
+        }
+        div.card { details.more {
+            summary { "Bring back a dropped column" }
+            form.stack.pad method="get" action=(undo) data-step {
+                input type="hidden" name="from" value=(cx.param("from"));
+                input type="hidden" name="since" value=(since);
+                div.fields {
+                    (ui::field("Table that has lost it", "", html! { input name="table" value=(cx.param("table")) required; }))
+                    (ui::field("Its name", "", html! { input name="dropped_column" required; }))
+                }
+                div { button.button { "Plan" } }
+            }
+        } }
+    }
 }
 
 /// Lists what a transaction has changed, the most first.

@@ -1,7 +1,10 @@
 //! The plan of an undo as a readable difference, and the form that applies it.
 
 use axum::extract::Path;
-use holdfast_client::changes::{count_conflicts, count_rows, describe_action};
+use holdfast_client::changes::{
+    count_conflicts, count_rows, describe_action, describe_chosen, describe_lock_time,
+    is_of_columns,
+};
 use holdfast_client::v1;
 use holdfast_types::{Fault, Role};
 use maud::{Markup, html};
@@ -14,7 +17,7 @@ use crate::reply::Reply;
 use crate::ui::{self, Tone};
 
 /// The fields that name the changes.
-const SCOPE: [&str; 7] = [
+const SCOPE: [&str; 11] = [
     "from",
     "member",
     "database",
@@ -22,6 +25,10 @@ const SCOPE: [&str; 7] = [
     "since",
     "until",
     "table",
+    "kind",
+    "column",
+    "where",
+    "dropped_column",
 ];
 
 /// The fields that say how they are undone.
@@ -50,12 +57,20 @@ fn fields<'a>(cx: &'a Context, names: &'a [&'a str]) -> impl Iterator<Item = (&'
 
 fn read_request(cx: &Context, source: &str, changes: &SourceChanges) -> v1::UndoRequest {
     let text = |name| cx.raw_param(name).to_owned();
+    let texts = |name| {
+        let given = cx.params(name).into_iter().filter(|it| !it.is_empty());
+        Vec::from_iter(given.map(str::to_owned))
+    };
     v1::UndoRequest {
+        kinds: texts("kind"),
+        columns: texts("column"),
+        condition: text("where"),
+        dropped_columns: texts("dropped_column"),
         request_key: text("request_key"),
         scope: Some(v1::ChangeScope {
             member: text("member"),
             database: text("database"),
-            tables: cx.params("table").into_iter().map(str::to_owned).collect(),
+            tables: texts("table"),
             since: text("since"),
             until: text("until"),
             transaction: text("transaction"),
@@ -100,8 +115,17 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             "Undo transaction {} in database {}",
             transaction.id, plan.database
         ),
+        None if plan.chosen_count > 0 => format!(
+            "Undo {} in database {}",
+            describe_chosen(&plan),
+            plan.database
+        ),
+        None if is_of_columns(&plan) => {
+            format!("Bring back a dropped column in database {}", plan.database)
+        }
         None => format!("Undo a period in database {}", plan.database),
     };
+    let notes = Vec::from_iter(plan.notes.iter().cloned().chain(describe_lock_time(&plan)));
     let targets = changes.targets.iter().map(|it| (it.as_str(), it.as_str()));
     let choices = html! {
         form.stack.pad method="get" action=(path_of(source, "undo")) data-step {
@@ -118,15 +142,17 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
     Ok(html! {
         (ui::card(&title, html! {
             @if let Some(it) = &plan.transaction { (ui::facts([("Committed", cx.time(&it.time)), ("It changed", render_changes(it))])) }
+            @else if plan.chosen_count > 0 { (render_chosen(cx, &plan.chosen)) }
+            @else if is_of_columns(&plan) { (ui::facts([("Table", ui::text(cx.param("table"))), ("Column", ui::text(cx.param("dropped_column")))])) }
             @else { (ui::facts([("Since", cx.time(cx.param("since"))), ("Until", cx.time(cx.param("until")))])) }
         }))
         @for blocker in &plan.blockers { (ui::callout(Tone::Bad, "The undo would fail", html! { (ui::sentence(blocker)) })) }
         @for problem in &plan.problems { (ui::callout(Tone::Warn, "Not everything comes back", html! { (ui::sentence(problem)) })) }
-        @if plan.tables.is_empty() && plan.problems.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
+        @if plan.tables.is_empty() && plan.problems.is_empty() && plan.blockers.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
         @if is_stopped { (ui::callout(Tone::Warn, "Conflicts stop the undo", html! { "Choose below whether to merge, leave or overwrite those rows." })) }
         @for table in &plan.tables { (render_table(table)) }
         @if conflicts > 0 { (render_conflicts(&plan, conflicts)) }
-        (render_notes(&plan.notes))
+        (render_notes(&notes))
         div.card { details.more open[conflicts > 0 || !plan.blockers.is_empty()] { summary { "Options" } (choices) } }
         form.actions method="post" action=(path_of(source, "undo/apply")) data-step {
             (cx.csrf())
@@ -140,6 +166,17 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             a.button href=(ui::href(&path_of(source, "changes"), &[("from", cx.param("from"))])) data-step { "Back to the changes" }
         }
     })
+}
+
+fn render_chosen(cx: &Context, chosen: &[v1::Transaction]) -> Markup {
+    let rows = html! {
+        @for it in chosen { tr { td { (cx.time(&it.time)) } td { (it.id) } td { (render_changes(it)) } } }
+    };
+    ui::table(
+        "Chosen transactions",
+        &["Time", "Transaction", "Changes"],
+        rows,
+    )
 }
 
 fn render_value(value: Option<&String>) -> Markup {

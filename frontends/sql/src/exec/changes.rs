@@ -1,7 +1,7 @@
 //! SHOW CHANGES, SHOW ROW and UNDO.
 
 use holdfast_client::changes::{
-    describe_action, describe_column, list_changes, plan_undo, show_row,
+    describe_action, describe_column, describe_lock_time, list_changes, plan_undo, show_row,
 };
 use holdfast_client::v1;
 use std::str::FromStr;
@@ -163,6 +163,9 @@ impl Execution<'_> {
             largest: options.has("largest"),
             limit: self.option_number(options, "most")?,
             buckets: 0,
+            columns: self.option_texts(options, "columns")?,
+            condition: self.option_text(options, "where")?.unwrap_or_default(),
+            source: String::new(),
         };
         let list = list_changes(self.api(), request).await?;
         self.notices(list.notes).await;
@@ -257,6 +260,11 @@ impl Execution<'_> {
             into_db: self.option_text(options, "into_db")?.unwrap_or_default(),
             script: options.has("script"),
             other_database: options.has("other_database").then_some(true),
+            kinds: self.option_texts(options, "kinds")?,
+            min_rows: self.option_number(options, "min_rows")?,
+            columns: self.option_texts(options, "columns")?,
+            condition: self.option_text(options, "where")?.unwrap_or_default(),
+            dropped_columns: self.option_texts(options, "dropped_columns")?,
         };
         if !undo.is_dry_run && !request.script {
             let is_detached = self.detached("UNDO", options).await?;
@@ -268,7 +276,8 @@ impl Execution<'_> {
             plan = plan_undo(self.api(), request.clone()) => plan?,
             () = self.cancelled.cancelled() => return Err(super::canceled()),
         };
-        self.notices(plan.notes.clone()).await;
+        self.notices(plan.notes.iter().cloned().chain(describe_lock_time(&plan)))
+            .await;
         let mut rows = Rows::new(columns_of_undo(undo));
         if request.script {
             rows.push(vec![Value::Text(plan.script)]);
@@ -289,6 +298,12 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
             Value::some_text(detail),
         ]);
     };
+    if plan.chosen_count > 0 {
+        push("", "transactions", Some(plan.chosen_count), "", "");
+    }
+    for transaction in &plan.chosen {
+        push("", "transaction", None, &transaction.id, &transaction.time);
+    }
     for table in &plan.tables {
         let counts = [
             ("put back", table.put_back),

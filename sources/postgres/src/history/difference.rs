@@ -10,6 +10,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::label_map::LabelMap;
 use super::table_rows::{FilledSink, RowSink, fill, read_all};
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{
@@ -17,8 +18,9 @@ use crate::log::fold::{
 };
 use crate::log::key::Key;
 use crate::log::multiset::content_key;
+use crate::log::row_identity::RowIdentity;
 use crate::log::scratch_dirs::ScratchDir;
-use crate::server::layout::Oid;
+use crate::server::layout::{Oid, WalPosition};
 use crate::server::tuple::{Field, Tuple};
 use crate::state::moment::ChainReader;
 use crate::state::{TableReader, new_fold};
@@ -58,11 +60,24 @@ pub(super) struct ProjectedColumn {
     pub(super) later: usize,
     /// For an integer, the number of bytes to which it is extended.
     pub(super) width: usize,
+    /// For an enum type whose labels were renamed since.
+    pub(super) labels: Option<Arc<LabelMap>>,
 }
 
 impl Projection {
+    /// Whether an earlier row has all values that it takes.
+    pub(super) fn has_values(&self, row: &Tuple) -> bool {
+        self.columns.iter().all(|column| match column.earlier {
+            EarlierValue::Column(place) => row
+                .fields()
+                .nth(place)
+                .is_some_and(|it| it != Field::Unchanged),
+            EarlierValue::Added(_) => true,
+        })
+    }
+
     /// The result shares no memory with `row`, so it does not keep a block alive.
-    fn apply(&self, side: Side, row: &Tuple) -> Result<Tuple, Fault> {
+    pub(super) fn apply(&self, side: Side, row: &Tuple) -> Result<Tuple, Fault> {
         let fields = Vec::from_iter(row.fields());
         let picked = Vec::from_iter(self.columns.iter().map(|column| {
             let place = match (side, &column.earlier) {
@@ -74,18 +89,22 @@ impl Projection {
             };
             fields.get(place).copied().unwrap_or(Field::Unchanged)
         }));
-        let widen = |(column, field): (&ProjectedColumn, &Field<'_>)| match *field {
+        let convert = |(column, field): (&ProjectedColumn, &Field<'_>)| match *field {
             Field::Value(value @ [first, ..]) if value.len() < column.width => {
                 let sign = if *first < 0x80 { 0 } else { 0xff };
                 Some([&[sign; 8][value.len() + 8 - column.width..], value].concat())
             }
+            Field::Value(value)
+                if side == Side::After || matches!(column.earlier, EarlierValue::Column(_)) =>
+            {
+                column.labels.as_ref()?.rename(value)
+            }
             _ => None,
         };
-        let widened = Vec::from_iter(self.columns.iter().zip(&picked).map(widen));
-        let columns = picked.iter().zip(&widened);
-        let row = Tuple::build(
-            columns.map(|(field, wide)| wide.as_deref().map_or(*field, Field::Value)),
-        )?;
+        let converted = Vec::from_iter(self.columns.iter().zip(&picked).map(convert));
+        let columns = picked.iter().zip(&converted);
+        let row =
+            Tuple::build(columns.map(|(field, new)| new.as_deref().map_or(*field, Field::Value)))?;
         if row.is_whole() {
             Ok(row)
         } else {
@@ -94,11 +113,51 @@ impl Projection {
     }
 }
 
+/// The names of the `int8` that precede the values of a row in a [`TableDifference`]: a number that
+/// pairs it with the other side, the number of its copies, and its [`RowMarks`].
+pub(super) const LEADING_COLUMNS: [&str; 4] = [
+    "holdfast_row",
+    "holdfast_copies",
+    "holdfast_group",
+    "holdfast_other_change",
+];
+
+/// What the log shows to have happened to a row besides the changes to undo.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum OtherChange {
+    #[default]
+    None,
+    /// Other transactions changed it between two of them.
+    ChangedBetween,
+    /// It was deleted after them. Another row may have its key.
+    DeletedSince,
+    /// It got another key or partition after one of them.
+    MovedSince,
+}
+
+/// What the two states alone do not show of a row.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct RowMarks {
+    /// Not zero if a row has left or taken its key. All keys that such moves connect have the same.
+    pub(super) group: u64,
+    pub(super) other_change: OtherChange,
+}
+
+/// Marks a row, given its key in the log. It returns `None` for one that is left out.
+pub(super) type RowMarker =
+    Arc<dyn Fn(Side, &Key) -> Result<Option<RowMarks>, Fault> + Send + Sync>;
+
+/// One of the two states of a table.
+#[derive(Clone)]
+pub(super) struct TableState<'a> {
+    pub(super) chain: ChainReader<'a>,
+    pub(super) table: Arc<TableReader>,
+}
+
 /// The rows that differ. Dropping it removes its files.
 #[derive(Debug)]
 pub(super) struct TableDifference {
-    /// Each side is a relation. A row starts with two `int8`: a number that pairs it with the other
-    /// side, and the number of its copies.
+    /// Each side is a relation. A row starts with the [`LEADING_COLUMNS`].
     rows: NetChanges,
     ranges: BTreeMap<Oid, RelationRange>,
     /// What leads from the earlier state to the later one.
@@ -107,76 +166,59 @@ pub(super) struct TableDifference {
     pub(super) updated_columns: BTreeSet<usize>,
     /// Whether the table may have been truncated in between.
     pub(super) has_new_base: bool,
+    /// Whether any row is in a [group](RowMarks::group).
+    pub(super) has_groups: bool,
     _scratch: ScratchDir,
 }
 
 impl TableDifference {
-    /// Compares two states. Without `after`, the table became empty. `only_deleted` ignores the rows
-    /// that the later state has gained. The inner error says why a state's rows are not exact.
+    /// Compares two states. Without `after`, the table became empty. The inner error says why a
+    /// state's rows are not exact.
     pub(super) async fn find(
-        chain: ChainReader<'_>,
-        before: &Arc<TableReader>,
-        after: Option<&Arc<TableReader>>,
+        before: &TableState<'_>,
+        after: Option<&TableState<'_>>,
         projection: &Projection,
-        only_deleted: bool,
+        marker: Option<RowMarker>,
+        mut builder: DifferenceBuilder,
     ) -> Result<Result<Self, Fault>, Fault> {
-        let scratch = chain.scratch_dirs.take().await?;
-        let (env, own) = (scratch.env().clone(), scratch.clone());
-        let fold = env
-            .blocking(move || new_fold(&own, KeepVersions::Last, "candidates"))
-            .await?;
-        let candidates = Candidates {
-            fold,
-            projection: projection.clone(),
-            side: Side::Before,
-            count: 0,
+        let (chain, earlier) = (before.chain, &before.table);
+        let has_same_base = |after: &&TableState<'_>| {
+            std::ptr::addr_eq(chain.layer_reader, after.chain.layer_reader)
+                && earlier.has_base_of(&after.table)
         };
-        let is_alike = |after: &&Arc<TableReader>| {
-            before.has_base_of(after)
-                && before.layout.is_tracked()
-                && after.layout.is_tracked()
-                && before.layout.same_form(&after.layout)
+        let on_same_base = after.filter(has_same_base).map(|it| &it.table);
+        let is_alike = |later: &&Arc<TableReader>| {
+            earlier.layout.is_tracked()
+                && later.layout.is_tracked()
+                && earlier.layout.same_form(&later.layout)
                 && !projection.key.is_empty()
         };
-        let has_new_base =
-            after.is_none_or(|after| !before.has_base_of(after) || after.base_objects() == 0);
-        let filled = match after.filter(is_alike) {
-            Some(after) => {
-                Box::pin(find_changed(chain, &scratch, [before, after], candidates)).await?
+        builder.has_new_base = on_same_base.is_none_or(|it| it.base_objects() == 0);
+        let scratch = builder.scratch.clone();
+        let candidates = Candidates {
+            builder,
+            projection: projection.clone(),
+            marker,
+            identities: [earlier, after.map_or(earlier, |it| &it.table)]
+                .map(|it| it.identity.clone()),
+            side: Side::Before,
+        };
+        let filled = match on_same_base.filter(is_alike) {
+            Some(later) => {
+                Box::pin(find_changed(chain, &scratch, [earlier, later], candidates)).await?
             }
-            None => match (read_all(chain, before, candidates).await?, after) {
+            None => match (read_all(chain, earlier, candidates).await?, after) {
                 (FilledSink::Exact(mut candidates), Some(after)) => {
                     candidates.side = Side::After;
-                    read_all(chain, after, candidates).await?
+                    read_all(after.chain, &after.table, candidates).await?
                 }
                 (filled, _) => filled,
             },
         };
-        let candidates = match filled {
-            FilledSink::Exact(candidates) => candidates,
-            FilledSink::Inexact(mismatch) => return Ok(Err(mismatch)),
-        };
-        let pairing = move || {
-            let mut pairs = Pairs {
-                fold: new_fold(&scratch, KeepVersions::Last, "pairs")?,
-                has_key: !candidates.projection.key.is_empty(),
-                only_deleted,
-                count: 0,
-                counts: RowCounts::default(),
-                updated_columns: BTreeSet::new(),
-            };
-            pairs.add_all(candidates.fold.finish()?.rows())?;
-            let rows = pairs.fold.finish()?;
-            Ok(Self {
-                ranges: rows.relations()?,
-                rows,
-                counts: pairs.counts,
-                updated_columns: pairs.updated_columns,
-                has_new_base,
-                _scratch: scratch,
-            })
-        };
-        env.blocking(pairing).await.map(Ok)
+        match filled {
+            FilledSink::Exact(it) => scratch.blocking(move |_| it.builder.finish()).await.map(Ok),
+            FilledSink::Inexact(mismatch) => Ok(Err(mismatch)),
+        }
     }
 
     /// Returns a reader that starts at one side's rows, and their number.
@@ -206,29 +248,103 @@ fn make_entry(relation: Oid, key: Key, op: Op) -> Entry {
     }
 }
 
-/// Sorts rows by their identity, and then by their side.
-struct Candidates {
+/// Sorts projected rows by their identity, and then by their side.
+pub(super) struct DifferenceBuilder {
     fold: Fold,
-    projection: Projection,
-    side: Side,
+    /// See [`Projection::key`].
+    key: Vec<usize>,
     count: u64,
+    /// Whether the rows that the later state has gained are ignored.
+    pub(super) only_deleted: bool,
+    /// See [`TableDifference::has_new_base`].
+    pub(super) has_new_base: bool,
+    scratch: ScratchDir,
 }
 
-impl RowSink for Candidates {
-    fn take(&mut self, row: Tuple) -> Result<(), Fault> {
-        let row = self.projection.apply(self.side, &row)?;
-        let identity = match self.projection.key.as_slice() {
+impl DifferenceBuilder {
+    pub(super) async fn new(
+        chain: ChainReader<'_>,
+        projection: &Projection,
+    ) -> Result<Self, Fault> {
+        let key = projection.key.clone();
+        let creating = move |scratch| {
+            Ok(Self {
+                fold: new_fold(&scratch, KeepVersions::Last, "candidates")?,
+                key,
+                count: 0,
+                only_deleted: false,
+                has_new_base: false,
+                scratch,
+            })
+        };
+        chain.scratch_dirs.take().await?.blocking(creating).await
+    }
+
+    /// Blocking.
+    pub(super) fn add(&mut self, side: Side, row: Tuple, marks: RowMarks) -> Result<(), Fault> {
+        let identity = match self.key.as_slice() {
             [] => content_key(row.bytes())?,
             key => Key::of(&row, key)?,
         };
         self.count += 1;
-        let key = Key::join(&[
-            Some(identity.bytes()),
-            Some(&[self.side as u8]),
-            Some(&self.count.to_be_bytes()),
-        ])?;
-        self.fold
-            .put(make_entry(Oid(0), key, Op::Put { row, origin: None }))
+        let order = [&[side as u8][..], &self.count.to_be_bytes()].concat();
+        let key = Key::join(&[Some(identity.bytes()), Some(&order)])?;
+        let mut entry = make_entry(Oid(0), key, Op::Put { row, origin: None });
+        // No key is repeated, so the position is free to carry the marks.
+        entry.version.position = ChangePosition {
+            commit: WalPosition(marks.group),
+            ordinal: marks.other_change as u64,
+        };
+        self.fold.put(entry)
+    }
+
+    /// Blocking.
+    pub(super) fn finish(self) -> Result<TableDifference, Fault> {
+        let mut pairs = Pairs {
+            fold: new_fold(&self.scratch, KeepVersions::Last, "pairs")?,
+            has_key: !self.key.is_empty(),
+            only_deleted: self.only_deleted,
+            count: 0,
+            counts: RowCounts::default(),
+            updated_columns: BTreeSet::new(),
+            has_groups: false,
+        };
+        pairs.add_all(self.fold.finish()?.rows())?;
+        let rows = pairs.fold.finish()?;
+        Ok(TableDifference {
+            ranges: rows.relations()?,
+            rows,
+            counts: pairs.counts,
+            updated_columns: pairs.updated_columns,
+            has_new_base: self.has_new_base,
+            has_groups: pairs.has_groups,
+            _scratch: self.scratch,
+        })
+    }
+}
+
+/// Takes the rows of both states that may differ.
+struct Candidates {
+    builder: DifferenceBuilder,
+    projection: Projection,
+    marker: Option<RowMarker>,
+    identities: [RowIdentity; 2],
+    side: Side,
+}
+
+impl RowSink for Candidates {
+    fn take(&mut self, row: Tuple) -> Result<(), Fault> {
+        let marks = match &self.marker {
+            Some(mark) => mark(
+                self.side,
+                &self.identities[self.side as usize].key_of(row.bytes())?,
+            )?,
+            None => Some(RowMarks::default()),
+        };
+        marks.map_or(Ok(()), |marks| {
+            self.builder
+                .add(self.side, self.projection.apply(self.side, &row)?, marks)
+        })
     }
 }
 
@@ -306,10 +422,16 @@ fn compare_changes(
     }
 }
 
-/// The rows with one identity: on each side, one of them and their number.
-type Group = [Option<(Tuple, u64)>; 2];
+/// The rows with one identity.
+#[derive(Default)]
+struct Pair {
+    /// On each side, one of them and their number.
+    sides: [Option<(Tuple, u64)>; 2],
+    /// The greatest of their encoded marks.
+    marks: ChangePosition,
+}
 
-/// Keeps the groups whose sides differ.
+/// Keeps the pairs whose sides differ.
 struct Pairs {
     fold: Fold,
     has_key: bool,
@@ -317,40 +439,46 @@ struct Pairs {
     count: u64,
     counts: RowCounts,
     updated_columns: BTreeSet<usize>,
+    has_groups: bool,
 }
 
 impl Pairs {
     fn add_all(&mut self, mut candidates: FoldedRows) -> Result<(), Fault> {
-        let (mut identity, mut group) = (Vec::new(), Group::default());
+        let (mut identity, mut pair) = (Vec::new(), Pair::default());
         while let Some(Entry {
             version,
             op: Op::Put { row, .. },
         }) = candidates.next_entry()?
         {
             let mut parts = version.key.parts();
-            let (own, is_after) = (parts.next().unwrap_or_default(), parts.next() != Some(&[0]));
+            let own = parts.next().unwrap_or_default();
+            let is_after = parts.next().and_then(<[u8]>::first) != Some(&0);
             if own != identity {
-                self.add(std::mem::take(&mut group))?;
+                self.add(std::mem::take(&mut pair))?;
                 own.clone_into(&mut identity);
             }
-            group[usize::from(is_after)].get_or_insert((row, 0)).1 += 1;
+            pair.sides[usize::from(is_after)].get_or_insert((row, 0)).1 += 1;
+            pair.marks = pair.marks.max(version.position);
         }
-        self.add(group)
+        self.add(pair)
     }
 
-    fn add(&mut self, group: Group) -> Result<(), Fault> {
-        let [before, after] = group
+    fn add(&mut self, Pair { sides, marks }: Pair) -> Result<(), Fault> {
+        let [before, after] = sides
             .each_ref()
             .map(|side| side.as_ref().map_or(0, |(_, copies)| *copies));
         if self.has_key && before.max(after) > 1 {
             return Err(Fault::corrupted("two rows of the backup have the same key"));
         }
-        if group[0] == group[1] || self.only_deleted && before < after {
+        // Another row may have taken the key, and have the same values.
+        let (group, is_equal) = (marks.commit.0, sides[0] == sides[1]);
+        if is_equal && group == 0 || self.only_deleted && before < after {
             return Ok(());
         }
+        self.has_groups |= group > 0;
         self.counts.deleted += before.saturating_sub(after);
         self.counts.inserted += after.saturating_sub(before);
-        if let ([Some((old, _)), Some((new, _))], true) = (&group, self.has_key) {
+        if let ([Some((old, _)), Some((new, _))], true) = (&sides, self.has_key && !is_equal) {
             self.counts.updated += 1;
             let fields = old.fields().zip(new.fields()).enumerate();
             self.updated_columns.extend(
@@ -360,9 +488,9 @@ impl Pairs {
             );
         }
         self.count += 1;
-        for (side, rows) in Side::BOTH.into_iter().zip(group) {
+        for (side, rows) in Side::BOTH.into_iter().zip(sides) {
             let Some((row, copies)) = rows else { continue };
-            let numbers = [self.count, copies].map(u64::to_be_bytes);
+            let numbers = [self.count, copies, group, marks.ordinal].map(u64::to_be_bytes);
             let fields = Vec::from_iter(
                 numbers
                     .iter()
@@ -400,6 +528,7 @@ mod tests {
             earlier: EarlierValue::Column(place),
             later: 0,
             width,
+            labels: None,
         };
         let projection = Projection {
             columns: vec![column(1, 4), column(2, 8), column(3, 8)],

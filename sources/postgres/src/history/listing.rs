@@ -1,22 +1,23 @@
 //! Lists the transactions that a filter selects, and counts all changes over time.
 
 use holdfast_types::changes::{
-    ChangeBucket, ChangeFilter, ChangeKind, ChangeList, ChangeScope, ListedTransaction, RowCounts,
-    SchemaChange, TransactionId, TransactionSummary,
+    ChangeBucket, ChangeFilter, ChangeList, ChangeScope, ListedTransaction, TransactionSummary,
 };
 use holdfast_types::{Fault, Timestamp};
-use std::collections::BTreeMap;
 
-use super::patterns::TablePatterns;
+use super::chains::JoinedHistory;
+use super::row_filter::{Database, find_matches};
+use super::transaction_test::TransactionTest;
 use super::walk::{Part, Visitor};
 use super::windows::{CLOCK_SLACK, DatabaseHistory};
 use crate::log::summary::OtherTransactions;
-use crate::server::layout::WalPosition;
+use crate::server::dsn::Dsn;
 
 /// See [`holdfast_source::ChangeHistory::list`]. It returns up to the limit for each database.
 pub(super) async fn list(
     databases: &[DatabaseHistory<'_>],
     filter: &ChangeFilter,
+    server: Option<&Dsn>,
 ) -> Result<ChangeList, Fault> {
     let scope = &filter.scope;
     let mut timeline = Timeline {
@@ -24,11 +25,21 @@ pub(super) async fn list(
         buckets: vec![ChangeBucket::default(); filter.buckets as usize],
     };
     let mut list = ChangeList::default();
+    let mut misfits = Vec::new();
     for history in databases {
+        let joined = JoinedHistory::of(history);
+        let mut test = TransactionTest::new(&joined, filter)?;
+        if !filter.rows.is_empty() {
+            let name = &history.name;
+            let database = server.map(|server| Database { server, name });
+            let found = Box::pin(find_matches(&joined, &test, database)).await?;
+            test.narrow_to(&found.commits);
+            list.notes.extend(found.unread);
+            misfits.extend(found.misfit);
+        }
         let mut selection = TransactionSelection {
-            filter,
+            test,
             database: &history.name,
-            tables: TablePatterns::new(history, &scope.tables)?,
             kept: Vec::new(),
         };
         list.notes.extend(history.walk(&mut selection).await?);
@@ -44,145 +55,67 @@ pub(super) async fn list(
             .filter(|it| it.since < it.until && it.overlaps(scope.since, scope.until));
         list.kept_until = list.kept_until.max(kept.map(|it| it.until).max());
     }
+    if misfits.len() == databases.len() {
+        list.notes.extend(misfits.pop());
+    }
     list.buckets = timeline.buckets;
     Ok(list)
 }
 
-/// Whether a transaction, or any time of a stand-in, lies in a period.
-pub(super) fn is_in_period(
-    transaction: &TransactionSummary,
-    since: Timestamp,
-    until: Timestamp,
-) -> bool {
-    since < transaction.time
-        && transaction
-            .since
-            .map_or(transaction.time <= until, |start| start < until)
-}
-
 /// The best transactions so far.
 struct TransactionSelection<'a> {
-    filter: &'a ChangeFilter,
+    test: TransactionTest<'a>,
     database: &'a str,
-    tables: TablePatterns,
     /// The highest rank first.
     kept: Vec<ListedTransaction>,
 }
 
-impl TransactionSelection<'_> {
-    fn counts(&self, kind: ChangeKind) -> bool {
-        self.filter.kinds.is_empty() || self.filter.kinds.contains(&kind)
-    }
-
-    /// Returns the weight of the changes that count, or `None` if none does.
-    fn weigh_rows(&self, tables: &BTreeMap<String, RowCounts>) -> Option<u64> {
-        let mask = |kind| if self.counts(kind) { u64::MAX } else { 0 };
-        let mask = RowCounts {
-            inserted: mask(ChangeKind::Insert),
-            updated: mask(ChangeKind::Update),
-            deleted: mask(ChangeKind::Delete),
-            truncations: mask(ChangeKind::Truncate),
-        };
-        let weights = tables
-            .iter()
-            .filter(|(table, _)| self.tables.selects(table))
-            .filter_map(|(_, counts)| {
-                let weight = counts.zip(mask, u64::min).weight();
-                // A stand-in without a net change was an update, as far as anybody knows.
-                (weight > 0 || counts.weight() == 0 && self.counts(ChangeKind::Update))
-                    .then_some(weight)
-            });
-        weights.reduce(u64::saturating_add)
-    }
-
-    fn weigh_schema(&self, schema: &BTreeMap<String, SchemaChange>) -> Option<u64> {
-        let changes = schema
-            .iter()
-            .filter(|(object, _)| self.counts(ChangeKind::Schema) && self.tables.selects(object));
-        changes
-            .map(|(_, change)| {
-                if *change == SchemaChange::DroppedTable {
-                    u64::MAX
-                } else {
-                    0
-                }
-            })
-            .max()
-    }
-
-    /// Returns a transaction's weight, if the filter selects it.
-    fn weigh(&self, summary: &TransactionSummary) -> Option<u64> {
-        let is_meant = self.filter.transaction.is_none_or(|id| match id {
-            TransactionId::Number(number) => summary.number == Some(number),
-            TransactionId::Commit(commit) => summary.commit == Some(commit),
-        });
-        if !is_meant || !is_in_period(summary, self.filter.scope.since, self.filter.scope.until) {
-            return None;
-        }
-        let weight = self
-            .weigh_rows(&summary.tables)
-            .max(self.weigh_schema(&summary.schema));
-        weight.filter(|it| *it >= self.filter.min_rows)
-    }
-
-    /// Returns the transaction that any further one must outrank.
-    fn lowest(&self) -> Option<&ListedTransaction> {
-        self.kept
-            .get((self.filter.limit as usize).saturating_sub(1))
-    }
-}
-
 impl Visitor for TransactionSelection<'_> {
     fn needs(&self, part: &Part) -> bool {
+        let filter = self.test.filter;
+        let lowest = self.kept.get((filter.limit as usize).saturating_sub(1));
         let is_too_old = |lowest: &ListedTransaction| {
-            !self.filter.is_by_size && part.until.plus(CLOCK_SLACK) < lowest.summary.time
+            !filter.is_by_size && part.until.plus(CLOCK_SLACK) < lowest.summary.time
         };
-        let may_have_it = match self.filter.transaction {
-            None => true,
-            Some(TransactionId::Commit(commit)) => part.commits.contains(&WalPosition(commit)),
-            Some(TransactionId::Number(_)) => self.kept.is_empty(),
-        };
-        may_have_it
-            && part.overlaps(self.filter.scope.since, self.filter.scope.until)
-            && !self.lowest().is_some_and(is_too_old)
+        let has_all = self
+            .test
+            .ids
+            .as_ref()
+            .is_some_and(|it| it.len() <= self.kept.len());
+        self.test.may_be_in(part) && !has_all && !lowest.is_some_and(is_too_old)
     }
 
     fn take_others(
         &mut self,
         others: &OtherTransactions,
         named: &[TransactionSummary],
-        _: &Part,
+        part: &Part,
     ) -> bool {
-        if let Some(TransactionId::Number(number)) = self.filter.transaction {
-            return !(others.numbers.0..=others.numbers.1).contains(&number);
-        }
-        let most = self
-            .weigh_rows(&others.maxima)
-            .map(|weight| weight.min(others.max_weight));
+        let filter = self.test.filter;
         // Among transactions of one size, any will do.
-        let weights = named
-            .iter()
-            .filter_map(|it| self.weigh(it))
-            .chain(self.kept.iter().map(|it| it.weight));
+        let weights = named.iter().filter_map(|it| self.test.weigh(it));
+        let weights = weights.chain(self.kept.iter().map(|it| it.weight));
         let is_outweighed = |most| {
-            self.filter.is_by_size
-                && weights.filter(|it| *it >= most).count() >= self.filter.limit as usize
+            filter.is_by_size && weights.filter(|it| *it >= most).count() >= filter.limit as usize
         };
-        most.is_none_or(|most| most < self.filter.min_rows || is_outweighed(most))
+        self.test
+            .weigh_others(others, part)
+            .is_none_or(is_outweighed)
     }
 
     fn take(&mut self, summary: TransactionSummary) {
-        let Some(weight) = self.weigh(&summary) else {
+        let filter = self.test.filter;
+        let Some(weight) = self.test.weigh(&summary) else {
             return;
         };
         let listed = ListedTransaction {
             database: self.database.to_owned(),
             summary,
-            weight: if self.filter.is_by_size { weight } else { 0 },
+            weight: if filter.is_by_size { weight } else { 0 },
         };
         let place = self.kept.partition_point(|it| it.rank() > listed.rank());
         self.kept.insert(place, listed);
-        self.kept.truncate(self.filter.limit as usize);
+        self.kept.truncate(filter.limit as usize);
     }
 }
 

@@ -1,33 +1,31 @@
 //! Selects tables by patterns. A table includes its partitions.
 
 use holdfast_types::{Fault, NamePattern};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::windows::DatabaseHistory;
+use super::chains::JoinedHistory;
 use crate::layer::catalog::Partitions;
+use crate::server::layout::Oid;
 
 /// Some patterns, applied to one database.
 pub(super) struct TablePatterns {
     database: String,
     patterns: Vec<NamePattern>,
-    /// The partitions of the tables that match.
-    partitions: BTreeSet<String>,
+    /// The partitions of the tables that match, and perhaps their other names.
+    others: BTreeSet<String>,
 }
 
 impl TablePatterns {
-    pub(super) fn new(history: &DatabaseHistory<'_>, patterns: &[String]) -> Result<Self, Fault> {
+    pub(super) fn new(history: &JoinedHistory<'_>, patterns: &[String]) -> Result<Self, Fault> {
         let mut own = Self {
-            database: history.name.clone(),
+            database: history.last().name.clone(),
             patterns: patterns
                 .iter()
                 .map(|it| it.parse())
                 .collect::<Result<_, _>>()?,
-            partitions: BTreeSet::new(),
+            others: BTreeSet::new(),
         };
-        let catalogs = history
-            .windows
-            .iter()
-            .map(|window| history.catalog(window.place));
+        let catalogs = history.list_catalogs();
         for catalog in catalogs.filter(|it| !patterns.is_empty() && !it.partitions.is_empty()) {
             let partitions = Partitions::new(catalog);
             for layout in catalog.relations.iter().map(|entry| &entry.layout) {
@@ -36,11 +34,28 @@ impl TablePatterns {
                         .of(layout.oid)
                         .into_iter()
                         .map(|it| it.layout.display_name());
-                    own.partitions.extend(names);
+                    own.others.extend(names);
                 }
             }
         }
         Ok(own)
+    }
+
+    /// Also selects the other names of the tables that match, unless several tables had such a name.
+    pub(super) fn follow_renames(&mut self, history: &JoinedHistory<'_>) {
+        let mut owners: BTreeMap<String, BTreeSet<Oid>> = BTreeMap::new();
+        for layout in history.list_layouts().filter(|_| !self.patterns.is_empty()) {
+            owners
+                .entry(layout.display_name())
+                .or_default()
+                .insert(layout.oid);
+        }
+        let matching = owners.iter().filter(|(name, _)| self.has(name));
+        let matching = BTreeSet::from_iter(matching.flat_map(|(_, oids)| oids.iter().copied()));
+        let others = owners
+            .into_iter()
+            .filter(|(_, oids)| oids.len() == 1 && oids.is_subset(&matching));
+        self.others.extend(others.map(|(name, _)| name));
     }
 
     /// Whether a pattern matches a `schema.table`.
@@ -49,7 +64,7 @@ impl TablePatterns {
         let mut splits = table
             .match_indices('.')
             .map(|(at, _)| [self.database.as_str(), &table[..at], &table[at + 1..]]);
-        self.partitions.contains(table)
+        self.others.contains(table)
             || splits.any(|name| self.patterns.iter().any(|it| it.matches(&name)))
     }
 

@@ -12,6 +12,7 @@ use holdfast_types::{Fault, KeyRange, SegmentId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use super::chains::JoinedHistory;
 use super::patterns::TablePatterns;
 use super::states::Cut;
 use super::table_rows::{FilledSink, RowSink, read_all};
@@ -30,7 +31,6 @@ use crate::schema::{PG_CLASS, application_path};
 use crate::server::dsn::Dsn;
 use crate::server::layout::{Column, Layout, WalPosition};
 use crate::server::tuple::{Field, Tuple};
-use crate::state::TableReader;
 
 /// Stands for a value that the log lacks, in a row whose earlier version is unknown.
 const UNCHANGED: &str = "(unchanged)";
@@ -216,7 +216,7 @@ fn find_table<'a, 'b>(
 ) -> Result<(&'a DatabaseHistory<'b>, &'a Layout), Fault> {
     let mut found = BTreeMap::new();
     for history in databases {
-        let patterns = TablePatterns::new(history, &query.scope.tables)?;
+        let patterns = TablePatterns::new(&JoinedHistory::of(history), &query.scope.tables)?;
         for layout in history.list_layouts().filter(|it| it.handling.has_rows()) {
             if patterns.has(&layout.display_name()) {
                 found.insert(
@@ -383,21 +383,13 @@ impl DatabaseHistory<'_> {
         else {
             return Ok(None);
         };
-        let chain = self.chain;
-        let opening = TableReader::open(
-            &states.state,
-            relation,
-            None,
-            chain.scratch_dirs,
-            chain.layer_reader,
-        );
-        let table = opening.await?;
+        let table = self.open_table(&states.state, relation).await?;
         let finder = RowFinder {
             key: key.clone(),
             identity: table.identity.clone(),
             row: None,
         };
-        Ok(match read_all(chain, &table, finder).await? {
+        Ok(match read_all(self.chain, &table, finder).await? {
             FilledSink::Exact(finder) => Some(finder.row),
             FilledSink::Inexact(_) => None,
         })

@@ -2,13 +2,16 @@
 
 use holdfast_types::changes::TransactionSummary;
 use holdfast_types::{Fault, Hlc, Lsn, SegmentId, Timestamp};
+use std::sync::Arc;
 
 use super::windows::{DatabaseHistory, Window};
-use crate::layer::catalog::DatabaseCatalog;
+use crate::layer::catalog::{DatabaseCatalog, RelationEntry, RelationStamp};
 use crate::layer::point::PointDetails;
 use crate::log::visibility::Visibility;
-use crate::server::layout::WalPosition;
-use crate::state::moment::{Moment, TableStates, TableTest};
+use crate::server::layout::{Oid, WalPosition};
+use crate::state::moment::{Moment, TableStates, TableTest, find_in_point};
+use crate::state::segment::SegmentState;
+use crate::state::{DatabaseState, SelectedRelation, TableReader};
 
 /// A place among a database's commits.
 #[derive(Debug, Clone, Copy)]
@@ -23,9 +26,9 @@ pub(super) enum Cut {
 pub(super) struct WholeState {
     pub(super) time: Timestamp,
     /// It has no commit from here on.
-    end: WalPosition,
+    pub(super) end: WalPosition,
     /// The index of the layer that it is or continues.
-    place: usize,
+    pub(super) place: usize,
     /// A point's segment and snapshot.
     point: Option<(SegmentId, Visibility)>,
 }
@@ -33,13 +36,25 @@ pub(super) struct WholeState {
 impl WholeState {
     /// Whether it includes a transaction.
     pub(super) fn has(&self, transaction: &TransactionSummary) -> bool {
-        let is_seen = |(_, snapshot): &(_, Visibility)| {
-            transaction.number.is_some_and(|it| snapshot.sees(it))
-        };
-        transaction.commit.is_some_and(|it| it < self.end.0)
-            && self.point.as_ref().is_none_or(is_seen)
+        let commit = transaction.commit.map(WalPosition);
+        commit.is_some_and(|it| self.has_commit(it, transaction.number))
+    }
+
+    pub(super) fn has_commit(&self, commit: WalPosition, number: Option<u32>) -> bool {
+        let is_seen = |(_, snapshot): &(_, Visibility)| number.is_some_and(|it| snapshot.sees(it));
+        commit < self.end && self.point.as_ref().is_none_or(is_seen)
     }
 }
+
+/// A table in a whole state.
+#[derive(Debug, Clone)]
+pub(super) struct WholeTable {
+    pub(super) state: WholeState,
+    pub(super) entry: RelationEntry,
+}
+
+/// Like [`StateTest`], given a table's entry in the state.
+pub(super) type EntryTest<'a> = &'a (dyn Fn(&WholeState, Option<&RelationEntry>) -> bool + Sync);
 
 /// Whether a whole state is late enough. It must be false up to some state, and true from there on.
 pub(super) type StateTest<'a> = &'a (dyn Fn(&WholeState) -> bool + Sync);
@@ -135,17 +150,7 @@ impl DatabaseHistory<'_> {
         &self,
         is_late: StateTest<'_>,
     ) -> Result<[Option<WholeState>; 2], Fault> {
-        let ends = self
-            .layers
-            .iter()
-            .enumerate()
-            .map(|(place, it)| WholeState {
-                time: it.catalog.ended_at,
-                end: it.catalog.end,
-                place,
-                point: None,
-            });
-        let mut states = Vec::from_iter(ends);
+        let mut states = Vec::from_iter((0..self.layers.len()).map(|place| self.end_of(place)));
         let segments = Vec::from_iter(
             self.windows
                 .iter()
@@ -168,6 +173,111 @@ impl DatabaseHistory<'_> {
             early.into_iter().max_by_key(|it| it.time),
             late.into_iter().min_by_key(|it| it.time),
         ])
+    }
+
+    pub(super) fn end_of(&self, place: usize) -> WholeState {
+        WholeState {
+            time: self.catalog(place).ended_at,
+            end: self.catalog(place).end,
+            place,
+            point: None,
+        }
+    }
+
+    /// Returns a table at the end of a layer.
+    pub(super) fn find_in_layer(&self, place: usize, table: Oid) -> Option<WholeTable> {
+        Some(WholeTable {
+            state: self.end_of(place),
+            entry: self.layers[place].relation(table)?.clone(),
+        })
+    }
+
+    /// Like [`Self::find_whole_states`], for a table in the points that continue a layer and that some
+    /// segments name. A point that lacks the table gives `None`.
+    pub(super) async fn find_in_points(
+        &self,
+        place: usize,
+        segments: &[SegmentId],
+        table: Oid,
+        is_late: EntryTest<'_>,
+    ) -> Result<[Option<WholeTable>; 2], Fault> {
+        let mut found = [None, None];
+        let (mut low, mut high) = (0, segments.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            let is_late = match self.read_point(segments[middle]).await? {
+                Some(state) if state.place == place => {
+                    let layers = &self.layers[..=place];
+                    let finding =
+                        find_in_point(self.chain, layers, state.time, segments[middle], table);
+                    let entry = Box::pin(finding).await?;
+                    let is_late = is_late(&state, entry.as_ref());
+                    found[usize::from(is_late)] = entry.map(|entry| WholeTable { state, entry });
+                    is_late
+                }
+                other => other.is_some_and(|it| it.place > place),
+            };
+            if is_late {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns a table's stamp in the last segment that ended before a time.
+    pub(super) async fn find_stamp_before(
+        &self,
+        time: Timestamp,
+        table: Oid,
+    ) -> Result<Option<RelationStamp>, Fault> {
+        let mut segments = self
+            .windows
+            .iter()
+            .flat_map(|it| it.segments.iter().flatten());
+        let Some(last) = segments.rfind(|id| id.until < time) else {
+            return Ok(None);
+        };
+        let mut state = SegmentState::read(self.chain.log, self.id, *last).await?;
+        Ok(state
+            .description
+            .schema
+            .relations
+            .remove(&table)
+            .and_then(|it| it.stamp))
+    }
+
+    /// Opens a table for reading. The inner error says why the state lacks its rows.
+    pub(super) async fn open_whole(
+        &self,
+        table: &WholeTable,
+    ) -> Result<Result<Arc<TableReader>, String>, Fault> {
+        let oid = table.entry.layout.oid;
+        let mut states = self.select_whole(&table.state, &|it| it.oid == oid).await?;
+        let Some(relation) = states.state.relation(oid) else {
+            let why = states.gaps.pop_first().map(|(_, why)| why);
+            return Ok(Err(
+                why.unwrap_or_else(|| "the backup lacks its rows".to_owned())
+            ));
+        };
+        self.open_table(&states.state, relation).await.map(Ok)
+    }
+
+    pub(super) async fn open_table(
+        &self,
+        state: &DatabaseState,
+        relation: &SelectedRelation,
+    ) -> Result<Arc<TableReader>, Fault> {
+        let chain = self.chain;
+        TableReader::open(
+            state,
+            relation,
+            None,
+            chain.scratch_dirs,
+            chain.layer_reader,
+        )
+        .await
     }
 
     /// Returns the point that a segment names, if it continues one of the layers.

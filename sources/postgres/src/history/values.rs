@@ -11,7 +11,7 @@ use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 use crate::restore::set_path;
 use crate::server::dsn::Dsn;
 use crate::server::identifier::{literal, qualified, quote};
-use crate::server::layout::{Column, Layout};
+use crate::server::layout::{Column, Layout, Oid};
 use crate::server::session::{Purpose, Session};
 use crate::server::text_form::{Scalar, show_bytes, show_value};
 use crate::server::text_row::query_rows;
@@ -230,5 +230,19 @@ impl<'a> ValueConverter<'a> {
         };
         let types = Vec::from_iter(self.unshown.iter().map(String::as_str)).join(", ");
         (!types.is_empty()).then(|| format!("some values of type {types} are shown as bytes, because their text takes a server: {why}"))
+    }
+}
+
+/// Returns an `int8` column of a temporary table.
+pub(super) fn number_column(name: &str) -> Column {
+    Column {
+        attnum: 0,
+        name: name.to_owned(),
+        type_oid: Oid(Type::INT8.oid()),
+        typmod: -1,
+        type_name: "bigint".to_owned(),
+        collation: None,
+        not_null: false,
+        as_text: false,
     }
 }

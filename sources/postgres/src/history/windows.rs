@@ -153,13 +153,17 @@ impl<'a> DatabaseHistory<'a> {
                 None => holes.push((window.until, next.since)),
             }
         }
-        let describe = |(since, until)| {
-            format!(
-                "the changes of database {} from {since} to {until} were not kept: it was neither followed, nor backed up with revision history",
-                self.name
-            )
-        };
-        holes.into_iter().map(describe).collect()
+        let holes = holes.into_iter();
+        holes
+            .map(|(since, until)| self.describe_hole(since, until))
+            .collect()
+    }
+
+    pub(super) fn describe_hole(&self, since: Timestamp, until: Timestamp) -> String {
+        format!(
+            "the changes of database {} from {since} to {until} were not kept: it was neither followed, nor backed up with revision history",
+            self.name
+        )
     }
 }
 

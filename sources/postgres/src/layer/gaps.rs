@@ -159,6 +159,24 @@ pub(crate) fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec
     Ok(gaps)
 }
 
+/// Whether the lines of a table continue its `entry` in a layer or point that ends at `end`. Unlike a
+/// restore, their reader does not need the table's indexes, rights or other parts.
+pub(crate) fn has_own_lines(
+    entry: &RelationEntry,
+    end: WalPosition,
+    layer: &DatabaseCatalog,
+    now: &Description,
+) -> bool {
+    let relation = now.schema.relations.get(&entry.layout.oid);
+    let stamp = relation.and_then(|it| it.stamp.as_ref());
+    let is_altered = stamp.is_none_or(|it| {
+        !it.has_definition_of(&entry.standing) || !it.is_in_log_since(&entry.standing)
+    });
+    let is_published =
+        (layer.hold.as_ref()).is_some_and(|it| it.publication == now.schema.publication);
+    table_gap(entry, now, end, is_altered, is_published).is_none()
+}
+
 /// Returns why the log has stopped covering one of a layer's relations, if it has.
 fn table_gap(
     entry: &RelationEntry,

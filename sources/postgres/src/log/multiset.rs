@@ -41,7 +41,8 @@ pub(crate) fn content_key(row: &[u8]) -> Result<Key, Fault> {
     Key::join(&[Some(digest(&SHA256, row).as_ref())])
 }
 
-fn content_of(change: &Key) -> Result<Key, Fault> {
+/// Returns the [`content_key`] of the row of a change.
+pub(crate) fn content_of(change: &Key) -> Result<Key, Fault> {
     Key::join(&[change.parts().next()])
 }
 

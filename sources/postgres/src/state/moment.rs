@@ -13,7 +13,7 @@ use super::instant::InstantPosition;
 use super::logged_state::LogSelection;
 use super::point::Probe;
 use super::segment::SegmentState;
-use crate::layer::catalog::{Content, end_after};
+use crate::layer::catalog::{Content, RelationEntry, end_after};
 use crate::layer::gaps::{ALTERED, find_gaps};
 use crate::layer::lineage::{LayerCatalog, broken};
 use crate::log::scratch_dirs::ScratchDirs;
@@ -185,6 +185,21 @@ impl TableStates {
             .await?;
         self.give_up(|oid| reshaped.contains(&oid).then_some(ALTERED))
     }
+}
+
+/// Returns a table's entry in the complete point with a time, which a segment names.
+pub(crate) async fn find_in_point(
+    chain: ChainReader<'_>,
+    layers: &[LayerCatalog],
+    time: Timestamp,
+    segment: SegmentId,
+    table: Oid,
+) -> Result<Option<RelationEntry>, Fault> {
+    let state = DatabaseState::new(layers.to_vec());
+    let Probe::Usable(point) = state.probe_point(chain, segment, Some(time)).await? else {
+        return Err(broken("a complete point does not continue its layer"));
+    };
+    Ok(point.layer.relation(table).cloned())
 }
 
 fn find_tables(layer: &LayerCatalog, is_wanted: TableTest<'_>) -> BTreeSet<Oid> {

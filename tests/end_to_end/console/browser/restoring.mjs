@@ -163,7 +163,7 @@ export async function passphrase({ page, checkLooks }, { passphrase, secrets }) 
   return { name };
 }
 
-// Only the mouse is used. One transaction has deleted 400 rows of two tables.
+// The undo needs only the mouse. One transaction has deleted 400 rows of two tables.
 export async function massDelete({ page, checkLooks }) {
   await open(page, "shop");
   await page.getByRole("link", { name: /800 deleted/ }).click();
@@ -180,4 +180,23 @@ export async function massDelete({ page, checkLooks }) {
   await checkLooks();
   await page.getByRole("button", { name: "Write 800 rows to the live database" }).click();
   await succeeds(page);
+
+  // The good transaction stands in for a bug, of which only the plan is read.
+  await open(page, "shop");
+  await page.getByRole("link", { name: "Find an accident" }).click();
+  await page.getByLabel("Changed column").fill("status");
+  await page.getByLabel("Condition").fill("status = 'sent' AND old.id > 495");
+  await page.getByRole("button", { name: "Filter" }).click();
+  await page.getByRole("link", { name: "Undo all that match" }).click();
+  await page.getByText("Undo 1 transaction in database shop").waitFor();
+  await page.getByText("10 to set back").waitFor();
+  await checkLooks();
+
+  await page.goBack();
+  await page.getByText("Bring back a dropped column").click();
+  await page.getByLabel("Table that has lost it").fill("orders");
+  await page.getByLabel("Its name").fill("status");
+  await checkLooks();
+  await page.getByRole("button", { name: "Plan", exact: true }).click();
+  await page.getByText(/its column status was not dropped/).waitFor();
 }

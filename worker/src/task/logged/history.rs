@@ -25,11 +25,24 @@ pub(crate) async fn answer_change_order(
     let member = Some(&restore_member(&order.spec, 0)?.member).filter(|it| !it.address.is_empty());
     let history = shared.sources.history(order.spec.kind, member)?;
     let layer_reader = open_without_job(shared, &order.spec, 0).await?;
-    Ok(match &order.query {
+    let (query, later_chains) = match &order.query {
+        ChangeQuery::Extended {
+            query,
+            later_chains,
+        } => (query.as_ref(), later_chains.as_slice()),
+        plain => (plain, &[][..]),
+    };
+    Ok(match query {
+        ChangeQuery::Extended { .. } => {
+            return Err(Fault::internal("a question is extended twice"));
+        }
         ChangeQuery::List(filter) => to_json(&history.list(filter, &layer_reader).await?),
         ChangeQuery::Row(query) => to_json(&history.show_row(query, &layer_reader).await?),
         ChangeQuery::Plan { undo, with_script } => {
-            to_json(&history.plan_undo(undo, *with_script, &layer_reader).await?)
+            let chains = layer_reader
+                .with_later_chains(shared, &order.spec, later_chains)
+                .await?;
+            to_json(&history.plan_undo(undo, *with_script, &chains).await?)
         }
     })
 }
@@ -49,9 +62,16 @@ pub(super) async fn undo(
             let member = context.member(*member)?;
             let history = context.shared.sources.history(spec.kind, Some(member))?;
             let doing = format!("undoing the changes on member {}", member.name);
-            let undoing = history.undo(undo, &layer_reader, &restore.notes, &restore.steps);
+            let undoing = async {
+                let chains = layer_reader
+                    .with_later_chains(&context.shared, spec, &spec.job_options.later_chains)
+                    .await?;
+                history
+                    .undo(undo, &chains, &restore.notes, &restore.steps)
+                    .await
+            };
             // The server rolls an abandoned transaction back, so a stop need not wait for it.
-            let undoing = context.read(&doing, LOGGED_DEADLINE, undoing);
+            let undoing = context.read(&doing, LOGGED_DEADLINE, Box::pin(undoing));
             let rows = noting(context, &restore.notes, &doing, undoing).await?;
             context
                 .report_done(Some(RowSum {

@@ -10,10 +10,11 @@ use holdfast_source::{
     LayerReader, LogReader, LoggedBackup, LoggedRestore, Notes, POINT_LAYER, Row, RowBatch,
     TupleBlock,
 };
+use holdfast_types::undo::LaterChain;
 use holdfast_types::{
     BackupSpec, ByteCount, DatabaseName, DatabaseSummary, ErrorCode, Fault, HoldUse, JobId,
-    JobOptions, KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position, RelationId,
-    RestoreSpec, SegmentId, Timestamp,
+    JobOptions, JobSpec, KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position,
+    RelationId, RestoreSpec, SegmentId, Timestamp,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,6 +67,31 @@ impl JobLayerReader {
             activity: Activity::new(Arc::clone(&shared.env.clock)),
             next_full: None,
         }
+    }
+
+    /// Returns this reader of an undo's chain, and one for each of its later chains.
+    pub(super) async fn with_later_chains(
+        self,
+        shared: &Core,
+        spec: &RestoreSpec,
+        later_chains: &[LaterChain],
+    ) -> Result<Vec<Arc<dyn LayerReader>>, Fault> {
+        let mut chains: Vec<Arc<dyn LayerReader>> = vec![Arc::new(self.clone())];
+        for chain in later_chains {
+            let store = self
+                .layers
+                .store
+                .with_envelope(envelope(shared, chain.key.as_ref())?);
+            let own = JobSpec::Restore(RestoreSpec {
+                layers: chain.layers.clone(),
+                ..spec.clone()
+            });
+            chains.push(Arc::new(Self {
+                layers: Arc::new(JobLayers::of_spec(store, &own).await?),
+                ..self.clone()
+            }));
+        }
+        Ok(chains)
     }
 
     /// Returns a reader for the member's collected log.

@@ -8,6 +8,7 @@
 //! | `holdfast_action` | `insert`, `update` or `delete` |
 //! | `holdfast_conflict` | what is in the way, or null |
 //! | `holdfast_applies` | whether the action is taken |
+//! | `holdfast_group` | see [`super::groups`] |
 //! | `holdfast_wave` | the order of the updates |
 //!
 //! The aliases are `b` and `a` for the rows before and after the changes, `l` for the live row, and
@@ -16,18 +17,22 @@
 use holdfast_types::undo::OnConflict;
 
 use super::constraint_checks::check_constraints;
+use super::groups;
 use super::live_constraints::KeyEnd;
 use super::live_tables::LiveColumn;
 use super::staging::text_of;
 use super::writes::Action;
 use super::{UndoTable, UndoWork};
-use crate::history::difference::Side;
+use crate::history::difference::{OtherChange, Side};
 use crate::server::identifier::quote;
 
 /// The advisory lock that keeps two undos apart. It spells `holdfast`.
 const UNDO_LOCK: i64 = 0x686f_6c64_6661_7374;
 
 pub(super) const KEY_TAKEN: &str = "another row has its key";
+
+const MOVED_SINCE: &str = "it got another key or partition since";
+const CHANGED_BETWEEN: &str = "other transactions changed it in between";
 
 /// Wraps statements of PL/pgSQL, in quotes that no name in them can end.
 pub(super) fn make_block(body: &str) -> String {
@@ -65,7 +70,9 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
             table.compare_by_content()
         };
         let applies = if work.on_conflict == OnConflict::Overwrite {
-            "holdfast_action IS NOT NULL"
+            &format!(
+                "holdfast_action IS NOT NULL AND (holdfast_place IS NOT NULL OR holdfast_conflict IS DISTINCT FROM '{MOVED_SINCE}')"
+            )
         } else {
             "holdfast_conflict IS NULL"
         };
@@ -73,14 +80,22 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
             "CREATE TEMPORARY TABLE {0} ON COMMIT DROP AS SELECT *, {applies} AS holdfast_applies, 0 AS holdfast_wave FROM (\n{rows}) AS compared;\nANALYZE {0};\n",
             table.target()
         ));
-        body.extend(table.pairs_keys(work).then(|| table.pair_keys()));
     }
+    body.push(groups::check_live_rows(work));
     body.push(check_constraints(work, locks));
     make_block(&body.concat())
 }
 
 pub(super) fn join_all(conditions: impl IntoIterator<Item = String>) -> String {
     Vec::from_iter(conditions).join("\n  AND ")
+}
+
+/// Returns the condition that a staged row has such a mark.
+pub(super) fn has_other_change(other_change: OtherChange) -> String {
+    format!(
+        "coalesce(a.holdfast_other_change, b.holdfast_other_change) = {}",
+        other_change as u8
+    )
 }
 
 fn is_same(left: &str, right: &str, name: &String) -> String {
@@ -118,44 +133,6 @@ impl UndoTable {
         work.silences_triggers() && self.affected_indexes(work).any(|index| index.is_deferrable)
     }
 
-    /// Whether a row whose key was changed must be updated. Removing it and putting it back would lose
-    /// its newer columns, or the rows that refer to its other columns.
-    pub(super) fn pairs_keys(&self, work: &UndoWork) -> bool {
-        let counts = self.difference.counts;
-        let is_key = |name: &String| self.key_names().any(|key| key == name);
-        let has_fixed_key = self
-            .live
-            .columns
-            .iter()
-            .any(|it| it.is_fixed && is_key(&it.column.name));
-        let mut referred = work.foreign_keys.iter().map(|key| &key.parent);
-        let is_referred = referred.any(|end| self.is_at(end) && !end.columns.iter().any(is_key));
-        self.columns.has_key()
-            && self.was_only_updated
-            && counts.deleted > 0
-            && !has_fixed_key
-            && (is_referred || self.newer_columns().next().is_some())
-    }
-
-    /// Makes one update of a deletion and an insertion that differ only in their keys.
-    fn pair_keys(&self) -> String {
-        let target = self.target();
-        let others = self
-            .names()
-            .filter(|name| !self.key_names().any(|key| key == *name));
-        let newer = self
-            .newer_columns()
-            .map(|it| format!(", {0} = r.{0}", quote(&it.column.name)));
-        format!(
-            "WITH pairs AS (SELECT min(holdfast_row) FILTER (WHERE holdfast_action = 'delete') AS gone, min(holdfast_row) FILTER (WHERE holdfast_action = 'insert') AS back
-  FROM {target} t WHERE holdfast_conflict IS NULL AND holdfast_action <> 'update' GROUP BY {} HAVING count(*) = 2 AND count(DISTINCT holdfast_action) = 2),
-removed AS (DELETE FROM {target} t USING pairs p WHERE t.holdfast_row = p.gone RETURNING p.back AS holdfast_back, t.*)
-UPDATE {target} t SET holdfast_action = 'update', holdfast_place = r.holdfast_place{} FROM removed r WHERE t.holdfast_row = r.holdfast_back;\n",
-            text_of("t.", others),
-            String::from_iter(newer)
-        )
-    }
-
     /// Matches the live row by its key. Equal keys can differ, as in `citext`, and the log tells them apart.
     pub(super) fn match_key(&self, value_of: impl Fn(&str) -> String) -> String {
         let columns = self
@@ -175,11 +152,7 @@ UPDATE {target} t SET holdfast_action = 'update', holdfast_place = r.holdfast_pl
         let is_match = if self.columns.has_key() {
             self.match_key(|name| format!("s.{name}"))
         } else {
-            format!(
-                "{} = {}",
-                text_of("l.", self.names()),
-                text_of("s.", self.names())
-            )
+            format!("{} = {}", self.text_of_live(), text_of("s.", self.names()))
         };
         format!(
             "PERFORM FROM ONLY {} l WHERE EXISTS (SELECT FROM {} s WHERE {is_match}) FOR UPDATE OF l;\n",
@@ -236,7 +209,7 @@ UPDATE {target} t SET holdfast_action = 'update', holdfast_place = r.holdfast_pl
             String::new()
         };
         format!(
-            "CASE WHEN b.holdfast_copies IS NULL THEN l.{quoted} WHEN l.ctid IS NULL OR a.holdfast_copies IS NULL{is_set} THEN b.{quoted} ELSE l.{quoted} END AS {quoted}"
+            "CASE WHEN b.holdfast_copies IS NULL THEN CASE WHEN l.ctid IS NULL THEN a.{quoted} ELSE l.{quoted} END WHEN l.ctid IS NULL OR a.holdfast_copies IS NULL{is_set} THEN b.{quoted} ELSE l.{quoted} END AS {quoted}"
         )
     }
 
@@ -258,7 +231,8 @@ UPDATE {target} t SET holdfast_action = 'update', holdfast_place = r.holdfast_pl
                 .iter()
                 .map(|it| self.choose_value(it, merges)),
         );
-        let [live, before, after] = ["l.", "b.", "a."].map(|alias| text_of(alias, self.names()));
+        let live = self.text_of_live();
+        let [before, after] = ["b.", "a."].map(|alias| text_of(alias, self.names()));
         // For a row that the changes have updated: whether there is anything to do.
         let is_due = if merges {
             let set = self
@@ -266,19 +240,35 @@ UPDATE {target} t SET holdfast_action = 'update', holdfast_place = r.holdfast_pl
                 .map(|name| format!(" OR {}", is_set_back(name, merges)));
             format!("l.ctid IS NOT NULL AND (false{})", String::from_iter(set))
         } else {
-            format!("l.ctid IS NULL OR NOT ({})", self.are_set_as(&["b."]))
+            let is_missing = if self.has_whole_rows {
+                "l.ctid IS NULL OR"
+            } else {
+                "l.ctid IS NOT NULL AND"
+            };
+            format!("{is_missing} NOT ({})", self.are_set_as(&["b."]))
         };
+        let was_deleted = has_other_change(OtherChange::DeletedSince);
+        let is_other_row = if self.has_whole_rows {
+            format!("{live} <> {after}")
+        } else {
+            "true".to_owned()
+        };
+        let [was_moved, was_changed] =
+            [OtherChange::MovedSince, OtherChange::ChangedBetween].map(has_other_change);
         format!(
-            "SELECT holdfast_row, l.ctid AS holdfast_place,
+            "SELECT holdfast_row, l.ctid AS holdfast_place, coalesce(a.holdfast_group, b.holdfast_group) AS holdfast_group,
   CASE WHEN b.holdfast_copies IS NULL THEN 'delete' WHEN l.ctid IS NULL THEN 'insert' ELSE 'update' END AS holdfast_action,
-  CASE WHEN l.ctid IS NULL THEN CASE WHEN a.holdfast_copies IS NOT NULL THEN 'it was deleted since' END
+  CASE WHEN {was_moved} THEN '{MOVED_SINCE}'
+    WHEN {was_deleted} AND l.ctid IS NOT NULL AND ({is_other_row}) THEN 'it was deleted since, and a row with its key was inserted'
+    WHEN {was_changed} THEN '{CHANGED_BETWEEN}'
+    WHEN l.ctid IS NULL THEN CASE WHEN a.holdfast_copies IS NOT NULL THEN 'it was deleted since' END
     WHEN a.holdfast_copies IS NULL THEN '{KEY_TAKEN}'
     WHEN {merges} AND b.holdfast_copies IS NOT NULL OR {live} = {after} THEN NULL
     WHEN b.holdfast_copies IS NOT NULL AND {} THEN 'other columns were changed since'
     ELSE 'it was changed again' END AS holdfast_conflict,
   {}
 FROM {}
-WHERE CASE WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL
+WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL
   WHEN a.holdfast_copies IS NULL THEN l.ctid IS NULL OR {live} <> {before} ELSE {is_due} END",
             self.are_set_as(&["a."]),
             values.join(",\n  "),
@@ -298,7 +288,7 @@ FROM {} WHERE b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL",
     }
 
     /// Equal rows are counted. An update is a deletion and an insertion that nothing connects, so a row
-    /// that is already as before is a conflict too, unless all are.
+    /// that is already as before is a conflict too, unless all are. Nothing removes copies that may be newer.
     fn compare_by_content(&self) -> String {
         let table = &self.live.quoted;
         let either = self
@@ -314,22 +304,23 @@ FROM {} WHERE b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL",
             }
         });
         format!(
-            "WITH staged AS (SELECT holdfast_row, coalesce(b.holdfast_copies, 0) AS holdfast_before, coalesce(a.holdfast_copies, 0) AS holdfast_after, {} FROM {}),
+            "WITH staged AS (SELECT holdfast_row, coalesce(b.holdfast_copies, 0) AS holdfast_before, coalesce(a.holdfast_copies, 0) AS holdfast_after, {} AS holdfast_other_change, {} FROM {}),
 live AS (SELECT s.holdfast_row, l.ctid AS holdfast_place, row_number() OVER (PARTITION BY s.holdfast_row) AS holdfast_copy
   FROM ONLY {table} l JOIN staged s ON {} = {}),
 counted AS (SELECT s.*, coalesce(n.copies, 0) AS holdfast_live FROM staged s
   LEFT JOIN (SELECT holdfast_row, count(*) AS copies FROM live GROUP BY 1) n USING (holdfast_row))
-SELECT c.holdfast_row, l.holdfast_place,
-  CASE WHEN holdfast_live < holdfast_before THEN 'insert' WHEN holdfast_live > holdfast_before THEN 'delete' END AS holdfast_action,
-  CASE WHEN holdfast_live <> holdfast_after THEN 'such rows were added or removed since' END AS holdfast_conflict,
+SELECT c.holdfast_row, l.holdfast_place, 0 AS holdfast_group,
+  CASE WHEN holdfast_live < holdfast_before THEN 'insert' WHEN holdfast_live > holdfast_before AND holdfast_live <= holdfast_after THEN 'delete' END AS holdfast_action,
+  CASE WHEN holdfast_live <> holdfast_after THEN 'such rows were added or removed since' WHEN holdfast_other_change THEN '{CHANGED_BETWEEN}' END AS holdfast_conflict,
   {}
 FROM counted c CROSS JOIN generate_series(least(holdfast_live, holdfast_before) + 1,
   greatest(holdfast_live, holdfast_before) + (holdfast_live = holdfast_before)::int) AS holdfast_number
 LEFT JOIN live l ON (l.holdfast_row, l.holdfast_copy) = (c.holdfast_row, holdfast_number)
 WHERE EXISTS (SELECT FROM counted WHERE holdfast_live <> holdfast_before)",
+            has_other_change(OtherChange::ChangedBetween),
             Vec::from_iter(either).join(", "),
             self.join_sides(),
-            text_of("l.", self.names()),
+            self.text_of_live(),
             text_of("s.", self.names()),
             Vec::from_iter(values).join(", "),
         )

@@ -13,6 +13,7 @@ use crate::log::carry::{AddedValue, find_value};
 use crate::server::layout::{Column, Layout};
 
 /// The columns that an undo compares and writes.
+#[derive(Default)]
 pub(super) struct ColumnMatch {
     pub(super) projection: Projection,
     /// The live columns, in the order of the projection.
@@ -33,13 +34,7 @@ impl ColumnMatch {
         live: &LiveTable,
         added: Option<&[AddedValue]>,
     ) -> Result<Self, String> {
-        let mut own = Self {
-            projection: Projection::default(),
-            columns: Vec::new(),
-            operators: Vec::new(),
-            dropped: Vec::new(),
-            unknown: Vec::new(),
-        };
+        let mut own = Self::default();
         let mut places = Vec::new();
         for (earlier, old) in before.columns.iter().enumerate() {
             let later = after.column(old.attnum);
@@ -48,33 +43,8 @@ impl ColumnMatch {
                 own.dropped.push(old.name.clone());
                 continue;
             };
-            if now.is_generated
-                || old.as_text != new.as_text
-                || ![old, new]
-                    .iter()
-                    .all(|it| fits(it, &now.column, live.is_original))
-            {
-                return Err(format!(
-                    "its column {} was {}, and is now {}",
-                    now.column.name,
-                    old.type_name,
-                    if now.is_generated {
-                        "generated"
-                    } else {
-                        &now.column.type_name
-                    }
-                ));
-            }
+            own.add([(earlier, old), (later, new)], now, live)?;
             places.push(earlier);
-            own.projection.columns.push(ProjectedColumn {
-                earlier: EarlierValue::Column(earlier),
-                later,
-                width: integer_bytes(&now.column).unwrap_or_default(),
-            });
-            own.columns.push(Column {
-                as_text: old.as_text,
-                ..now.column.clone()
-            });
         }
         if own.columns.is_empty() {
             return Err("it has none of its columns any more".to_owned());
@@ -95,6 +65,108 @@ impl ColumnMatch {
             own.operators = own.find_operators(live).ok_or("it no longer has its key")?;
         }
         Ok(own)
+    }
+
+    /// Matches the key of a stored table, and then some dropped columns with those that have their names.
+    pub(super) fn of_dropped(
+        stored: &Layout,
+        dropped: &[Column],
+        live: &LiveTable,
+    ) -> Result<Self, String> {
+        let mut own = Self::default();
+        let keys = stored.key_columns().map(|it| (it, find_live(live, it)));
+        let find_namesake =
+            |old: &Column| live.columns.iter().find(|it| it.column.name == old.name);
+        for (old, now) in keys.chain(dropped.iter().map(|it| (it, find_namesake(it)))) {
+            let (Some(now), Some((place, old))) = (now, stored.column(old.attnum)) else {
+                return Err("a column of its key was dropped".to_owned());
+            };
+            own.add([(place, old); 2], now, live)?;
+        }
+        own.projection.key = (0..stored.key.len()).collect();
+        own.operators = own.find_operators(live).ok_or("it no longer has its key")?;
+        Ok(own)
+    }
+
+    /// For [dropped columns](Self::of_dropped), returns the projection that gives them the values with
+    /// which the live ones were added.
+    pub(super) fn project_added(&self, added: &[AddedValue]) -> Projection {
+        let mut projection = self.projection.clone();
+        let columns = projection.columns.iter_mut().zip(&self.columns);
+        for (projected, column) in columns.skip(self.projection.key.len()) {
+            projected.earlier = EarlierValue::Added(find_value(added, column.attnum));
+        }
+        projection
+    }
+
+    /// Returns the projection that takes the rows of a layout between the two as earlier ones. It
+    /// fails if that has another key, or a type that neither has.
+    pub(super) fn project_between(
+        &self,
+        [first, last]: [&Layout; 2],
+        layout: &Layout,
+    ) -> Option<Projection> {
+        let list_key =
+            |it: &Layout| Vec::from_iter(it.key_columns().map(|it| (it.attnum, it.type_oid)));
+        let has_same_keys = if self.has_key() {
+            layout.is_tracked() && list_key(layout) == list_key(first)
+        } else {
+            layout.is_multiset() && layout.same_form(first)
+        };
+        let mut projection = self.projection.clone();
+        for projected in &mut projection.columns {
+            let attnum = last.columns[projected.later].attnum;
+            let Some((place, own)) = layout.column(attnum) else {
+                continue;
+            };
+            let has_type = |it: &&Layout| {
+                it.column(attnum)
+                    .is_some_and(|(_, it)| it.type_oid == own.type_oid)
+            };
+            [first, last].iter().find(|it| has_type(it))?;
+            projected.earlier = EarlierValue::Column(place);
+        }
+        has_same_keys.then_some(projection)
+    }
+
+    /// Makes rows known by all their values, as the log knows those of a multiset.
+    pub(super) fn forget_key(&mut self) {
+        self.projection.key.clear();
+        self.operators.clear();
+    }
+
+    /// Adds a column, given its indexes and definitions in both states.
+    fn add(
+        &mut self,
+        [(earlier, old), (later, new)]: [(usize, &Column); 2],
+        now: &LiveColumn,
+        live: &LiveTable,
+    ) -> Result<(), String> {
+        let has_fitting_type = [old, new]
+            .iter()
+            .all(|it| fits(it, &now.column, live.is_original));
+        if now.is_generated || old.as_text != new.as_text || !has_fitting_type {
+            let present = if now.is_generated {
+                "generated"
+            } else {
+                &now.column.type_name
+            };
+            return Err(format!(
+                "its column {} was {}, and is now {present}",
+                now.column.name, old.type_name
+            ));
+        }
+        self.projection.columns.push(ProjectedColumn {
+            earlier: EarlierValue::Column(earlier),
+            later,
+            width: integer_bytes(&now.column).unwrap_or_default(),
+            labels: None,
+        });
+        self.columns.push(Column {
+            as_text: old.as_text,
+            ..now.column.clone()
+        });
+        Ok(())
     }
 
     fn add_new_columns(
@@ -121,6 +193,7 @@ impl ColumnMatch {
                 earlier: EarlierValue::Added(find_value(added, new.attnum)),
                 later,
                 width: 0,
+                labels: None,
             });
             self.columns.push(now.column.clone());
         }

@@ -8,6 +8,7 @@
 //! The tables and aliases are those of [`super::checks`].
 
 use super::checks::{KEY_TAKEN, join_all};
+use super::groups;
 use super::live_constraints::{ForeignKey, KeyEnd, RuleIndex};
 use super::live_tables::LiveColumn;
 use super::staging::{list_columns, text_of};
@@ -58,6 +59,7 @@ pub(super) fn check_constraints(work: &UndoWork, locks: bool) -> String {
             repeated.push(table.check_parents(key, work));
         }
     }
+    repeated.extend(groups::spread_conflicts(work));
     let repeated = repeated.join("holdfast_again := holdfast_again OR FOUND;\n");
     if !repeated.is_empty() {
         once.push(format!("LOOP\nholdfast_again := false;\n{repeated}EXIT WHEN NOT holdfast_again AND NOT FOUND;\nEND LOOP;\n"));
@@ -93,7 +95,7 @@ impl RuleIndex {
 }
 
 impl ForeignKey {
-    fn connect(&self, parent: &str, child: &str) -> String {
+    pub(super) fn connect(&self, parent: &str, child: &str) -> String {
         let columns = self
             .parent
             .columns
@@ -117,7 +119,7 @@ impl UndoWork {
 
 impl UndoTable {
     /// Makes the rows that meet a condition conflicts that nothing overwrites.
-    fn block(&self, reason: &str, condition: &str) -> String {
+    pub(super) fn block(&self, reason: &str, condition: &str) -> String {
         format!(
             "UPDATE {} t SET holdfast_applies = false, holdfast_conflict = {}\n  WHERE t.holdfast_applies AND {condition};\n",
             self.target(),
@@ -156,7 +158,7 @@ impl UndoTable {
                 .map(|column| self.has_written_value(column)),
         );
         let condition = format!(
-            "(t.holdfast_action = 'delete' OR t.holdfast_conflict = '{KEY_TAKEN}')
+            "(t.holdfast_action = 'delete' OR t.holdfast_conflict = '{KEY_TAKEN}' OR t.holdfast_group > 0)
   AND EXISTS (SELECT FROM ONLY {} l WHERE l.ctid = t.holdfast_place AND ({}))",
             self.live.quoted,
             has_value.join(" OR ")
@@ -166,7 +168,7 @@ impl UndoTable {
 
     /// Returns the condition that a newer column of the live row has neither its default nor the value
     /// that it was added with. Without a key, the row may be put back with the default, so only that counts.
-    fn has_written_value(&self, column: &LiveColumn) -> String {
+    pub(super) fn has_written_value(&self, column: &LiveColumn) -> String {
         let show = |value: &str| {
             format!("CASE WHEN num_nulls({value}) = 0 THEN format('%s', {value}) END")
         };
@@ -390,7 +392,27 @@ UPDATE {target} t SET holdfast_wave = w.wave FROM (SELECT number, max(wave) AS w
         let stays = work
             .tables_at(&key.child)
             .map(|child| format!("NOT {}", child.has_target("c", &lets_go)));
-        let is_child = join_all([key.connect("p", "c")].into_iter().chain(stays));
+        // An equal value keeps its children. So does a row without a key that is replaced to update it.
+        let has_no_action =
+            work.silences_triggers() || !(key.cascades.on_delete || key.cascades.on_update);
+        let same_row = if self.columns.has_key() {
+            " AND w.holdfast_row = y.holdfast_row"
+        } else {
+            ""
+        };
+        let loses_parent = has_no_action.then(|| {
+            format!(
+                "NOT EXISTS (SELECT FROM {} w WHERE {WRITTEN} AND {}{same_row})",
+                self.target(),
+                key.connect("w", "c")
+            )
+        });
+        let is_child = join_all(
+            [key.connect("p", "c")]
+                .into_iter()
+                .chain(stays)
+                .chain(loses_parent),
+        );
         let mut has_child = format!("EXISTS (SELECT FROM {} c WHERE {is_child})", key.child.rows);
         // A cascade follows all writes, so it also reaches the rows that are meant for the key's next owner.
         if !work.silences_triggers() && (key.cascades.on_delete || key.cascades.on_update) {

@@ -1,11 +1,11 @@
 //! Names the tables that the changes may have reached, and that the undo does not cover.
 
 use holdfast_types::Fault;
-use holdfast_types::undo::UndoPlan;
+use holdfast_types::undo::{UndoPart, UndoPlan};
 use std::collections::BTreeMap;
 
 use super::live_constraints::ForeignKey;
-use super::state_pairs::{UndoneChanges, list};
+use super::undone_changes::{UndoneChanges, list};
 use super::{UndoTable, UndoWork};
 use crate::history::patterns::TablePatterns;
 use crate::server::session::Session;
@@ -21,13 +21,17 @@ const ANCESTORS: &str = "WITH RECURSIVE names(oid, name) AS NOT MATERIALIZED (
 const LIVE_TABLES: &str = "SELECT n.nspname || '.' || c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE c.relkind IN ('r', 'p')";
 
+/// The tables with rows that inherit from another.
+const HEIRS: &str = "SELECT n.nspname || '.' || c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.relkind = 'r' AND c.oid IN (SELECT inhrelid FROM pg_inherits)";
+
 /// Refuses a pattern that matches no table, because it is probably mistyped.
 pub(super) async fn check_patterns(
     session: &Session,
-    changes: &UndoneChanges<'_, '_>,
+    changes: &UndoneChanges<'_>,
     patterns: impl Iterator<Item = &String>,
 ) -> Result<(), Fault> {
-    let history = changes.history;
+    let history = &changes.history;
     for text in patterns {
         let pattern = TablePatterns::new(history, std::slice::from_ref(text))?;
         let mut stored = history.list_layouts();
@@ -38,7 +42,10 @@ pub(super) async fn check_patterns(
         }
         let live = session.query(LIVE_TABLES, &[]).await?;
         if !live.iter().any(|row| pattern.has(row.get(0))) {
-            let message = format!("no table of database {} matches {text}", history.name);
+            let message = format!(
+                "no table of database {} matches {text}",
+                history.last().name
+            );
             return Err(
                 Fault::not_found(message).hint("list the tables with `holdfast backups show`")
             );
@@ -68,7 +75,7 @@ impl UndoTable {
 /// cascade, or although it is chosen. A note names the others, if a trigger or a further cascade may have written them.
 pub(super) async fn describe(
     session: &Session,
-    changes: &UndoneChanges<'_, '_>,
+    changes: &UndoneChanges<'_>,
     work: &UndoWork,
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
@@ -120,10 +127,46 @@ pub(super) async fn describe(
             .cloned(),
     );
     let has_triggers = work.tables.iter().any(|table| table.live.has_triggers);
-    if !others.is_empty() && (has_triggers || !reached.is_empty()) {
+    if !others.is_empty() && (has_triggers || !reached.is_empty() || changes.chosen.is_some()) {
         plan.notes.push(format!(
             "these tables were changed too, perhaps by triggers or cascades, and stay as they are: {others}"
         ));
     }
+    Ok(())
+}
+
+/// Adds a problem for each heir of a chosen table that filters have not looked at, or that gets no values
+/// of a dropped column.
+pub(super) async fn describe_unread_heirs(
+    session: &Session,
+    changes: &UndoneChanges<'_>,
+    part: &UndoPart,
+    plan: &mut UndoPlan,
+) -> Result<(), Fault> {
+    let is_unread = |name: &String| match part {
+        UndoPart::Whole => false,
+        UndoPart::Transactions(choice) => {
+            choice.commits.is_empty()
+                && !changes.included.selects(name)
+                && !changes.left_out.contains(name)
+        }
+        UndoPart::DroppedColumns(_) => changes.tables.iter().all(|it| it.name() != name),
+    };
+    let heirs = session
+        .query(HEIRS, &[])
+        .await?
+        .into_iter()
+        .map(|row| row.get(0));
+    let heirs =
+        Vec::from_iter(heirs.filter(|it: &String| is_unread(it) && !changes.excluded.has(it)));
+    let mut parents: BTreeMap<String, String> = BTreeMap::new();
+    for row in session.query(ANCESTORS, &[&heirs]).await? {
+        if row.get::<_, &str>(0) != row.get::<_, &str>(2) && changes.included.has(row.get(2)) {
+            parents.insert(row.get(0), row.get(2));
+        }
+    }
+    plan.problems.extend(parents.into_iter().map(|(heir, parent)| {
+        format!("{heir} is not undone, but it inherits from {parent}: name it too if it is old enough, or exclude it")
+    }));
     Ok(())
 }

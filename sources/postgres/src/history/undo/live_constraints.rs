@@ -30,6 +30,12 @@ const INDEXES: &str = "c.oid, c.relname::text AS name, pg_get_expr(i.indpred, i.
 /// Only the table itself can evaluate a check of the whole row or of a system column.
 const ROW_RULES: &str = "SELECT 'check constraint ' || conname, pg_get_expr(conbin, conrelid), coalesce(conkey, '{}') FROM pg_constraint f
     WHERE conrelid = $1 AND contype = 'c' AND 0 < ALL (conkey) AND to_jsonb(f) ->> 'conenforced' IS DISTINCT FROM 'false'
+    UNION ALL (WITH RECURSIVE domains(attname, attnum, oid) AS (
+        SELECT attname, attnum, atttypid FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped
+        UNION ALL SELECT attname, attnum, typbasetype FROM domains JOIN pg_type USING (oid) WHERE typtype = 'd')
+    SELECT 'domain ' || typname, format('SELECT %s FROM (SELECT %I AS value) domain', rule, attname), ARRAY[attnum]
+    FROM domains JOIN pg_type t USING (oid), LATERAL (SELECT pg_get_expr(conbin, 0) FROM pg_constraint WHERE contypid = t.oid AND contype = 'c'
+        UNION ALL SELECT 'num_nulls(value) = 0' WHERE typnotnull) rules (rule))
     UNION ALL SELECT 'the bounds of its partition', it, '{}' FROM pg_get_partition_constraintdef($1) it WHERE it IS NOT NULL
     ORDER BY 1";
 

@@ -30,7 +30,10 @@ const COLUMNS: &str = "SELECT attnum, attname::text, atttypid, atttypmod, format
     (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef d WHERE (adrelid, adnum) = (attrelid, attnum)
         AND (attgenerated <> '' OR NOT EXISTS (SELECT FROM pg_depend WHERE classid = d.tableoid AND objid = d.oid
             AND refclassid IN ('pg_proc'::regclass, 'pg_class'::regclass) AND refobjid <> adrelid))),
-    CASE WHEN atthasmissing THEN array_to_string(attmissingval, '') END
+    CASE WHEN atthasmissing THEN array_to_string(attmissingval, '') END,
+    (WITH RECURSIVE bases(oid, typmod, depth) AS (SELECT atttypid, atttypmod, 0
+        UNION ALL SELECT typbasetype, typtypmod, depth + 1 FROM bases JOIN pg_type USING (oid) WHERE typtype = 'd')
+        SELECT format_type(oid, typmod) FROM bases WHERE depth > 0 ORDER BY depth DESC LIMIT 1)
     FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
 
 const SEQUENCES: &str = "SELECT a.attname::text, s.seqrelid::regclass::text, s.seqincrement
@@ -49,6 +52,8 @@ pub(super) struct LiveColumn {
     pub(super) expression: Option<String>,
     /// The text of the value that the table's rows got when it was added.
     pub(super) added_value: Option<String>,
+    /// If its type is a domain, the type below all domains.
+    pub(super) base_type: Option<String>,
 }
 
 impl LiveColumn {
@@ -142,6 +147,7 @@ impl LiveTable {
                 has_default: row.get(8),
                 expression: row.get(9),
                 added_value: row.get(10),
+                base_type: row.get(11),
             });
         let sequences = session.query(SEQUENCES, &[&ancestors]).await?.into_iter();
         Ok(Some(Self {

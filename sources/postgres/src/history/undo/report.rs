@@ -3,7 +3,7 @@
 use holdfast_source::Notes;
 use holdfast_types::changes::{ChangeKind, ColumnChange, RowCounts, RowDifference};
 use holdfast_types::undo::{Conflict, OnConflict, TableUndo, UndoPlan};
-use holdfast_types::{Fault, RowCount};
+use holdfast_types::{ErrorCode, Fault, RowCount};
 
 use super::live_constraints::RuleIndex;
 use super::staging::text_of;
@@ -55,6 +55,12 @@ pub(super) async fn describe_tables(
                 "{} no longer has these columns: {}",
                 live.name,
                 table.columns.dropped.join(", ")
+            ));
+        }
+        if !table.has_whole_rows {
+            plan.notes.push(format!(
+                "only the values of {} come back: afterwards, give their column its default, constraints and indexes again",
+                live.name
             ));
         }
         if live.has_triggers {
@@ -181,7 +187,9 @@ pub(super) async fn describe_kept(
 ) -> Result<Vec<String>, Fault> {
     let mut notes = Vec::new();
     let merged = work.tables.iter().filter(|table| {
-        work.on_conflict == OnConflict::Merge && table.difference.counts.updated > 0
+        work.on_conflict == OnConflict::Merge
+            && table.difference.counts.updated > 0
+            && table.has_whole_rows
     });
     for table in merged {
         let name = &table.live.name;
@@ -294,16 +302,31 @@ pub(super) async fn add_rows(
 ) -> Result<(), Fault> {
     plan.tables = count_rows(session, work).await?;
     plan.notes.extend(describe_kept(session, work).await?);
-    let mut plain = plan.clone();
-    let is_plain = session.info().server_encoding != "SQL_ASCII"
-        && session
-            .attempt(add_values(session, work, &mut plain, Spelling::Plain))
-            .await?
-            .is_ok();
-    if is_plain {
-        *plan = plain;
-    } else {
-        add_values(session, work, plan, Spelling::Escaped).await?;
+    let is_encoded = session.info().server_encoding != "SQL_ASCII";
+    let mut spellings = is_encoded
+        .then_some(Spelling::Plain)
+        .into_iter()
+        .chain([Spelling::Escaped]);
+    loop {
+        let Some(spelling) = spellings.next() else {
+            plan.notes.push(
+                "no rows are listed, because the server cannot print some of their values"
+                    .to_owned(),
+            );
+            break;
+        };
+        let mut with_values = plan.clone();
+        match session
+            .attempt(add_values(session, work, &mut with_values, spelling))
+            .await
+        {
+            Ok(Ok(())) => {
+                *plan = with_values;
+                break;
+            }
+            Err(fault) if fault.code != ErrorCode::Corrupted => return Err(fault),
+            _ => {}
+        }
     }
     plan.tables.retain(has_rows);
     Ok(())

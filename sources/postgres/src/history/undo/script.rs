@@ -7,7 +7,7 @@ use std::fmt::Write;
 use super::checks::compare_rows;
 use super::writes::{fail_if, write_rows};
 use super::{CONTEXT, SILENCE_TRIGGERS, UndoTable, UndoWork};
-use crate::history::difference::Side;
+use crate::history::difference::{LEADING_COLUMNS, Side};
 use crate::layer::catalog::from_json;
 use crate::restore::set_path;
 use crate::server::identifier::{literal, quote};
@@ -59,13 +59,14 @@ async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Resul
         Vec::from_iter(table.names().map(text)).join(", "),
     );
     let sql = format!(
-        "SELECT holdfast_row, holdfast_copies, to_json(ARRAY[{values}]) FROM {staged} ORDER BY 1"
+        "SELECT concat_ws(', ', {}), to_json(ARRAY[{values}]) FROM {staged} ORDER BY holdfast_row",
+        LEADING_COLUMNS.join(", ")
     );
     let mut rows = Vec::new();
     for row in query_rows(session, CONTEXT, &sql).await? {
-        let values: Vec<Option<String>> = from_json(row.text(2).as_bytes())?;
+        let values: Vec<Option<String>> = from_json(row.text(1).as_bytes())?;
         let values = Vec::from_iter(values.iter().map(|it| quote_value(it.as_deref()))).join(", ");
-        rows.push(format!("  ({}, {}, {values})", row.text(0), row.text(1)));
+        rows.push(format!("  ({}, {values})", row.text(0)));
     }
     let when = if side == Side::Before {
         "before"
@@ -176,12 +177,7 @@ pub(super) async fn write(
         let writing = write_rows(work, &write_guards(work, &plan.database));
         script.push(format!("\n-- Set the rows back.\n{writing}"));
     }
-    script.extend(work.tables.iter().map(|table| {
-        format!(
-            "DROP TABLE {};\n",
-            Side::BOTH.map(|side| table.staged(side)).join(", ")
-        )
-    }));
+    script.extend(work.tables.iter().map(UndoTable::drop_staged));
     script.push("COMMIT;\n".to_owned());
     Some(script.concat())
         .filter(|it| it.len() as u64 <= MAX_BYTES.0)

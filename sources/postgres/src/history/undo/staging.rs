@@ -4,14 +4,14 @@ use bytes::BytesMut;
 use futures::stream;
 use holdfast_env::Env;
 use holdfast_types::Fault;
-use tokio_postgres::types::Type;
 
 use super::{CONTEXT, UndoTable};
-use crate::history::difference::Side;
+use crate::history::difference::{LEADING_COLUMNS, Side};
+use crate::history::values::number_column;
 use crate::log::fold::{Entry, Op};
 use crate::restore::{LoadTarget, LoadableValues, RowBlock, copy};
 use crate::server::identifier::quote;
-use crate::server::layout::{Column, Oid};
+use crate::server::layout::Column;
 use crate::server::session::Session;
 use crate::server::text_row::run;
 
@@ -66,11 +66,44 @@ impl UndoTable {
             .map(|place| &self.columns.columns[*place].name)
     }
 
-    pub(super) fn create_staged(&self, side: Side) -> String {
+    /// Returns the text of the live row `l` as it would be staged. A value that is stored as text may
+    /// not come back from that exactly.
+    pub(super) fn text_of_live(&self) -> String {
+        let select = |column: &Column| {
+            let cast = column
+                .as_text
+                .then(|| format!("::text::{}", column.type_name));
+            format!("l.{}{}", quote(&column.name), cast.unwrap_or_default())
+        };
         format!(
-            "CREATE TABLE {} AS SELECT 0::int8 AS holdfast_row, 0::int8 AS holdfast_copies, {}\n  FROM ONLY {} WITH NO DATA;\n",
+            "ROW({})::text",
+            Vec::from_iter(self.columns.columns.iter().map(select)).join(", ")
+        )
+    }
+
+    pub(super) fn drop_staged(&self) -> String {
+        format!(
+            "DROP TABLE {};\n",
+            Side::BOTH.map(|side| self.staged(side)).join(", ")
+        )
+    }
+
+    /// A column has no domain here, so that a row which that keeps out is only a conflict.
+    pub(super) fn create_staged(&self, side: Side) -> String {
+        let select = |name: &String| {
+            let live = self.live.columns.iter().find(|it| it.column.name == *name);
+            let cast = live
+                .and_then(|it| it.base_type.as_ref())
+                .map(|it| format!("::{it}"));
+            format!("{}{}", quote(name), cast.unwrap_or_default())
+        };
+        format!(
+            "CREATE TABLE {} AS SELECT {}, {}\n  FROM ONLY {} WITH NO DATA;\n",
             self.staged(side),
-            list_columns("", self.names()),
+            LEADING_COLUMNS
+                .map(|name| format!("0::int8 AS {name}"))
+                .join(", "),
+            Vec::from_iter(self.names().map(select)).join(", "),
             self.live.quoted
         )
     }
@@ -84,21 +117,12 @@ pub(super) async fn send_rows(
     encoding: &str,
     search_path: &str,
 ) -> Result<(), Fault> {
-    let number = |name: &str| Column {
-        attnum: 0,
-        name: name.to_owned(),
-        type_oid: Oid(Type::INT8.oid()),
-        typmod: -1,
-        type_name: "bigint".to_owned(),
-        collation: None,
-        not_null: false,
-        as_text: false,
-    };
     for side in Side::BOTH {
         let mut target = LoadTarget {
             schema: "pg_temp".to_owned(),
             table: table.staged_name(side),
-            columns: [number("holdfast_row"), number("holdfast_copies")]
+            columns: LEADING_COLUMNS
+                .map(number_column)
                 .into_iter()
                 .chain(table.columns.columns.clone())
                 .collect(),

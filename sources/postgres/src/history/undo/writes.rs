@@ -56,7 +56,8 @@ impl UndoTable {
                 self.columns.has_key() && (counts.updated > 0 || self.replaces_rows(work))
             }
             Action::Insert => {
-                counts.deleted > 0 || overwrites && (counts.updated > 0 || !self.columns.has_key())
+                let revives = counts.updated > 0 && self.has_whole_rows;
+                counts.deleted > 0 || overwrites && (revives || !self.columns.has_key())
             }
         }
     }

@@ -81,6 +81,24 @@ impl CellMap {
         (relation.identity == b'f' || flagged.next().is_none()).then_some(Self(sources))
     }
 
+    /// Like [`Self::of_key`], and also finds each other column that still has its name and type. No
+    /// other column may have taken that name.
+    pub(super) fn of_names(layout: &Layout, relation: &Relation) -> Option<Self> {
+        let Self(mut sources) = Self::of_key(layout, relation)?;
+        for (source, planned) in sources.iter_mut().zip(&layout.columns) {
+            let is_own = |column: &Column| {
+                column.name == planned.name.as_bytes()
+                    && keeps_form(planned.type_oid, column.type_oid)
+            };
+            if let (CellSource::Fixed(_), Some(place)) =
+                (&source, relation.columns.iter().position(is_own))
+            {
+                *source = CellSource::At(place);
+            }
+        }
+        Some(Self(sources))
+    }
+
     /// Finds the columns of a deleted row by their names. The log omits those that were null.
     pub(super) fn of_old_row(layout: &Layout, relation: &Relation) -> Option<Self> {
         let mut logged = relation.columns.iter().enumerate().peekable();

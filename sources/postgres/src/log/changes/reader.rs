@@ -369,6 +369,11 @@ impl<'a> ChangeStream<'a> {
         self.translator.keep_keys();
     }
 
+    /// See [`Translator::keep_named_columns`].
+    pub(crate) fn keep_named_columns(&mut self) {
+        self.translator.keep_named_columns();
+    }
+
     /// See [`Translator::keyless`].
     pub(crate) fn keyless(&self) -> impl Iterator<Item = Oid> {
         self.translator.keyless()

@@ -62,6 +62,8 @@ pub struct Translator {
     tallies: BTreeMap<Oid, RowTally>,
     /// If it is given, reshaped relations yield the keys of their changes, except for these.
     keyless: Option<BTreeSet<Oid>>,
+    /// Whether they also yield the values of the columns that have kept their names.
+    keeps_named: bool,
     /// The relations whose layouts are those after DDL in the window.
     carried: BTreeMap<Oid, CarriedColumns>,
     open: Option<OpenTransaction>,
@@ -90,6 +92,7 @@ impl Translator {
             unplanned_places: BTreeMap::new(),
             tallies: BTreeMap::new(),
             keyless: None,
+            keeps_named: false,
             carried: BTreeMap::new(),
             open: None,
             last_commit: None,
@@ -104,6 +107,12 @@ impl Translator {
     /// values are marked as unchanged.
     pub(super) fn keep_keys(&mut self) {
         self.keyless.get_or_insert_default();
+    }
+
+    /// Like [`Self::keep_keys`], but a column that has kept its name and type keeps its values too.
+    pub(super) fn keep_named_columns(&mut self) {
+        self.keep_keys();
+        self.keeps_named = true;
     }
 
     /// Returns the reshaped relations whose keys could not be kept so far.
@@ -232,7 +241,12 @@ impl Translator {
             return (LayoutMatch::Planned(layout), false);
         }
         if let Some(keyless) = &mut self.keyless {
-            if let Some(map) = CellMap::of_key(&layout, relation) {
+            let find_cells = if self.keeps_named {
+                CellMap::of_names
+            } else {
+                CellMap::of_key
+            };
+            if let Some(map) = find_cells(&layout, relation) {
                 return (LayoutMatch::Mapped(layout, map), true);
             }
             keyless.insert(relation.oid);

@@ -115,28 +115,43 @@ fn create_table(definition: &str, path: Option<&str>) -> String {
     format!("BEGIN; {path}CREATE TEMPORARY TABLE holdfast_condition {definition}")
 }
 
-/// Tries the condition, and rolls the transaction back.
-async fn create_index(session: &Session, condition: &str, name: &str) -> Result<(), Fault> {
+/// Lets the server judge a condition over a table in the session's transaction, and rolls that back.
+/// The inner error is its objection.
+///
+/// # Errors
+/// Any other error of the server.
+pub(crate) async fn try_predicate(
+    session: &Session,
+    table: &str,
+    condition: &str,
+) -> Result<Result<(), Fault>, Fault> {
     // A prepared statement is always a single one.
-    let index = format!(
-        "CREATE INDEX ON pg_temp.holdfast_condition ((1)) WHERE {}",
-        enclose(condition)
-    );
+    let index = format!("CREATE INDEX ON {table} ((1)) WHERE {}", enclose(condition));
     let checked = session
         .within(STATEMENT_DEADLINE, session.client().execute(&index, &[]))
         .await;
     session.execute("ROLLBACK").await?;
     match checked {
-        Err(fault) if sql_state(&fault).is_some() && !fault.is_retryable() => {
-            let why = fault.message.replace("index predicate", "the condition");
-            Err(Fault::invalid(format!(
-                "the condition does not fit table {}: {why}",
-                name.escape_debug()
-            ))
-            .hint(HINT))
-        }
-        other => other.map(drop),
+        Err(fault) if sql_state(&fault).is_some() && !fault.is_retryable() => Ok(Err(fault)),
+        other => other.map(|_| Ok(())),
     }
+}
+
+/// Returns the error for the objection of [`try_predicate`].
+pub(crate) fn describe_misfit(table: &str, objection: &Fault) -> Fault {
+    let why = objection
+        .message
+        .replace("index predicate", "the condition");
+    Fault::invalid(format!(
+        "the condition does not fit table {}: {why}",
+        table.escape_debug()
+    ))
+    .hint(HINT)
+}
+
+async fn create_index(session: &Session, condition: &str, name: &str) -> Result<(), Fault> {
+    let checked = try_predicate(session, "pg_temp.holdfast_condition", condition).await?;
+    checked.map_err(|objection| describe_misfit(name, &objection))
 }
 
 impl SelectedDatabase {

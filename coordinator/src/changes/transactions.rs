@@ -1,0 +1,96 @@
+//! Finds the transactions that a request names.
+
+use holdfast_proto::ChangeQuery;
+use holdfast_types::changes::{ChangeList, ListedTransaction, TransactionId};
+use holdfast_types::{Fault, Timestamp};
+use std::collections::BTreeSet;
+
+use super::chains::{ChainMember, ChainSearch};
+
+/// The number of transactions that an error names.
+const MAX_NAMED: usize = 10;
+
+/// Transactions of one database.
+pub(super) struct FoundTransactions {
+    /// From the chain with the last of them back to the one with the first.
+    pub(super) chains: Vec<ChainMember>,
+    /// Oldest first, and never empty.
+    pub(super) listed: Vec<ListedTransaction>,
+}
+
+/// Finds each transaction in the newest chain that has it.
+pub(super) async fn find_transactions(
+    search: &mut ChainSearch<'_>,
+) -> Result<FoundTransactions, Fault> {
+    let mut missing = BTreeSet::from_iter(search.request.transactions.iter().copied());
+    let mut filter = search.request.filter();
+    filter.scope.tables.clear();
+    filter.limit = u32::try_from(missing.len()).unwrap_or(u32::MAX);
+    let query = ChangeQuery::List(filter);
+    let mut found = FoundTransactions {
+        chains: Vec::new(),
+        listed: Vec::new(),
+    };
+    let mut kept_until = None;
+    while let Some(members) = search.next_chain().await? {
+        let wanted = missing.clone();
+        for (member, list) in search.ask_all::<ChangeList>(members, &query).await? {
+            kept_until = kept_until.max(list.kept_until);
+            let mut own = list.transactions;
+            own.retain(|it| it.summary.ids().any(|id| wanted.contains(&id)));
+            for id in own.iter().flat_map(|it| it.summary.ids()) {
+                missing.remove(&id);
+            }
+            found.add(member, own)?;
+        }
+        if missing.is_empty() {
+            found.listed.sort_by_key(|it| it.summary.commit);
+            found.listed.dedup_by_key(|it| it.summary.commit);
+            return Ok(found);
+        }
+    }
+    Err(describe_missing(&missing, search.finish()?, kept_until))
+}
+
+impl FoundTransactions {
+    fn add(&mut self, member: ChainMember, listed: Vec<ListedTransaction>) -> Result<(), Fault> {
+        let known = self.chains.first().map(|it| it.name().clone());
+        let name = member.name().clone();
+        if known.as_ref().map_or(!listed.is_empty(), |it| *it == name) {
+            self.chains.push(member);
+        }
+        for next in listed {
+            let first = self.listed.first().unwrap_or(&next);
+            let first_member = known.as_ref().unwrap_or(&name);
+            if first.database != next.database || *first_member != name {
+                let message = format!(
+                    "such transactions are in database {} of member {first_member}, and in database {} of member {name}",
+                    first.database, next.database
+                );
+                return Err(Fault::invalid(message).hint("name the member or the database"));
+            }
+            self.listed.push(next);
+        }
+        Ok(())
+    }
+}
+
+fn describe_missing(
+    missing: &BTreeSet<TransactionId>,
+    mut why: Vec<String>,
+    kept_until: Option<Timestamp>,
+) -> Fault {
+    why.push(match kept_until {
+        Some(until) => format!("it has the changes until {until}"),
+        None => {
+            "it has kept no changes: those need a recovery point, or revision history".to_owned()
+        }
+    });
+    let ids = Vec::from_iter(missing.iter().take(MAX_NAMED).map(ToString::to_string));
+    Fault::not_found(format!(
+        "the collection has no transaction {} that changed rows; {}",
+        ids.join(" or "),
+        why.join("; ")
+    ))
+    .hint("list the transactions with `holdfast changes`")
+}

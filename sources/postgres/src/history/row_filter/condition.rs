@@ -1,0 +1,297 @@
+//! Lets a server test changes by an SQL condition.
+//!
+//! As for a restore, it must be what the server accepts as the condition of an index. The server gets
+//! only the columns that it names, a part at a time, in a temporary table.
+
+use bytes::BytesMut;
+use futures::{future, stream};
+use holdfast_env::Env;
+use holdfast_types::Fault;
+use std::collections::BTreeSet;
+
+use super::Database;
+use crate::history::trails::RowStep;
+use crate::history::values::number_column;
+use crate::history::windows::DatabaseHistory;
+use crate::log::changes::ChangePosition;
+use crate::log::fold::{Entry, Fold, FoldedRows, KeepVersions, Op, Version};
+use crate::log::key::Key;
+use crate::log::scratch_dirs::ScratchDir;
+use crate::restore::{
+    LoadTarget, RowBlock, Target, copy, describe_misfit, enclose, set_path, try_predicate,
+    without_values,
+};
+use crate::schema::application_path;
+use crate::schema::globals::DatabaseFacts;
+use crate::server::identifier::quote;
+use crate::server::layout::{Column, Layout, Oid};
+use crate::server::session::{Session, sql_state};
+use crate::server::text_row::{LONG_DEADLINE, run};
+use crate::server::tuple::{Field, Tuple};
+use crate::state::new_fold;
+
+const CONTEXT: &str = "cannot test the condition";
+
+/// The bytes of rows that the server has at once.
+const PART_BYTES: usize = 8 << 20;
+
+/// The columns before a row's own. The old row of an update has the negative number.
+const NUMBER: &str = "holdfast_change";
+const COMMIT: &str = "holdfast_commit";
+
+const UNDEFINED_COLUMN: &str = "42703";
+
+pub(super) struct Condition {
+    env: Env,
+    session: Session,
+    text: String,
+    facts: DatabaseFacts,
+    /// Why it does not fit some table.
+    pub(super) objection: Option<Fault>,
+}
+
+impl Condition {
+    /// Returns `None` for an empty condition.
+    pub(super) async fn open(
+        history: &DatabaseHistory<'_>,
+        server: Option<Database<'_>>,
+        text: &str,
+    ) -> Result<Option<Self>, Fault> {
+        if text.is_empty() {
+            return Ok(None);
+        }
+        let server = server.ok_or_else(|| {
+            Fault::invalid("a condition needs a server").hint("name one with --server")
+        })?;
+        let env = history.chain.scratch_dirs.env().clone();
+        let target = Target::new(env.clone(), server.server.clone());
+        Ok(Some(Self {
+            session: target.session(server.name).await?,
+            env,
+            text: text.to_owned(),
+            facts: history.newest().facts.clone(),
+            objection: None,
+        }))
+    }
+
+    /// Whether it looks at the old row of an update.
+    pub(super) fn needs_old_row(&self) -> bool {
+        select_old_fields(&self.text)
+            .to_ascii_lowercase()
+            .contains("(old)")
+    }
+
+    /// Returns the indexes of the columns that it may name.
+    pub(super) fn find_named(&self, layout: &Layout) -> Vec<usize> {
+        let text = self.text.to_lowercase().replace("\"\"", "\"");
+        let places = 0..layout.columns.len();
+        places
+            .filter(|it| text.contains(&layout.columns[*it].name.to_lowercase()))
+            .collect()
+    }
+
+    fn list_columns(&self, layout: &Layout) -> Vec<Column> {
+        let named = self
+            .find_named(layout)
+            .into_iter()
+            .map(|it| layout.columns[it].clone());
+        [NUMBER, COMMIT]
+            .map(number_column)
+            .into_iter()
+            .chain(named)
+            .collect()
+    }
+
+    /// Begins a transaction, and creates the table for the changes in it.
+    async fn begin(&self, layout: &Layout) -> Result<(), Fault> {
+        let define = |it: &Column| {
+            let collation = it.collation.as_ref().map(|it| format!(" COLLATE {it}"));
+            format!(
+                "{} {}{}",
+                quote(&it.name),
+                it.type_name,
+                collation.unwrap_or_default()
+            )
+        };
+        let columns = Vec::from_iter(self.list_columns(layout).iter().map(define)).join(", ");
+        let path = set_path(&application_path(&self.facts));
+        let sql = format!(
+            "BEGIN; {path}CREATE TEMPORARY TABLE holdfast_changes ({columns}) ON COMMIT DROP"
+        );
+        run(&self.session, CONTEXT, &sql).await
+    }
+
+    /// Whether a table has all columns that it names. Any other objection is an error.
+    pub(super) async fn fits(&mut self, layout: &Layout) -> Result<bool, Fault> {
+        self.begin(layout).await?;
+        let has_old = self.list_columns(layout).iter().any(|it| it.name == "old");
+        let old = if has_old {
+            ""
+        } else {
+            ", old pg_temp.holdfast_changes"
+        };
+        let table = format!("CREATE TEMPORARY TABLE new (LIKE pg_temp.holdfast_changes{old})");
+        run(&self.session, CONTEXT, &table).await?;
+        let predicate = select_old_fields(&self.text);
+        let checked = try_predicate(&self.session, "pg_temp.new", &predicate);
+        let Err(objection) = checked.await? else {
+            return Ok(true);
+        };
+        let misfit = describe_misfit(&layout.display_name(), &objection);
+        if sql_state(&objection) != Some(UNDEFINED_COLUMN) {
+            return Err(misfit);
+        }
+        self.objection = Some(misfit);
+        Ok(false)
+    }
+
+    /// Returns the commits of the changes that meet it. It must [fit](Self::fits) the table.
+    pub(super) async fn select(
+        &self,
+        layout: &Layout,
+        rows: StepRows,
+    ) -> Result<BTreeSet<u64>, Fault> {
+        let mut target = LoadTarget {
+            schema: "pg_temp".to_owned(),
+            table: "holdfast_changes".to_owned(),
+            columns: self.list_columns(layout),
+            search_path: Some(application_path(&self.facts)),
+            ..LoadTarget::of(layout, &self.facts)
+        };
+        let query = format!(
+            "SELECT DISTINCT holdfast_new.{COMMIT} FROM pg_temp.holdfast_changes holdfast_new
+            LEFT JOIN pg_temp.holdfast_changes old ON old.{NUMBER} = -holdfast_new.{NUMBER}
+            WHERE holdfast_new.{NUMBER} > 0 AND (SELECT {} FROM (SELECT holdfast_new.*) new)",
+            enclose(&self.text)
+        );
+        let mut entries = self.env.blocking(move || rows.fold.finish()).await?.rows();
+        let mut commits = BTreeSet::new();
+        loop {
+            let block;
+            (block, entries) = self.env.blocking(move || read_part(entries)).await?;
+            if block.rows == 0 {
+                return Ok(commits);
+            }
+            self.begin(layout).await?;
+            target.accept_all_values(&self.session).await?;
+            copy(
+                &self.session,
+                &target,
+                stream::once(future::ok(block)),
+                CONTEXT,
+            )
+            .await?;
+            run(&self.session, CONTEXT, "ANALYZE pg_temp.holdfast_changes").await?;
+            let asking = self
+                .session
+                .within(LONG_DEADLINE, self.session.client().query(&query, &[]));
+            let found = asking
+                .await
+                .map_err(|it| without_values(it.context(CONTEXT)))?;
+            commits.extend(found.iter().map(|row| row.get::<_, i64>(0).cast_unsigned()));
+            run(&self.session, CONTEXT, "ROLLBACK").await?;
+        }
+    }
+}
+
+/// Turns `old.price` into `(old).price`, because an index has only one table.
+fn select_old_fields(condition: &str) -> String {
+    let mut rewritten = String::new();
+    let mut copied = 0;
+    for (start, word) in condition.to_ascii_lowercase().match_indices("old.") {
+        let before = &condition[copied..start];
+        rewritten.push_str(before);
+        let is_word = !before.ends_with(|it: char| it.is_alphanumeric() || "_$.\"".contains(it));
+        copied = start + word.len();
+        rewritten.push_str(if is_word {
+            "(old)."
+        } else {
+            &condition[start..copied]
+        });
+    }
+    rewritten + &condition[copied..]
+}
+
+/// The changes to test, on disk.
+pub(super) struct StepRows {
+    fold: Fold,
+    /// The indexes of the columns to keep.
+    columns: Vec<usize>,
+    count: i64,
+}
+
+impl StepRows {
+    pub(super) fn new(scratch: &ScratchDir, columns: Vec<usize>) -> Result<Self, Fault> {
+        Ok(Self {
+            fold: new_fold(scratch, KeepVersions::Last, "steps")?,
+            columns,
+            count: 0,
+        })
+    }
+
+    pub(super) fn add(&mut self, step: &RowStep) -> Result<(), Fault> {
+        self.count += 1;
+        let sides = [
+            (
+                -self.count,
+                step.old.as_ref().filter(|_| step.new.is_some()),
+            ),
+            (self.count, step.new.as_ref().or(step.old.as_ref())),
+        ];
+        for (number, keyed) in sides {
+            let Some(keyed) = keyed else { continue };
+            let numbers = [number.to_be_bytes(), step.position.commit.0.to_be_bytes()];
+            let fields = keyed.row.fields().enumerate();
+            let named = fields
+                .filter(|(place, _)| self.columns.contains(place))
+                .map(|(_, it)| it);
+            let fields = Vec::from_iter(numbers.iter().map(|it| Field::Value(it)).chain(named));
+            let row = Tuple::build(fields.into_iter())?;
+            if !row.is_whole() {
+                return Err(Fault::corrupted("a changed row has no earlier version"));
+            }
+            let version = Version {
+                relation: Oid(0),
+                key: Key::join(&[
+                    Some(&self.count.to_be_bytes()),
+                    Some(&[u8::from(number > 0)]),
+                ])?,
+                position: ChangePosition::default(),
+            };
+            let op = Op::Put { row, origin: None };
+            self.fold.put(Entry { version, op })?;
+        }
+        Ok(())
+    }
+}
+
+/// Reads the next changes. A part never ends between an old row and its new one. Blocking.
+fn read_part(mut entries: FoldedRows) -> Result<(RowBlock, FoldedRows), Fault> {
+    let (mut bytes, mut rows) = (BytesMut::new(), 0);
+    while let Some(Entry {
+        version,
+        op: Op::Put { row, .. },
+    }) = entries.next_entry()?
+    {
+        bytes.extend_from_slice(row.bytes());
+        rows += 1;
+        if bytes.len() >= PART_BYTES && version.key.parts().last() == Some(&[1]) {
+            break;
+        }
+    }
+    let bytes = bytes.freeze();
+    Ok((RowBlock { bytes, rows }, entries))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_word_old_becomes_a_field() {
+        assert_eq!(
+            select_old_fields("é=OLD.a*old.b AND sold.c"),
+            "é=(old).a*(old).b AND sold.c"
+        );
+    }
+}
