@@ -350,6 +350,8 @@ impl Play<'_> {
             .values()
             .filter(|it| mark.is_some_and(|own| it.step < own.step));
         let before = earlier.max_by_key(|it| it.step);
+        let mut bug = self.application.bug.clone();
+        bug.retain(|it| before.is_some_and(|before| before.commits < it.commits));
         let findings = match (reader, mark, before) {
             (Reader::Changes | Reader::Undo, Some(after), Some(before))
                 if before.commits + 1 == after.commits
@@ -360,6 +362,13 @@ impl Play<'_> {
                     self.application.note_unknown_change();
                 }
                 self.checker.check_transaction(reader, before, after)?
+            }
+            (Reader::Undo, Some(after), Some(before))
+                if after.commits == commits && !bug.is_empty() =>
+            {
+                let findings = self.checker.check_bug(&bug, before, after)?;
+                self.application.note_unknown_change();
+                findings
             }
             (Reader::Changes | Reader::Undo, ..) | (_, None, _) => {
                 self.outcome

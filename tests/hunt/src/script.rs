@@ -10,6 +10,9 @@ use crate::group::Group;
 
 pub(crate) use text::SESSIONS;
 
+/// If several transactions commit between two marks, an undo takes back those of this session.
+pub(crate) const BUG_SESSION: usize = 1;
+
 /// Everything that one run does.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Script {

@@ -21,6 +21,9 @@ pub(crate) const IS_NO_VIEW_OF_A_HASH: &str = "NOT EXISTS (
         JOIN pg_inherits ON inhrelid = refobjid JOIN pg_partitioned_table ON partrelid = inhparent
     WHERE ev_class = c.oid AND ev_type = '1' AND partstrat = 'h')";
 
+/// Begins the line that stands for the rows of a table whose values cannot be printed.
+pub(crate) const UNREADABLE: &str = "unreadable: ";
+
 const LARGE_OBJECTS: &str =
     "SELECT format('%s %s %s %s %s', oid, lomowner::regrole, md5(lo_get(oid)),
         coalesce(lomacl, acldefault('L', lomowner)), obj_description(oid, 'pg_largeobject'))
@@ -97,7 +100,7 @@ impl State {
                 // A virtual column may fail for a row.
                 Err(error) if error.is_about_rows() => {
                     let count = session.column(&format!("SELECT count(*) FROM ONLY {name}"))?;
-                    [count, vec![error.message]].concat()
+                    [count, vec![format!("{UNREADABLE}{}", error.message)]].concat()
                 }
                 other => other.map_err(|error| format!("cannot read {name}: {error}"))?,
             };

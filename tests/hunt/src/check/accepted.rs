@@ -17,13 +17,14 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 5] = [
+const ACCEPTED: [Acceptance; 6] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
             "not in the change log",
             "copied whole",
             "the log lacks its rows",
+            "… [cut:",
         ],
         applies: |it, group| it.needs_log && !it.is_logged(group),
     },
@@ -46,6 +47,11 @@ const ACCEPTED: [Acceptance; 5] = [
         reason: "a transaction is in no log if none of its tables is",
         texts: &["has no transaction"],
         applies: |it, _| it.needs_log && it.logged_groups.is_empty(),
+    },
+    Acceptance {
+        reason: "tables are named as in the last backup",
+        texts: &["has no table \""],
+        applies: |it, group| it.reader == Reader::Tables && it.has_ddl(group),
     },
     Acceptance {
         reason: "a restore of tables takes nothing from schemas without tables",

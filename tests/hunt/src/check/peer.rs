@@ -82,12 +82,15 @@ impl Peer {
         })
     }
 
-    /// Whether the peer has an error where Holdfast complains: in the group, and not only in other tables.
+    /// Whether the peer has an error or other values where Holdfast complains: in the group, and not only
+    /// in other tables.
     pub(super) fn explains(&self, complaint: &Finding) -> bool {
         let message = unquote(&complaint.message);
         let names_any = |tables: &[String]| tables.iter().any(|it| message.contains(it));
-        complaint.group.is_some_and(|it| self.has_failed(it))
-            && (names_any(&self.damaged) || !names_any(&self.intact))
+        let has_error = complaint.group.is_some_and(|it| self.has_failed(it));
+        let is_inexact = complaint.group.is_some_and(|it| self.inexact.contains(&it));
+        (has_error || is_inexact) && names_any(&self.damaged)
+            || has_error && !names_any(&self.intact)
     }
 
     /// Whether an object is a table whose rows the peer has brought back exactly.
@@ -119,6 +122,8 @@ impl Peer {
                     && !self.has_failed(group)
                     && !self.is_exact_alone(object)
             }
+            // A view is refreshed from the rows that the peer lacks.
+            Part::ViewRows if self.has_failed(group) && self.inexact.contains(&group) => true,
             // An error leaves a table empty.
             Part::Rows if found.is_some_and(|rows| !rows.is_empty()) => is_same,
             _ => is_same && !self.has_failed(group),

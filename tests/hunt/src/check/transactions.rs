@@ -1,7 +1,7 @@
-//! Checks `changes` and `undo` on the last transaction of a script.
+//! Checks `changes` and `undo` on the last transactions of a script.
 
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::accepted::Circumstances;
 use super::{Checker, Reading};
@@ -9,13 +9,13 @@ use crate::Result;
 use crate::coverage::Tally;
 use crate::finding::{Finding, FindingKind};
 use crate::group::Group;
-use crate::play::application::Transaction;
-use crate::play::mark::Mark;
+use crate::play::application::{BugTransaction, Transaction};
+use crate::play::mark::{Mark, Truth};
 use crate::program;
 use crate::script::Reader;
 use crate::servers::DATABASE;
 use crate::session::Session;
-use crate::state::{ObjectName, Part, State};
+use crate::state::{ObjectName, Part, State, UNREADABLE};
 
 /// The number of rows whose history is checked.
 const ROW_HISTORIES: usize = 3;
@@ -47,6 +47,45 @@ impl Checker<'_> {
             return self.check_reader(reader, after, before, undo);
         }
         self.check_list(transaction, before, after)
+    }
+
+    /// Undoes the transactions of a bug. Its groups must then be as before it, and the others stay.
+    pub(crate) fn check_bug(
+        &mut self,
+        bug: &[BugTransaction],
+        before: &Mark,
+        after: &Mark,
+    ) -> Result<Vec<Finding>> {
+        self.start_target()?;
+        let is_hit = |object: &ObjectName| {
+            object
+                .group()
+                .is_some_and(|group| bug.iter().any(|it| it.groups.contains(&group)))
+        };
+        let [earlier, later] = [before, after].map(|it| &it.truths[0]);
+        let hit = earlier.state.0.iter().filter(|(object, _)| is_hit(object));
+        let others = later.state.0.iter().filter(|(object, _)| !is_hit(object));
+        let twin = Truth {
+            state: State(
+                hit.chain(others)
+                    .map(|(object, lines)| (object.clone(), lines.clone()))
+                    .collect(),
+            ),
+            logged_groups: earlier.logged_groups.clone(),
+            dump: earlier.dump.clone(),
+            queries: BTreeMap::new(),
+        };
+        let expected = Mark {
+            truths: vec![twin],
+            options: Vec::new(),
+            transaction: None,
+            time: before.time.clone(),
+            ..*before
+        };
+        let numbers = Vec::from_iter(bug.iter().map(|it| it.number.as_str())).join(",");
+        self.check_reader(Reader::Undo, after, &expected, |it, excluded| {
+            it.undo(&numbers, excluded)
+        })
     }
 
     fn undo(&self, transaction: &str, excluded: &BTreeSet<Group>) -> Result<Reading> {
@@ -139,6 +178,9 @@ impl Checker<'_> {
             let [Some(then), Some(now)] = rows else {
                 continue;
             };
+            if then.iter().chain(now).any(|it| it.starts_with(UNREADABLE)) {
+                continue;
+            }
             let name = &object.name;
             let symptom = match entry {
                 Some(entry) => {

@@ -12,7 +12,9 @@ use super::history::{Action, Author, History};
 use super::ingredients::{Edge, Protection};
 use crate::Result;
 use crate::group::Group;
-use crate::script::{Address, Event, Job, MarkName, Reader, SESSIONS, Statement, Step};
+use crate::script::{
+    Address, BUG_SESSION, Event, Job, MarkName, Reader, SESSIONS, Statement, Step,
+};
 
 /// The readers that check a whole state.
 const READERS: [Reader; 7] = [
@@ -468,7 +470,25 @@ impl Timeline {
         self.end(0, "COMMIT")
     }
 
-    /// Adds a last transaction, to be listed and undone.
+    /// Adds transactions of a bug, which write to some groups. The others are written between them.
+    fn write_beside_a_bug(&mut self) -> Result<()> {
+        let count = self.histories.len();
+        let is_hit = Vec::from_iter((0..count).map(|_| self.random().random_ratio(2, 3)));
+        for _ in 0..self.random().random_range(2..5) {
+            for session in [BUG_SESSION, 0] {
+                self.play(Entry::Begin(session, Scope::Rows))?;
+                for place in (0..count).filter(|it| is_hit[*it] == (session == BUG_SESSION)) {
+                    if self.random().random_bool(0.5) {
+                        self.histories[place].act(&mut self.author, session, Action::Write)?;
+                    }
+                }
+                self.end(session, "COMMIT")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a last transaction to be listed and undone, or a bug's to be undone.
     fn add_accident(&mut self) -> Result<()> {
         let is_followed = self.protection == Protection::Follower;
         let before = self.make_mark();
@@ -478,7 +498,12 @@ impl Timeline {
             Address::Time
         };
         self.author.rehearsal.add(Step::Mark(before, address))?;
-        self.write_everywhere()?;
+        let is_bug = self.random().random_bool(0.5);
+        if is_bug {
+            self.write_beside_a_bug()?;
+        } else {
+            self.write_everywhere()?;
+        }
         let after = self.make_mark();
         self.author
             .rehearsal
@@ -488,8 +513,10 @@ impl Timeline {
         } else {
             self.author.rehearsal.add(Step::Run(Job::History, None))?;
         }
-        self.checks
-            .push(Step::Check(Reader::Changes, after.clone()));
+        if !is_bug {
+            self.checks
+                .push(Step::Check(Reader::Changes, after.clone()));
+        }
         self.checks.push(Step::Check(Reader::Undo, after));
         Ok(())
     }

@@ -8,7 +8,7 @@ use tokio_postgres::error::SqlState;
 use crate::Result;
 use crate::finding::{Finding, FindingKind};
 use crate::group::Group;
-use crate::script::{SESSIONS, Statement};
+use crate::script::{BUG_SESSION, SESSIONS, Statement};
 use crate::servers::DATABASE;
 use crate::session::{APPLICATION, Session, SqlError};
 
@@ -23,6 +23,15 @@ pub(crate) struct Transaction {
     pub(crate) number: String,
     /// For each table, at least the number of rows that it has written.
     pub(crate) writes: BTreeMap<String, usize>,
+}
+
+/// A transaction of [`BUG_SESSION`] that has changed rows.
+#[derive(Debug, Clone)]
+pub(crate) struct BugTransaction {
+    /// The number of commits up to its own.
+    pub(crate) commits: u32,
+    pub(crate) number: String,
+    pub(crate) groups: BTreeSet<Group>,
 }
 
 #[derive(Debug)]
@@ -53,6 +62,7 @@ pub(crate) struct Application {
     pub(crate) commits: u32,
     /// The last of those, if it began with `BEGIN`.
     pub(crate) last_transaction: Option<Transaction>,
+    pub(crate) bug: Vec<BugTransaction>,
     /// The groups that have left the course of the rehearsal, so that their statements may fail.
     diverged_groups: BTreeSet<Group>,
     max_wait: Duration,
@@ -72,6 +82,7 @@ impl Application {
             statements: 0,
             commits: 0,
             last_transaction: None,
+            bug: Vec::new(),
             diverged_groups: BTreeSet::new(),
             max_wait,
         })
@@ -168,6 +179,15 @@ impl Application {
         if statement.sql == "COMMIT" {
             self.commits += 1;
             self.last_transaction = read_transaction(&self.sessions[session]);
+            let own = self
+                .last_transaction
+                .iter()
+                .filter(|it| session == BUG_SESSION && !it.writes.is_empty());
+            self.bug.extend(own.map(|it| BugTransaction {
+                commits: self.commits,
+                number: it.number.clone(),
+                groups: self.open[place].groups.clone(),
+            }));
         }
         if statement.ends_transaction() {
             return self.open.remove(place).groups;
