@@ -26,7 +26,8 @@ pub(crate) const UNREADABLE: &str = "unreadable: ";
 
 const LARGE_OBJECTS: &str =
     "SELECT format('%s %s %s %s %s', oid, lomowner::regrole, md5(lo_get(oid)),
-        coalesce(lomacl, acldefault('L', lomowner)), obj_description(oid, 'pg_largeobject'))
+        ARRAY(SELECT unnest(coalesce(lomacl, acldefault('L', lomowner)))::text ORDER BY 1),
+        obj_description(oid, 'pg_largeobject'))
     FROM pg_largeobject_metadata";
 
 const SETTINGS: &str = "
