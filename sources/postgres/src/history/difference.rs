@@ -181,7 +181,8 @@ impl TableDifference {
         marker: Option<RowMarker>,
         mut builder: DifferenceBuilder,
     ) -> Result<Result<Self, Fault>, Fault> {
-        let (chain, earlier) = (before.chain, &before.table);
+        let chain = before.chain;
+        let earlier = &before.table;
         let has_same_base = |after: &&TableState<'_>| {
             std::ptr::addr_eq(chain.layer_reader, after.chain.layer_reader)
                 && earlier.has_base_of(&after.table)
@@ -444,7 +445,8 @@ struct Pairs {
 
 impl Pairs {
     fn add_all(&mut self, mut candidates: FoldedRows) -> Result<(), Fault> {
-        let (mut identity, mut pair) = (Vec::new(), Pair::default());
+        let mut identity = Vec::new();
+        let mut pair = Pair::default();
         while let Some(Entry {
             version,
             op: Op::Put { row, .. },
@@ -471,7 +473,8 @@ impl Pairs {
             return Err(Fault::corrupted("two rows of the backup have the same key"));
         }
         // Another row may have taken the key, and have the same values.
-        let (group, is_equal) = (marks.commit.0, sides[0] == sides[1]);
+        let group = marks.commit.0;
+        let is_equal = sides[0] == sides[1];
         if is_equal && group == 0 || self.only_deleted && before < after {
             return Ok(());
         }

@@ -76,7 +76,9 @@ impl DatabaseHistory<'_> {
             Reshaped::Key => stream.keep_keys(),
             Reshaped::NamedColumns => stream.keep_named_columns(),
         }
-        let (mut batch, mut bytes, mut is_wanted) = (Vec::new(), 0, false);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let mut is_wanted = false;
         while let Some(event) = stream.next().await? {
             match &event {
                 Event::Begin(transaction) => is_wanted = (request.is_wanted)(transaction),

@@ -96,7 +96,8 @@ impl<'a> OwnWindow<'a> {
         segments: &[SegmentId],
         table: Oid,
     ) -> Result<Vec<TableStretch<'a>>, Fault> {
-        let (history, place) = (self.history, self.window.place);
+        let history = self.history;
+        let place = self.window.place;
         let mut found = Vec::new();
         let mut end = self.commits.end;
         let mut tried = None;

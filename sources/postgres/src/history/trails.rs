@@ -161,7 +161,8 @@ impl TrailBuilder {
         if let Some(why) = self.lack {
             return Ok(Err(why));
         }
-        let (wanted, mut versions) = (self.wanted, self.versions);
+        let wanted = self.wanted;
+        let mut versions = self.versions;
         let wanted = self
             .scratch
             .blocking(move |_| wanted.finish()?.touched())

@@ -267,7 +267,8 @@ impl StepRows {
 
 /// Reads the next changes. A part never ends between an old row and its new one. Blocking.
 fn read_part(mut entries: FoldedRows) -> Result<(RowBlock, FoldedRows), Fault> {
-    let (mut bytes, mut rows) = (BytesMut::new(), 0);
+    let mut bytes = BytesMut::new();
+    let mut rows = 0;
     while let Some(Entry {
         version,
         op: Op::Put { row, .. },

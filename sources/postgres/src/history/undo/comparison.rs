@@ -107,7 +107,8 @@ impl TableChanges<'_> {
                 }
             }
             Self::Columns(dropped) => {
-                let (history, layout) = (dropped.history, dropped.layout());
+                let history = dropped.history;
+                let layout = dropped.layout();
                 StoredTable {
                     history,
                     layout,
@@ -222,7 +223,8 @@ impl Comparison<'_> {
 
     /// Returns `None` if no row has a mark, or is left out.
     fn make_marker(&self, table: Oid, own_keys: Option<Arc<OwnKeys>>) -> Option<RowMarker> {
-        let (moves, departures) = (Arc::clone(&self.moves), Arc::clone(&self.departures));
+        let moves = Arc::clone(&self.moves);
+        let departures = Arc::clone(&self.departures);
         if own_keys.is_none() && !moves.has_any(table) && !departures.has_any(table) {
             return None;
         }
@@ -374,8 +376,10 @@ impl Comparison<'_> {
             return Err(why.to_owned().into());
         }
         let builder = DifferenceBuilder::new(chain, &columns.projection).await?;
-        let (moves, departures) = (Arc::clone(&self.moves), Arc::clone(&self.departures));
-        let (table, on_conflict) = (first.layout().oid, self.on_conflict);
+        let moves = Arc::clone(&self.moves);
+        let departures = Arc::clone(&self.departures);
+        let table = first.layout().oid;
+        let on_conflict = self.on_conflict;
         let finishing =
             scratch.blocking(move |_| net.finish(on_conflict, table, &moves, &departures, builder));
         Ok((columns, finishing.await?))
@@ -431,11 +435,9 @@ impl Comparison<'_> {
         let mut builder =
             DifferenceBuilder::new(dropped.history.chain, &columns.projection).await?;
         let trails = dropped.read().await??;
-        let (table, moves, departures) = (
-            layout.oid,
-            Arc::clone(&self.moves),
-            Arc::clone(&self.departures),
-        );
+        let table = layout.oid;
+        let moves = Arc::clone(&self.moves);
+        let departures = Arc::clone(&self.departures);
         let last = WalPosition(dropped.end().0.saturating_sub(1));
         let comparing = move || {
             let mut lost = 0;

@@ -73,7 +73,8 @@ impl<'a> UndoneChanges<'a> {
             range = known.start.min(range.start)..known.end.max(range.end);
         }
         self.commits = Commits::all_in(range);
-        let (table, column) = (&found.name, &found.columns[0].name);
+        let table = &found.name;
+        let column = &found.columns[0].name;
         if found.next.is_none() {
             let time = found.base.state.time;
             self.notes.push(format!("each row of {table} gets the value that column {column} had under its key at {time}, because the collection has no later ones"));
@@ -224,7 +225,8 @@ impl DroppedColumns<'_> {
 
     /// Reads the rows as they were in the end. The inner error says why they are not known.
     pub(super) async fn read(&self) -> Result<Result<RowTrails, String>, Fault> {
-        let (history, base) = (self.history, &self.base.state);
+        let history = self.history;
+        let base = &self.base.state;
         let trails = TrailBuilder::new(history.chain, self.layout(), Arc::new(|_| false)).await?;
         let mut trails = trails.with_all_rows();
         let window = history.windows.iter().find(|it| it.place == base.place);

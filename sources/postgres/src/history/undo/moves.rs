@@ -149,7 +149,8 @@ impl<S: LeavingSink> ChangeSink for LeavingFinder<S> {
             }
             _ => return Ok(()),
         };
-        let (table, position) = (change.relation, change.position);
+        let table = change.relation;
+        let position = change.position;
         let root = self.roots.get(&table);
         let is_start = |(at, (from, key)): &(ChangePosition, TableKey)| {
             let is_next = at.commit == position.commit && at.ordinal + 1 == position.ordinal;

@@ -283,7 +283,9 @@ fn add_writes(
 }
 
 fn add_up_copies(read: NextOp<'_>) -> Result<NetStep, Fault> {
-    let (mut content, mut added, mut after) = (None, 0, 0);
+    let mut content = None;
+    let mut added = 0;
+    let mut after = 0;
     while let Some((
         _,
         Op::Put {

@@ -100,8 +100,10 @@ impl OwnKeys {
         }
         let comparing = move |scratch| {
             let [own, others] = sets.folds.map(Fold::finish);
-            let (own, others) = (own?, others?.touched()?);
-            let (mut keys, mut shared) = (own.rows(), 0);
+            let own = own?;
+            let others = others?.touched()?;
+            let mut keys = own.rows();
+            let mut shared = 0;
             while let Some(entry) = keys.next_entry()? {
                 shared += u64::from(others.contains(Oid(0), &entry.version.key)?);
             }

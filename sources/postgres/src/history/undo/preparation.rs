@@ -53,7 +53,8 @@ impl PreparedUndo {
         }
         let patterns = undo.scope.tables.iter().chain(&undo.exclude_tables);
         left_out::check_patterns(&session, &changes, patterns).await?;
-        let (history, commits) = (&changes.history, &changes.commits);
+        let history = &changes.history;
+        let commits = &changes.commits;
         let moves = Box::pin(RowMoves::find(
             history,
             &list_moving(&changes.tables)?,
