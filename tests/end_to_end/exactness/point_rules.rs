@@ -154,3 +154,45 @@ async fn a_row_that_was_written_before_its_table_was_published_is_not_lost() {
     let copy = scene.restore(point, &[]).await.expect("a restore");
     assert_eq!(server.psql(&copy, "SELECT sum(id) FROM fresh"), "3");
 }
+
+/// The log does not show that a table had no replica identity while its keys were updated.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_file_does_not_excuse_hidden_updates_of_keys() {
+    const NAMES: [&str; 3] = ["vacuumed", "truncated_first", "truncated_last"];
+    // The first row's key is a TOAST value.
+    let fill = |table: &str| {
+        format!(
+            "INSERT INTO {table} SELECT 1, string_agg(md5(i::text), '') FROM generate_series(1, 71) i;
+             INSERT INTO {table} VALUES (2, 'short')"
+        )
+    };
+    let hide = |table: &str, id: u32| {
+        format!(
+            "ALTER TABLE {table} REPLICA IDENTITY NOTHING; UPDATE {table} SET id = -id WHERE id = {id};
+             ALTER TABLE {table} REPLICA IDENTITY DEFAULT"
+        )
+    };
+    let refill = |table: &str| format!("TRUNCATE {table}; {}", fill(table));
+    let create = |table: &str| {
+        let columns = "id int, name text, PRIMARY KEY (name, id)";
+        format!("CREATE TABLE {table} ({columns}); {}", fill(table))
+    };
+    let mut scene = Scene::with(&NAMES.map(create).join(";"), &[BUDGET]).await;
+    let (server, database) = (scene.server, scene.database.clone());
+    let holder = connect(server, "postgres").await;
+    // An open writer keeps the automatic incremental from ending.
+    let open = "BEGIN; SELECT pg_current_xact_id()";
+    holder.batch_execute(open).await.expect("a transaction");
+
+    server.psql(&database, "VACUUM FULL vacuumed");
+    server.psql(&database, &refill("truncated_first"));
+    scene.followed.reach_point(clock(server)).await;
+    server.psql(&database, &hide("vacuumed", 2));
+    server.psql(&database, &hide("truncated_first", 2));
+    let at_once = [hide("truncated_last", 1), refill("truncated_last")];
+    let point = scene.run_to_point(&at_once.join(";")).await;
+
+    let (copy, job) = scene.run_restore(point, &[], true).await;
+    assert_eq!((job.error, job.problems), (None, Vec::new()));
+    Truth::read(server, &database).assert_is(&Truth::read(server, &copy), "the point");
+}

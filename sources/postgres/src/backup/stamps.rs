@@ -15,6 +15,8 @@ pub(super) struct StampedRelation {
     pub(crate) standing: RelationStamp,
     /// The low 32 bits of the transaction id.
     pub(super) file_node_xid: u32,
+    /// Whether that transaction also made the file, by a `TRUNCATE`.
+    pub(super) ends_with_truncation: bool,
     /// Whether any part of the stamp may have changed after the slot was created.
     pub(super) is_recent: bool,
 }
@@ -103,12 +105,12 @@ SELECT c.oid,
        e.relation IS NOT NULL,
        pg_catalog.hashtextextended(ROW(c.relname, c.relnamespace, c.relowner, c.relfilenode, c.relnatts, c.relchecks, c.relhasrules,
          c.relhastriggers, c.relrowsecurity, c.relforcerowsecurity, c.relispartition, c.relacl, c.reloptions)::pg_catalog.text, 0),
-       g.attnum
+       g.attnum, coalesce(e.xid = c.xmin, false)
 FROM pg_catalog.pg_class c
 LEFT JOIN pg_catalog.pg_type t ON t.oid = c.reltype AND $1 IS NULL AND c.relpersistence = 'p'
 LEFT JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
-LEFT JOIN (SELECT i.indrelid, x.relfilenode::pg_catalog.int8 - 1 FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
-           WHERE i.indrelid >= 16384) AS e(relation, file) ON e.relation = c.oid AND e.file = c.relfilenode::pg_catalog.int8
+LEFT JOIN (SELECT i.indrelid, x.relfilenode::pg_catalog.int8 - 1, x.xmin FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
+           WHERE i.indrelid >= 16384) AS e(relation, file, xid) ON e.relation = c.oid AND e.file = c.relfilenode::pg_catalog.int8
 LEFT JOIN pg_catalog.pg_publication p ON p.pubname = $1
 LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
@@ -157,6 +159,7 @@ pub(crate) async fn read(
                 }),
             },
             file_node_xid: xid_of(row.get(4)),
+            ends_with_truncation: row.get(15),
             is_recent: row.get(5),
         };
         Ok((Oid(row.get(0)), seen))

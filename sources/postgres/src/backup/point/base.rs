@@ -145,7 +145,8 @@ impl PointBase {
     }
 
     /// Returns the tables whose lines may mean something else than they did, each with the size up to
-    /// which it is scanned. A truncated one only has the [balance of rows](crate::layer::row_balance).
+    /// which it is scanned. One whose last DDL was a `TRUNCATE` only has the
+    /// [balance of rows](crate::layer::row_balance), because the next one would spoil each scan.
     fn find_doubts(&self, stamps: &DatabaseStamps) -> BTreeMap<Oid, u64> {
         let doubts = stamps.relations.iter().filter_map(|(oid, now)| {
             let entry = self
@@ -153,10 +154,12 @@ impl PointBase {
                 .relation(*oid)
                 .filter(|_| !self.uncovered.contains(oid))?;
             let then = &entry.standing;
+            let ends_with_truncation = now.ends_with_truncation;
             let now = &now.standing;
             let names = now.named.zip(then.named);
-            let may_hide_keys = now.may_hide_key_updates(then)
-                && names.is_some_and(|(now, then)| now.file == then.file);
+            let is_refilled =
+                ends_with_truncation && names.is_some_and(|(now, then)| now.file != then.file);
+            let may_hide_keys = now.may_hide_key_updates(then) && !is_refilled;
             // Nearly all DDL writes a table's row in `pg_class`, but little leaves that as it was.
             if may_hide_keys && names.is_some_and(|(now, then)| now.class == then.class) {
                 return Some((*oid, MAX_UNEXPLAINED_BYTES));

@@ -15,7 +15,7 @@ use crate::schema::system_catalog::read_value_types;
 use crate::server::layout::{Layout, Oid};
 use crate::server::pgoutput::{Column, Relation};
 use crate::server::session::Session;
-use crate::server::test_decoding::{Field, TableName, unquote};
+use crate::server::test_decoding::{Change, Field, TableName, Value, unquote};
 use crate::server::text_form::ValueType;
 
 /// The number of signatures after which all are forgotten. Deletions under `REPLICA IDENTITY FULL`
@@ -45,10 +45,24 @@ pub(super) struct Signature {
     /// For each of the relation's columns, its place among the printed ones, and its type if that is
     /// known. Generated columns are left out.
     pub(super) sources: Vec<(usize, Option<Arc<ValueType>>)>,
+    /// The places of the key's columns among the printed ones.
+    key: Vec<usize>,
     /// The kept table that has its name.
     pub(super) table: Option<Oid>,
     /// The kept tables that the log no longer continues after such a change.
     pub(super) spoils: Vec<Oid>,
+}
+
+impl Signature {
+    /// Whether an update does not say which row it changes: it has no old key, and a TOAST value of
+    /// its new key is not printed. The table then had no replica identity.
+    pub(super) fn lacks_key(&self, change: &Change<'_>) -> bool {
+        let mut key = self
+            .key
+            .iter()
+            .filter_map(|place| change.fields.get(*place));
+        change.old.is_none() && key.any(|field| matches!(field.value, Value::Unchanged))
+    }
 }
 
 /// The signatures that were seen so far, and the tables whose values are kept.
@@ -119,12 +133,16 @@ impl Signatures {
         let name = (schema, to_utf8(session, &unquote(table.name)).await?);
         let layout = self.tables.get(&name).cloned();
         let (mut columns, mut sources) = (Vec::new(), Vec::new());
+        let mut key = Vec::new();
         let mut has_types = true;
         for (place, field) in fields.iter().enumerate() {
             let name = to_utf8(session, &unquote(field.name)).await?;
             let value_type = match &layout {
                 Some(layout) if layout.generated.contains(&name) => continue,
                 Some(layout) => {
+                    if layout.key_columns().any(|column| column.name == name) {
+                        key.push(place);
+                    }
                     let planned = layout.columns.iter().find(|column| column.name == name);
                     let type_name = to_utf8(session, field.type_name).await?;
                     let planned = planned.map(|column| column.type_oid);
@@ -167,6 +185,7 @@ impl Signatures {
         Ok(Signature {
             relation,
             sources,
+            key,
             table,
             spoils,
         })

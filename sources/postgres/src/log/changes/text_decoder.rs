@@ -146,6 +146,9 @@ impl TextDecoder {
                     let (signature, misses) =
                         (describe(found.await?, &mut converted), server.misses);
                     self.unusable.extend(&signature.spoils);
+                    if signature.lacks_key(&change) {
+                        self.unusable.extend(signature.table);
+                    }
                     let encoded = put_change(&change, &signature, &mut out, &mut server);
                     let message = out.split().freeze();
                     converted.push(match encoded {

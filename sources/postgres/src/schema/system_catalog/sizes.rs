@@ -35,16 +35,35 @@ pub(crate) async fn sizes(
     Ok(sizes.collect())
 }
 
-/// Returns the tables that have at most as many bytes as their limits, and are not locked.
+/// Returns the tables that have at most as many bytes as their limits. A locked table is judged by the
+/// server's estimate.
 pub(crate) async fn keep_smaller(
     session: &Session,
     limits: BTreeMap<Oid, u64>,
 ) -> Result<Vec<Oid>, Fault> {
-    let sizes = sizes(session, &Vec::from_iter(limits.keys().copied())).await?;
+    let tables = Vec::from_iter(limits.keys().copied());
+    let mut bytes = estimate_bytes(session, &tables).await?;
+    let measured = sizes(session, &tables).await?.into_iter();
+    bytes.extend(measured.map(|(oid, (_, total))| (oid, total)));
     let smaller = limits
         .into_iter()
-        .filter(|(oid, limit)| sizes.get(oid).is_some_and(|(_, bytes)| bytes <= limit));
+        .filter(|(oid, limit)| bytes.get(oid).is_some_and(|bytes| bytes <= limit));
     Ok(smaller.map(|(oid, _)| oid).collect())
+}
+
+/// Returns the total size of each table as of its last `VACUUM` or `ANALYZE`, without a lock.
+async fn estimate_bytes(session: &Session, tables: &[Oid]) -> Result<BTreeMap<Oid, u64>, Fault> {
+    const PAGES: &str = "
+SELECT c.oid, c.relpages::pg_catalog.int8 + coalesce(t.relpages, 0)
+FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_class t ON t.oid = c.reltoastrelid
+WHERE c.oid = ANY ($1)";
+    let tables = Vec::from_iter(tables.iter().map(|oid| oid.0));
+    let rows = session.query(PAGES, &[&tables]).await?;
+    let bytes = rows.iter().map(|row| {
+        let pages = row.get::<_, i64>(1).unsigned_abs();
+        (Oid(row.get(0)), pages * session.info().page_bytes)
+    });
+    Ok(bytes.collect())
 }
 
 /// Replaces the estimated sizes of relations with current ones. A locked relation keeps its
