@@ -24,6 +24,15 @@ const MAX_SIGNATURES: usize = 20_000;
 
 const SCHEMA_NAMED: &str = "SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname = $1";
 
+/// The oldest transaction whose catalog rows the decoding of a slot may see as new.
+const HORIZON: &str = "SELECT catalog_xmin::pg_catalog.text FROM pg_catalog.pg_replication_slots WHERE slot_name = $1";
+
+/// Those of the tables `$1` whose schemas are older than the transaction `$2`.
+const IN_OLD_SCHEMAS: &str = "
+SELECT c.oid FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace,
+    pg_catalog.age($2::pg_catalog.text::pg_catalog.xid) AS horizon (age)
+WHERE c.oid = ANY ($1) AND horizon.age >= 0 AND pg_catalog.age(n.xmin) NOT BETWEEN 0 AND horizon.age";
+
 const TYPE_NAMED: &str =
     "SELECT oid FROM pg_catalog.pg_type WHERE pg_catalog.format_type(oid, NULL) = $1";
 
@@ -75,6 +84,8 @@ pub(super) struct Signatures {
     /// By their printed form.
     known: BTreeMap<Vec<u8>, Arc<Signature>>,
     printed: Vec<u8>,
+    /// The slot's [`HORIZON`] before the first line.
+    horizon: Option<String>,
 }
 
 impl Signatures {
@@ -82,8 +93,13 @@ impl Signatures {
     pub(super) async fn keep_tables(
         &mut self,
         session: &Session,
+        slot: &str,
         layouts: &[Arc<Layout>],
     ) -> Result<(), Fault> {
+        if self.horizon.is_none() {
+            let rows = session.query(HORIZON, &[&slot]).await?;
+            self.horizon = rows.first().and_then(|row| row.get(0));
+        }
         let columns = layouts.iter().flat_map(|layout| &layout.columns);
         let types = columns.map(|column| column.type_oid).collect();
         self.read_types(session, &types).await?;
@@ -191,7 +207,8 @@ impl Signatures {
         })
     }
 
-    /// Returns the kept tables that a line in a schema that no longer exists may belong to.
+    /// Returns the kept tables that a line in a schema that no longer exists may belong to. Those whose
+    /// schemas were not written since decoding began have had no other name in it.
     async fn find_namesakes(
         &self,
         session: &Session,
@@ -199,11 +216,18 @@ impl Signatures {
         name: &str,
     ) -> Result<Vec<Oid>, Fault> {
         let namesakes = self.tables.values().filter(|it| it.name == name);
-        let namesakes = Vec::from_iter(namesakes.map(|it| it.oid));
+        let mut namesakes = BTreeSet::from_iter(namesakes.map(|it| it.oid.0));
         if namesakes.is_empty() || !session.query(SCHEMA_NAMED, &[&schema]).await?.is_empty() {
             return Ok(Vec::new());
         }
-        Ok(namesakes)
+        let oids = Vec::from_iter(namesakes.iter().copied());
+        for row in session
+            .query(IN_OLD_SCHEMAS, &[&oids, &self.horizon])
+            .await?
+        {
+            namesakes.remove(&row.get(0));
+        }
+        Ok(namesakes.into_iter().map(Oid).collect())
     }
 
     /// Finds a type by its name. If several have had it, the `planned` one is meant.

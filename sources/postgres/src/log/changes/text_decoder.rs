@@ -85,7 +85,9 @@ impl TextDecoder {
         session: &Session,
         layouts: &[Arc<Layout>],
     ) -> Result<(), Fault> {
-        self.signatures.keep_tables(session, layouts).await
+        self.signatures
+            .keep_tables(session, &self.slot, layouts)
+            .await
     }
 
     /// Looks for replication origins. Call it after the end of each window is chosen.
