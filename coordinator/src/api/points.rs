@@ -37,15 +37,50 @@ pub(super) async fn create(
 ) -> Result<v1::NamedPoints, Fault> {
     let name: PointName = request.name.parse()?;
     catch_up(core).await?;
-    let chains = match (request.source.as_str(), request.collection.as_str()) {
-        (source, "") if !source.is_empty() => open_source(core, &source.parse()?).await?,
-        ("", collection) if !collection.is_empty() => vec![open_collection(core, request).await?],
+    let points = match (request.source.as_str(), request.collection.as_str()) {
+        (source, "") if !source.is_empty() => {
+            create_in_source(core, &source.parse()?, &name).await?
+        }
+        ("", collection) if !collection.is_empty() => {
+            let chain = open_collection(core, request).await?;
+            vec![chain.create_point(core, &name).await?]
+        }
         _ => return Err(Fault::invalid("name either a source or a collection")),
     };
-    let points = try_join_all(chains.iter().map(|chain| chain.create_point(core, &name)));
-    Ok(v1::NamedPoints {
-        points: points.await?,
-    })
+    Ok(v1::NamedPoints { points })
+}
+
+/// Creates a point in each chain that follows a source. One that a new full replaces meanwhile needs none.
+async fn create_in_source(
+    core: &Core,
+    source: &SourceName,
+    name: &PointName,
+) -> Result<Vec<v1::NamedPoint>, Fault> {
+    let mut points = Vec::new();
+    let mut chains = open_source(core, source).await?;
+    while !chains.is_empty() {
+        let creating = chains.iter().map(|chain| async move {
+            tokio::select! {
+                biased;
+                point = chain.create_point(core, name) => point.map(Some),
+                () = chain.wait_until_unfollowed(core) => Ok(None),
+            }
+        });
+        let created = try_join_all(creating).await?;
+        let has_all = created.iter().all(Option::is_some);
+        points.extend(created.into_iter().flatten());
+        if has_all {
+            break;
+        }
+        // The follower of the new full may have started since.
+        chains = open_source(core, source).await?;
+        chains.retain(|chain| {
+            let is_own =
+                |it: &v1::NamedPoint| it.subdir == chain.full && it.collection == chain.collection;
+            !points.iter().any(is_own)
+        });
+    }
+    Ok(points)
 }
 
 pub(super) async fn list(
@@ -133,6 +168,17 @@ async fn open_collection(
 }
 
 impl FollowedChain {
+    fn is_followed_by(&self, job: &Job) -> bool {
+        matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.path.full == self.full && spec.collection == self.collection)
+    }
+
+    async fn wait_until_unfollowed(&self, core: &Core) {
+        let is_live = |job: &Job| self.is_followed_by(job) && !job.state().is_terminal();
+        while core.replica.read(|ledger| ledger.open_jobs().any(is_live)) {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+
     /// Waits until every database has a new point, and every log has reached the last of them.
     async fn create_point(&self, core: &Core, name: &PointName) -> Result<v1::NamedPoint, Fault> {
         let (store, what) = (
@@ -185,7 +231,7 @@ impl FollowedChain {
     fn explain_timeout(&self, core: &Core, logs: &[WatchedLog<'_>]) -> Fault {
         let late = logs.iter().find(|log| log.is_awaited);
         let database = late.map_or("", |log| log.database);
-        let is_own = |job: &&Job| matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.path.full == self.full && spec.collection == self.collection);
+        let is_own = |job: &&Job| self.is_followed_by(job);
         let reported = core.replica.read(|ledger| {
             let mut followed = ledger.open_jobs().filter(is_own).flat_map(Job::followed);
             let (.., own) = followed.find(|(_, name, _)| *name == database)?;

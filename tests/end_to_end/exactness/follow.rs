@@ -42,23 +42,8 @@ impl FollowedWorld {
         more: &[(&str, &str)],
     ) -> Self {
         let world = World::start(server, database).await;
-        let within = within.in_words();
-        let own = [("recovery_point", within.as_str())];
-        let given = own.iter().chain(more).map(|&(name, value)| v1::JobOption {
-            name: name.to_owned(),
-            values: vec![value.to_owned()],
-        });
-        let request = v1::SubmitBackupRequest {
-            source: SOURCE.to_owned(),
-            target: world.target(),
-            options: Some(v1::JobOptions {
-                given: given.collect(),
-            }),
-            ..world.cluster.backup_request(false, false)
-        };
+        take_full(&world, within, more).await;
         let client = world.cluster.client();
-        let backup = client.submit_backup(request).await.expect("a backup");
-        world.cluster.succeeded(backup.job).await;
         let jobs = client.list_jobs(v1::ListJobsRequest::default()).await;
         let mut jobs = jobs.expect("jobs").jobs.into_iter();
         let job = jobs
@@ -126,6 +111,27 @@ impl FollowedWorld {
             process.restart();
         }
     }
+}
+
+/// Takes a full whose log is followed.
+pub(crate) async fn take_full(world: &World, within: Millis, more: &[(&str, &str)]) {
+    let within = within.in_words();
+    let own = [("recovery_point", within.as_str())];
+    let given = own.iter().chain(more).map(|&(name, value)| v1::JobOption {
+        name: name.to_owned(),
+        values: vec![value.to_owned()],
+    });
+    let request = v1::SubmitBackupRequest {
+        source: SOURCE.to_owned(),
+        target: world.target(),
+        options: Some(v1::JobOptions {
+            given: given.collect(),
+        }),
+        ..world.cluster.backup_request(false, false)
+    };
+    let client = world.cluster.client();
+    let backup = client.submit_backup(request).await.expect("a backup");
+    world.cluster.succeeded(backup.job).await;
 }
 
 fn start_server(options: Options) -> (&'static Server, String) {

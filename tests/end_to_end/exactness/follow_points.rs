@@ -7,7 +7,7 @@ use holdfast_tests::{eventually, run};
 use holdfast_types::{Millis, Timestamp};
 
 use crate::exactness::cluster::SOURCE;
-use crate::exactness::follow::{clock, segments_in};
+use crate::exactness::follow::{clock, segments_in, take_full};
 use crate::exactness::follow_scene::Scene;
 use crate::exactness::truth::Truth;
 
@@ -209,6 +209,23 @@ async fn a_dropped_table_without_a_key_comes_back_from_its_last_point() {
     scene.automatic_layer().await;
     let copy = scene.restore("", &["notes"]).await.expect("a restore");
     assert_eq!(scene.server.psql(&copy, LINES), "aabc");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_point_is_named_while_a_new_full_takes_over() {
+    let scene = Scene::new(NOTES).await;
+    let world = &scene.followed.world;
+    let client = world.cluster.client();
+    let job = scene.followed.job.to_string();
+    world.cluster.command(&["job", "pause", &job]).assert_ok();
+    let request = v1::CreatePointRequest {
+        name: "before-deploy".to_owned(),
+        source: SOURCE.to_owned(),
+        ..v1::CreatePointRequest::default()
+    };
+    let taking = take_full(world, Millis(1000), &[]);
+    let (named, ()) = tokio::join!(client.create_point(request), taking);
+    assert_eq!(named.expect("a point").points.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
