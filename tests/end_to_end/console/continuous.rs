@@ -126,6 +126,7 @@ async fn a_mass_delete_is_found_and_undone_with_the_mouse() {
     .await;
     let good = "UPDATE orders SET status = 'sent' WHERE id > 490";
     let all = "SELECT * FROM orders LEFT JOIN \"<b>lines\" USING (id) ORDER BY id";
+    let untouched = server.psql("shop", all);
     let expected = server.psql("shop", &format!("BEGIN; {good}; {all}; ROLLBACK"));
     commit(
         &node,
@@ -135,4 +136,15 @@ async fn a_mass_delete_is_found_and_undone_with_the_mouse() {
     .await;
     play(&node, "massDelete", &json!({}));
     assert_eq!(server.psql("shop", all), expected);
+
+    for change in ["DROP note", "ADD note text"] {
+        commit(
+            &node,
+            &server,
+            &format!("ALTER TABLE \"<b>lines\" {change}"),
+        )
+        .await;
+    }
+    play(&node, "bugAndDroppedColumn", &json!({}));
+    assert_eq!(server.psql("shop", all), untouched);
 }

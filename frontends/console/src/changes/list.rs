@@ -150,9 +150,16 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &Listing) -> Markup {
     let mut ends = [until, &listing.answer.kept_until];
     ends.sort_by_key(|it| it.parse::<Timestamp>().ok());
     let newest = listing.answer.transactions.first().filter(|_| is_filtered);
+    // The period may begin before the collection does, which would block the undo.
+    let times = listing.answer.transactions.iter();
+    let oldest = times
+        .filter_map(|it| it.time.parse::<Timestamp>().ok())
+        .min();
+    let start = oldest.filter(|_| !listing.answer.has_more);
+    let since_oldest = start.map_or(since.clone(), |it| it.minus(Millis(1)).to_string());
     if let Some(it) = newest {
         fields.extend([("member", it.member.as_str()), ("database", &it.database)]);
-        fields.extend([("since", since.as_str()), ("until", ends[0])]);
+        fields.extend([("since", since_oldest.as_str()), ("until", ends[0])]);
     }
     html! {
         @if newest.is_some() {

@@ -180,8 +180,10 @@ export async function massDelete({ page, checkLooks }) {
   await checkLooks();
   await page.getByRole("button", { name: "Write 800 rows to the live database" }).click();
   await succeeds(page);
+}
 
-  // The good transaction stands in for a bug, of which only the plan is read.
+// A bug has set the status of ten orders, and a migration has dropped a column and added it again.
+export async function bugAndDroppedColumn({ page, checkLooks }) {
   await open(page, "shop");
   await page.getByRole("link", { name: "Find an accident" }).click();
   await page.getByLabel("Changed column").fill("status");
@@ -191,12 +193,16 @@ export async function massDelete({ page, checkLooks }) {
   await page.getByText("Undo 1 transaction in database shop").waitFor();
   await page.getByText("10 to set back").waitFor();
   await checkLooks();
+  await page.getByRole("button", { name: "Write 10 rows to the live database" }).click();
+  await succeeds(page);
 
-  await page.goBack();
+  await open(page, "shop");
+  await page.getByRole("link", { name: "Find an accident" }).click();
   await page.getByText("Bring back a dropped column").click();
-  await page.getByLabel("Table that has lost it").fill("orders");
-  await page.getByLabel("Its name").fill("status");
+  await page.getByLabel("Table that has lost it").fill("<b>lines");
+  await page.getByLabel("Its name").fill("note");
   await checkLooks();
   await page.getByRole("button", { name: "Plan", exact: true }).click();
-  await page.getByText(/its column status was not dropped/).waitFor();
+  await page.getByRole("button", { name: "Write 500 rows to the live database" }).click();
+  await succeeds(page);
 }
