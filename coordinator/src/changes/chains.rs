@@ -90,7 +90,9 @@ pub(super) struct ChainSearch<'a> {
     core: &'a Core,
     pub(super) request: &'a ChangeRequest,
     store: CollectionStore,
-    /// Oldest first.
+    /// All of the collection, oldest first.
+    summaries: Vec<ChainSummary>,
+    /// Those that are still to be searched, oldest first.
     remaining: Vec<ChainSummary>,
     /// Why chains could not be read.
     failures: Vec<Fault>,
@@ -114,6 +116,7 @@ impl<'a> ChainSearch<'a> {
                 request.collection
             )));
         }
+        let summaries = remaining.clone();
         remaining.retain(|chain| chain.start.wall <= request.scope.until);
         let surplus = remaining.len().saturating_sub(MAX_CHAINS);
         remaining.drain(..surplus);
@@ -128,6 +131,7 @@ impl<'a> ChainSearch<'a> {
             core,
             request,
             store,
+            summaries,
             remaining,
             failures: Vec::from_iter(unread),
             has_opened: false,
@@ -162,6 +166,29 @@ impl<'a> ChainSearch<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns a member in up to `count` of the chains that follow its own, oldest first. It leaves out
+    /// those that cannot be opened, as with another key.
+    pub(super) async fn open_following(
+        &mut self,
+        member: &ChainMember,
+        count: usize,
+    ) -> Result<Vec<ChainMember>, Fault> {
+        let following = (self.summaries.iter()).filter(|chain| member.start < chain.start.wall);
+        let mut found = Vec::new();
+        for chain in Vec::from_iter(following.take(count).cloned()) {
+            match Box::pin(self.open(&chain)).await {
+                Ok(members) => {
+                    found.extend(members.into_iter().find(|it| it.name() == member.name()))
+                }
+                Err(fault) if fault.is_retryable() => return Err(fault),
+                Err(fault) => {
+                    tracing::debug!(%fault, chain = %chain.full, "a later chain is not read")
+                }
+            }
+        }
+        Ok(found)
     }
 
     async fn open(&mut self, summary: &ChainSummary) -> Result<Vec<ChainMember>, Fault> {

@@ -21,7 +21,7 @@ const CLOCK_LEAD: Millis = Millis(5 * 60_000);
 const MAX_TRANSACTIONS: usize = 10_000;
 
 /// The command level of the coordinators that know the filters of rows.
-const FILTER_LEVEL: u32 = 3;
+pub(super) const FILTER_LEVEL: u32 = 3;
 
 /// How long one call works before it returns a continuation. The timeouts of clients are longer.
 const CALL_TIME: Duration = Duration::from_secs(35);

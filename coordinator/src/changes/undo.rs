@@ -6,7 +6,7 @@ use holdfast_types::undo::{LaterChain, TransactionChoice, Undo, UndoPart, UndoPl
 use holdfast_types::{ErrorCode, Fault, Hlc, JobSpec, Lsn, Millis, SourceName, Target, Timestamp};
 
 use super::chains::{ChainMember, ChainSearch};
-use super::request::{ChangeRequest, Continuation, check_patterns, read_kinds};
+use super::request::{ChangeRequest, Continuation, FILTER_LEVEL, check_patterns, read_kinds};
 use super::transactions::find_transactions;
 use super::views;
 use crate::access::call;
@@ -49,7 +49,7 @@ impl ResolvedUndo {
             part: read_part(request)?,
         };
         let mut transaction = None;
-        let chains = if parsed.transactions.is_empty() {
+        let mut chains = if parsed.transactions.is_empty() {
             check_period(parsed, &undo.part)?;
             search.needs_earlier = matches!(undo.part, UndoPart::DroppedColumns(_));
             find_period(search).await?
@@ -62,6 +62,15 @@ impl ResolvedUndo {
             let message = "named transactions cannot be combined with filters or dropped columns";
             return Err(Fault::invalid(message).hint("give a period instead of the transactions"));
         };
+        // The later chains show which rows were moved or replaced since.
+        if let Some(newest) = chains
+            .first()
+            .filter(|_| core.replica.decodes(FILTER_LEVEL))
+        {
+            let room = MAX_CHAINS.saturating_sub(chains.len());
+            let following = search.open_following(newest, room).await?;
+            chains.splice(..0, following.into_iter().rev());
+        }
         let mut member = join_chains(chains)?;
         member.spec.job_options.needs_new_worker = undo.part != UndoPart::Whole;
         member.connect_to(core, &request.into_source, check_right)?;

@@ -11,11 +11,14 @@
 mod chains;
 mod difference;
 mod label_map;
+mod labels;
 mod lines;
 mod listing;
+mod live_database;
 mod patterns;
 mod row_filter;
 mod row_versions;
+mod same_values;
 mod states;
 mod stretches;
 mod table_rows;

@@ -322,6 +322,93 @@ async fn a_bad_migration_of_a_busy_table_is_repaired() {
 }
 
 #[test]
+fn a_row_that_was_replaced_after_the_next_full_is_not_taken_for_the_old_one() {
+    let accident = Accident::stage(
+        "CREATE TABLE t (id int PRIMARY KEY, price int, name text); INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)",
+        "UPDATE t SET price = 0",
+    );
+    let scene = &accident.scene;
+    let backup = "holdfast backup $SERVER/shop INTO ./c";
+    scene.types(&format!("{backup} --start-chain")).assert_ok();
+    scene.sql("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (1, 0, 'gift'); UPDATE t SET id = 20 WHERE id = 2");
+    scene
+        .types(&format!("{backup} --append --revision-history"))
+        .assert_ok();
+    let undone = accident.undo("--on-conflict merge --apply");
+    assert_ends(
+        &undone,
+        8,
+        "1 row of public.t (it got another key or partition since)",
+    );
+    assert_ends(&undone, 8, "were not kept");
+    assert_eq!(accident.rows("t"), "(1,0,gift) (20,0,) (3,3,)");
+}
+
+#[test]
+fn a_dropped_value_from_before_the_last_write_of_its_row_is_a_conflict() {
+    let scene = Scene::new(
+        "CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (1, 'kept'), (2, 'replaced'), (3, NULL)",
+    );
+    scene
+        .types("holdfast backup $SERVER/shop INTO ./c --start-chain")
+        .assert_ok();
+    scene.sql(
+        "DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (2, 'new'); UPDATE t SET note = 'filled' WHERE id = 3;
+        ALTER TABLE t DROP note; ALTER TABLE t ADD note text",
+    );
+    let undo = |way: &str| {
+        scene.types(&format!(
+            "holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict {way} --apply"
+        ))
+    };
+    let read_rows = || scene.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t");
+    assert_ends(
+        &undo("stop"),
+        4,
+        "it was written after the backup that has its value",
+    );
+    assert_ends(
+        &undo("skip"),
+        8,
+        "2 of the rows in public.t were written after",
+    );
+    assert_eq!(read_rows(), "(1,kept) (2,) (3,)");
+    assert_ends(
+        &undo("merge"),
+        8,
+        "2 of the rows in public.t were written after",
+    );
+    assert_eq!(read_rows(), "(1,kept) (2,replaced) (3,)");
+}
+
+/// The first array has a bitmap of nulls, and the NaN has a sign. The log shows neither.
+#[test]
+fn filters_see_through_renamed_labels_and_other_forms_of_a_value() {
+    let accident = Accident::stage(
+        "CREATE TYPE state AS ENUM ('open', 'done'); CREATE TYPE step AS (s state);
+        CREATE TABLE t (id int PRIMARY KEY, s state, nested step, tags int[], ratio float8);
+        INSERT INTO t VALUES (1, 'open', '(open)', '{1,NULL}', 'Infinity'); UPDATE t SET tags[2] = 2, ratio = ratio * 0",
+        "UPDATE t SET s = 'done'",
+    );
+    let scene = &accident.scene;
+    scene.sql("ALTER TYPE state RENAME VALUE 'done' TO 'closed'; ALTER TYPE state RENAME VALUE 'open' TO 'done'");
+    let list = |filter: &str| {
+        scene.types(&format!(
+            "holdfast changes ./c {filter} --server $SERVER/shop --json"
+        ))
+    };
+    let count = |filter: &str| list(filter).json()["transactions"].as_array().map(Vec::len);
+    assert_eq!(
+        count(r#"--where "s = 'closed' AND old.s = 'done'""#),
+        Some(1)
+    );
+    assert_eq!(count(r#"--where "s = 'done'""#), Some(0));
+    assert_eq!(count("--column tags --column ratio --where true"), Some(0));
+    let nested = list(r#"--where "(nested).s = 'done'""#).stdout;
+    assert!(nested.contains("could not be tested"), "{nested}");
+}
+
+#[test]
 fn a_merge_keeps_every_later_write() {
     let accident = Accident::stage(
         "CREATE TABLE t (id int PRIMARY KEY, a text, b text, c text);

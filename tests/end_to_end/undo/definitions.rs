@@ -56,3 +56,22 @@ async fn a_period_is_undone_in_the_chosen_tables_even_if_only_points_see_them() 
     assert_eq!(scene.rows(&["sales", "cache"]), before);
     assert_eq!(scene.psql("SELECT DISTINCT name FROM customers"), "good");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dropped_column_comes_back_by_sql() {
+    let scene = Scene::new(SHOP).await;
+    let emails = "SELECT id, email FROM customers ORDER BY id";
+    scene
+        .run("UPDATE customers SET email = 'new' WHERE id = 1")
+        .await;
+    let before = scene.psql(emails);
+    scene.run_to_point("ALTER TABLE customers DROP email").await;
+    scene.psql("ALTER TABLE customers ADD email text");
+    let cluster = &scene.followed.world.cluster;
+    let statement = format!(
+        "UNDO CHANGES FOR TABLE 'customers' IN '{}' WITH dropped_columns = ('email')",
+        cluster.collection()
+    );
+    cluster.command(&["sql", &statement]).assert_ok();
+    assert_eq!(scene.psql(emails), before);
+}

@@ -6,7 +6,8 @@ use holdfast_types::changes::{
 use holdfast_types::{Fault, Timestamp};
 
 use super::chains::JoinedHistory;
-use super::row_filter::{Database, find_matches};
+use super::live_database::LiveDatabase;
+use super::row_filter::find_matches;
 use super::transaction_test::TransactionTest;
 use super::walk::{Part, Visitor};
 use super::windows::{CLOCK_SLACK, DatabaseHistory};
@@ -31,7 +32,7 @@ pub(super) async fn list(
         let mut test = TransactionTest::new(&joined, filter)?;
         if !filter.rows.is_empty() {
             let name = &history.name;
-            let database = server.map(|server| Database { server, name });
+            let database = server.map(|server| LiveDatabase { server, name });
             let found = Box::pin(find_matches(&joined, &test, database)).await?;
             test.narrow_to(&found.commits);
             list.notes.extend(found.unread);

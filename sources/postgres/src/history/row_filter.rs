@@ -10,19 +10,12 @@ use std::sync::Arc;
 
 use self::condition::{Condition, StepRows};
 use super::chains::JoinedHistory;
+use super::live_database::LiveDatabase;
 use super::stretches::{TableStretch, TableStretches};
 use super::trails::RowStep;
 use super::transaction_test::{ChangedRanges, TransactionTally, TransactionTest};
-use crate::server::dsn::Dsn;
 use crate::server::layout::{Layout, WalPosition};
 use crate::server::tuple::Field;
-
-/// The database that evaluates a condition.
-#[derive(Clone, Copy)]
-pub(super) struct Database<'a> {
-    pub(super) server: &'a Dsn,
-    pub(super) name: &'a str,
-}
 
 /// The answer for one database.
 #[derive(Debug, Default)]
@@ -93,7 +86,7 @@ fn rename_columns(layout: &Layout, other: &Layout) -> Layout {
 pub(super) async fn find_matches(
     history: &JoinedHistory<'_>,
     test: &TransactionTest<'_>,
-    server: Option<Database<'_>>,
+    server: Option<LiveDatabase<'_>>,
 ) -> Result<RowMatches, Fault> {
     let rows = &test.filter.rows;
     let mut ranges = ChangedRanges::default();
@@ -268,7 +261,10 @@ impl Search<'_> {
         if layout.is_multiset() && self.test.counts(ChangeKind::Update) {
             kinds.push(ChangeKind::Insert);
         }
-        let named = self.condition.as_ref().map(|it| it.find_named(layout));
+        let named = match &self.condition {
+            Some(condition) => Some(Box::pin(condition.choose_values(stretch, layout)).await?),
+            None => None,
+        };
         let scratch = stretch.history.chain.scratch_dirs.take().await?;
         let testing = move |scratch| {
             let mut commits = BTreeSet::new();
@@ -288,7 +284,10 @@ impl Search<'_> {
         };
         let (mut commits, rows) = scratch.blocking(testing).await?;
         if let Some((condition, rows)) = self.condition.as_ref().zip(rows) {
-            commits = Box::pin(condition.select(layout, rows)).await?;
+            commits = match Box::pin(condition.select(layout, rows)).await? {
+                Ok(commits) => commits,
+                Err(why) => return Ok(Err(why)),
+            };
         }
         self.commits.append(&mut commits);
         Ok(Ok(()))

@@ -184,6 +184,20 @@ impl DatabaseHistory<'_> {
         }
     }
 
+    /// Returns the transactions that a whole state has, if that was recorded.
+    pub(super) fn find_snapshot(&self, state: &WholeState) -> Option<Visibility> {
+        match &state.point {
+            Some((_, snapshot)) => Some(snapshot.clone()),
+            None => self
+                .catalog(state.place)
+                .definitions
+                .as_ref()?
+                .snapshot
+                .parse()
+                .ok(),
+        }
+    }
+
     /// Returns a table at the end of a layer.
     pub(super) fn find_in_layer(&self, place: usize, table: Oid) -> Option<WholeTable> {
         Some(WholeTable {

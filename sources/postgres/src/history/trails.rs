@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::lines::ChangeSink;
+use super::same_values::SameValues;
 use super::states::WholeTable;
 use super::table_rows::{FilledSink, RowSink, read_all};
 use super::windows::DatabaseHistory;
@@ -191,6 +192,10 @@ impl TrailBuilder {
                 .await?,
             is_wanted: self.is_wanted,
             has_key: self.has_key,
+            values: SameValues::of(
+                &base.entry.layout.columns,
+                history.catalog(base.state.place),
+            ),
             truncations: self.truncations,
             _scratch: self.scratch,
         }))
@@ -251,6 +256,7 @@ pub(super) struct RowTrails {
     versions: History,
     is_wanted: StepTest,
     has_key: bool,
+    values: SameValues,
     /// In order.
     truncations: Vec<ChangePosition>,
     _scratch: ScratchDir,
@@ -358,6 +364,9 @@ impl RowTrails {
                 }
                 trail.copies = if self.has_key { 1 } else { trail.copies + 1 };
                 old = old.filter(|_| self.has_key);
+                if let Some(old) = &old {
+                    row = self.values.spell_like(row, &old.row)?;
+                }
                 let key = origin.unwrap_or(entry.version.key);
                 trail.last = Some(KeyedRow { key, row });
                 trail.last.clone()

@@ -14,7 +14,6 @@ mod constraint_checks;
 mod departures;
 mod dropped_columns;
 mod groups;
-mod labels;
 mod left_out;
 mod live_constraints;
 mod live_tables;
@@ -36,6 +35,7 @@ use holdfast_types::undo::{OnConflict, UndoPlan};
 use holdfast_types::{Fault, Millis, RowCount};
 
 use self::columns::ColumnMatch;
+use self::dropped_columns::StaleState;
 use self::live_constraints::ForeignKey;
 use self::live_tables::LiveTable;
 use super::difference::TableDifference;
@@ -63,6 +63,8 @@ struct UndoTable {
     has_whole_rows: bool,
     /// The number of rows whose dropped values were lost track of.
     lost_rows: u64,
+    /// The state that has the dropped values, if it is older than the drop.
+    stale: Option<StaleState>,
 }
 
 /// All that the statements are made from.

@@ -12,7 +12,7 @@ use crate::restore::set_path;
 use crate::server::dsn::Dsn;
 use crate::server::identifier::{literal, qualified, quote};
 use crate::server::layout::{Column, Layout, Oid};
-use crate::server::session::{Purpose, Session};
+use crate::server::session::{Purpose, Session, sql_state};
 use crate::server::text_form::{Scalar, show_bytes, show_value};
 use crate::server::text_row::query_rows;
 
@@ -244,5 +244,23 @@ pub(super) fn number_column(name: &str) -> Column {
         collation: None,
         not_null: false,
         as_text: false,
+    }
+}
+
+/// Ends the transaction in which stored rows failed to load. Returns why their table cannot be used, if
+/// the server rejected a value.
+///
+/// # Errors
+/// The fault itself, if it has another cause.
+pub(super) async fn describe_unreadable(session: &Session, fault: Fault) -> Result<String, Fault> {
+    const DATA_EXCEPTION: &str = "22";
+    match sql_state(&fault) {
+        Some(state) if state.starts_with(DATA_EXCEPTION) => {
+            session.execute("ROLLBACK").await?;
+            Ok(format!(
+                "the server does not accept one of its stored values: SQLSTATE {state}"
+            ))
+        }
+        _ => Err(fault),
     }
 }

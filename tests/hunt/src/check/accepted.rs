@@ -17,7 +17,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 6] = [
+const ACCEPTED: [Acceptance; 7] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -47,6 +47,16 @@ const ACCEPTED: [Acceptance; 6] = [
         reason: "a transaction is in no log if none of its tables is",
         texts: &["has no transaction"],
         applies: |it, _| it.needs_log && it.logged_groups.is_empty(),
+    },
+    Acceptance {
+        reason: "an undo needs rows that the server can read back and compare",
+        texts: &[
+            "does not accept one of its stored values: SQLSTATE 22009",
+            "cannot compare the values of its key column",
+            "it has no column that it had then",
+            "changed none of the chosen tables",
+        ],
+        applies: |it, _| it.reader == Reader::Undo,
     },
     Acceptance {
         reason: "tables are named as in the last backup",
@@ -107,6 +117,17 @@ impl Circumstances {
             match step.group() {
                 Some(group) if is_ddl => circumstances.changed_groups.extend([group]),
                 _ => circumstances.has_general_change |= is_ddl || is_end,
+            }
+        }
+        // These take no lock on tables, so an open transaction carries their effects past a backup.
+        let previous = earlier[..start].iter().rposition(is_backup).unwrap_or(0);
+        for step in &script.steps[previous..start] {
+            let sql = step.statement().map_or("", |it| &it.sql);
+            if ["ALTER SCHEMA", "ALTER TYPE"]
+                .iter()
+                .any(|it| sql.starts_with(it))
+            {
+                circumstances.changed_groups.extend(step.group());
             }
         }
         circumstances

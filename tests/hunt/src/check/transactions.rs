@@ -111,7 +111,9 @@ impl Checker<'_> {
             )
         });
         let conflicts: Vec<_> = conflicts.map(|it| it.replace('"', "")).collect();
-        if !conflicts.is_empty() {
+        // A transaction that a blocker leaves out looks like a later write.
+        let has_blockers = plan["blockers"].as_array().is_some_and(|it| !it.is_empty());
+        if !conflicts.is_empty() && !has_blockers {
             return Ok(Reading {
                 state: None,
                 complaints: conflicts,

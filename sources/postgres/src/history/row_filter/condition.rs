@@ -8,10 +8,14 @@ use futures::{future, stream};
 use holdfast_env::Env;
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use super::Database;
+use crate::history::label_map::LabelMap;
+use crate::history::labels::{LabelChanges, UNFOLLOWED};
+use crate::history::live_database::{LiveDatabase, is_same_database};
+use crate::history::stretches::TableStretch;
 use crate::history::trails::RowStep;
-use crate::history::values::number_column;
+use crate::history::values::{describe_unreadable, number_column};
 use crate::history::windows::DatabaseHistory;
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{Entry, Fold, FoldedRows, KeepVersions, Op, Version};
@@ -44,6 +48,8 @@ const UNDEFINED_COLUMN: &str = "42703";
 pub(super) struct Condition {
     env: Env,
     session: Session,
+    /// Whether the session is in the database that was backed up.
+    is_same: bool,
     text: String,
     facts: DatabaseFacts,
     /// Why it does not fit some table.
@@ -54,7 +60,7 @@ impl Condition {
     /// Returns `None` for an empty condition.
     pub(super) async fn open(
         history: &DatabaseHistory<'_>,
-        server: Option<Database<'_>>,
+        server: Option<LiveDatabase<'_>>,
         text: &str,
     ) -> Result<Option<Self>, Fault> {
         if text.is_empty() {
@@ -65,8 +71,10 @@ impl Condition {
         })?;
         let env = history.chain.scratch_dirs.env().clone();
         let target = Target::new(env.clone(), server.server.clone());
+        let session = target.session(server.name).await?;
         Ok(Some(Self {
-            session: target.session(server.name).await?,
+            is_same: is_same_database(&session, history.newest()).await? == Some(true),
+            session,
             env,
             text: text.to_owned(),
             facts: history.newest().facts.clone(),
@@ -82,12 +90,37 @@ impl Condition {
     }
 
     /// Returns the indexes of the columns that it may name.
-    pub(super) fn find_named(&self, layout: &Layout) -> Vec<usize> {
+    fn find_named(&self, layout: &Layout) -> Vec<usize> {
         let text = self.text.to_lowercase().replace("\"\"", "\"");
         let places = 0..layout.columns.len();
         places
             .filter(|it| text.contains(&layout.columns[*it].name.to_lowercase()))
             .collect()
+    }
+
+    /// Chooses the values that the server gets of the rows in a stretch.
+    pub(super) async fn choose_values(
+        &self,
+        stretch: &TableStretch<'_>,
+        layout: &Layout,
+    ) -> Result<NamedValues, Fault> {
+        let mut labels = LabelChanges::default();
+        if self.is_same {
+            let stamped = &stretch.base.entry.standing.labels;
+            labels = LabelChanges::find(&self.session, stretch.history, layout.oid, stamped, true)
+                .await?;
+        }
+        let mut columns = Vec::new();
+        for place in self.find_named(layout) {
+            let column = &layout.columns[place];
+            let map = labels.find_map(&self.session, column).await?;
+            columns.push(NamedColumn {
+                place,
+                is_searched: map.is_none() && labels.may_affect(column),
+                map,
+            });
+        }
+        Ok(NamedValues { columns, labels })
     }
 
     fn list_columns(&self, layout: &Layout) -> Vec<Column> {
@@ -145,12 +178,16 @@ impl Condition {
         Ok(false)
     }
 
-    /// Returns the commits of the changes that meet it. It must [fit](Self::fits) the table.
+    /// Returns the commits of the changes that meet it. It must [fit](Self::fits) the table. The inner
+    /// error says why the rows cannot be tested.
     pub(super) async fn select(
         &self,
         layout: &Layout,
         rows: StepRows,
-    ) -> Result<BTreeSet<u64>, Fault> {
+    ) -> Result<Result<BTreeSet<u64>, String>, Fault> {
+        if rows.has_taken_label {
+            return Ok(Err(UNFOLLOWED.to_owned()));
+        }
         let mut target = LoadTarget {
             schema: "pg_temp".to_owned(),
             table: "holdfast_changes".to_owned(),
@@ -170,17 +207,14 @@ impl Condition {
             let block;
             (block, entries) = self.env.blocking(move || read_part(entries)).await?;
             if block.rows == 0 {
-                return Ok(commits);
+                return Ok(Ok(commits));
             }
             self.begin(layout).await?;
             target.accept_all_values(&self.session).await?;
-            copy(
-                &self.session,
-                &target,
-                stream::once(future::ok(block)),
-                CONTEXT,
-            )
-            .await?;
+            let part = stream::once(future::ok(block));
+            if let Err(fault) = copy(&self.session, &target, part, CONTEXT).await {
+                return describe_unreadable(&self.session, fault).await.map(Err);
+            }
             run(&self.session, CONTEXT, "ANALYZE pg_temp.holdfast_changes").await?;
             let asking = self
                 .session
@@ -212,21 +246,55 @@ fn select_old_fields(condition: &str) -> String {
     rewritten + &condition[copied..]
 }
 
+/// The columns that a condition may name, and what has happened to their labels.
+pub(super) struct NamedValues {
+    columns: Vec<NamedColumn>,
+    labels: LabelChanges,
+}
+
+struct NamedColumn {
+    /// Its index in a row.
+    place: usize,
+    map: Option<Arc<LabelMap>>,
+    /// Whether it may have renamed labels that no map follows.
+    is_searched: bool,
+}
+
 /// The changes to test, on disk.
 pub(super) struct StepRows {
     fold: Fold,
-    /// The indexes of the columns to keep.
-    columns: Vec<usize>,
+    named: NamedValues,
     count: i64,
+    /// Whether a value may have a text that another label has taken.
+    has_taken_label: bool,
 }
 
 impl StepRows {
-    pub(super) fn new(scratch: &ScratchDir, columns: Vec<usize>) -> Result<Self, Fault> {
+    pub(super) fn new(scratch: &ScratchDir, named: NamedValues) -> Result<Self, Fault> {
         Ok(Self {
             fold: new_fold(scratch, KeepVersions::Last, "steps")?,
-            columns,
+            named,
             count: 0,
+            has_taken_label: false,
         })
+    }
+
+    /// Returns some numbers, followed by the named values of a row with their present labels.
+    fn pick_values(&mut self, numbers: &[[u8; 8]], row: &Tuple) -> Result<Tuple, Fault> {
+        let all = Vec::from_iter(row.fields());
+        let mut values = Vec::new();
+        for column in &self.named.columns {
+            let field = all.get(column.place).copied().unwrap_or(Field::Unchanged);
+            self.has_taken_label |= column.is_searched && self.named.labels.is_taken(field);
+            let renamed = match (field, &column.map) {
+                (Field::Value(value), Some(map)) => map.rename(value),
+                _ => None,
+            };
+            values.push((field, renamed));
+        }
+        let named = (values.iter()).map(|(field, new)| new.as_deref().map_or(*field, Field::Value));
+        let numbers = numbers.iter().map(|it| Field::Value(it));
+        Tuple::build(Vec::from_iter(numbers.chain(named)).into_iter())
     }
 
     pub(super) fn add(&mut self, step: &RowStep) -> Result<(), Fault> {
@@ -241,12 +309,7 @@ impl StepRows {
         for (number, keyed) in sides {
             let Some(keyed) = keyed else { continue };
             let numbers = [number.to_be_bytes(), step.position.commit.0.to_be_bytes()];
-            let fields = keyed.row.fields().enumerate();
-            let named = fields
-                .filter(|(place, _)| self.columns.contains(place))
-                .map(|(_, it)| it);
-            let fields = Vec::from_iter(numbers.iter().map(|it| Field::Value(it)).chain(named));
-            let row = Tuple::build(fields.into_iter())?;
+            let row = self.pick_values(&numbers, &keyed.row)?;
             if !row.is_whole() {
                 return Err(Fault::corrupted("a changed row has no earlier version"));
             }

@@ -17,6 +17,7 @@
 use holdfast_types::undo::OnConflict;
 
 use super::constraint_checks::check_constraints;
+use super::dropped_columns::StaleState;
 use super::groups;
 use super::live_constraints::KeyEnd;
 use super::live_tables::LiveColumn;
@@ -32,6 +33,7 @@ const UNDO_LOCK: i64 = 0x686f_6c64_6661_7374;
 pub(super) const KEY_TAKEN: &str = "another row has its key";
 
 const MOVED_SINCE: &str = "it got another key or partition since";
+const STALE: &str = "it was written after the backup that has its value";
 const CHANGED_BETWEEN: &str = "other transactions changed it in between";
 
 /// Wraps statements of PL/pgSQL, in quotes that no name in them can end.
@@ -69,12 +71,14 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
         } else {
             table.compare_by_content()
         };
-        let applies = if work.on_conflict == OnConflict::Overwrite {
-            &format!(
+        let applies = match work.on_conflict {
+            OnConflict::Overwrite => format!(
                 "holdfast_action IS NOT NULL AND (holdfast_place IS NOT NULL OR holdfast_conflict IS DISTINCT FROM '{MOVED_SINCE}')"
-            )
-        } else {
-            "holdfast_conflict IS NULL"
+            ),
+            OnConflict::Merge => {
+                format!("holdfast_conflict IS NULL OR holdfast_conflict = '{STALE}'")
+            }
+            OnConflict::Stop | OnConflict::Skip => "holdfast_conflict IS NULL".to_owned(),
         };
         body.push(format!(
             "CREATE TEMPORARY TABLE {0} ON COMMIT DROP AS SELECT *, {applies} AS holdfast_applies, 0 AS holdfast_wave FROM (\n{rows}) AS compared;\nANALYZE {0};\n",
@@ -253,6 +257,8 @@ impl UndoTable {
         } else {
             "true".to_owned()
         };
+        let is_stale =
+            (self.stale.as_ref()).map_or("false".to_owned(), StaleState::is_written_since);
         let [was_moved, was_changed] =
             [OtherChange::MovedSince, OtherChange::ChangedBetween].map(has_other_change);
         format!(
@@ -261,6 +267,7 @@ impl UndoTable {
   CASE WHEN {was_moved} THEN '{MOVED_SINCE}'
     WHEN {was_deleted} AND l.ctid IS NOT NULL AND ({is_other_row}) THEN 'it was deleted since, and a row with its key was inserted'
     WHEN {was_changed} THEN '{CHANGED_BETWEEN}'
+    WHEN {is_stale} AND ({merges} OR {live} = {after}) THEN '{STALE}'
     WHEN l.ctid IS NULL THEN CASE WHEN a.holdfast_copies IS NOT NULL THEN 'it was deleted since' END
     WHEN a.holdfast_copies IS NULL THEN '{KEY_TAKEN}'
     WHEN {merges} AND b.holdfast_copies IS NOT NULL OR {live} = {after} THEN NULL

@@ -4,13 +4,20 @@
 //! values or gets its default. A changed type must hold every old value unchanged. A column that only
 //! the later state has starts with the value that it was added with.
 
+use holdfast_env::Env;
+use holdfast_types::Fault;
 use tokio_postgres::types::Type;
 
 use super::live_constraints::Operator;
 use super::live_tables::{LiveColumn, LiveTable};
-use crate::history::difference::{EarlierValue, ProjectedColumn, Projection};
+use crate::history::difference::{
+    EarlierValue, LEADING_COLUMNS, ProjectedColumn, Projection, Side, TableDifference,
+};
+use crate::history::labels::LabelChanges;
 use crate::log::carry::{AddedValue, find_value};
+use crate::log::fold::Op;
 use crate::server::layout::{Column, Layout};
+use crate::server::session::Session;
 
 /// The columns that an undo compares and writes.
 #[derive(Default)]
@@ -47,7 +54,7 @@ impl ColumnMatch {
             places.push(earlier);
         }
         if own.columns.is_empty() {
-            return Err("it has none of its columns any more".to_owned());
+            return Err("it has no column that it had then".to_owned());
         }
         own.add_new_columns([before, after], live, added);
         if before
@@ -218,6 +225,50 @@ impl ColumnMatch {
                 .collect()
         });
         found.or_else(|| key.is_empty().then(Vec::new))
+    }
+
+    /// Makes the projection rename the labels in the columns of enum types and their arrays.
+    pub(super) async fn follow_labels(
+        &mut self,
+        session: &Session,
+        labels: &LabelChanges,
+    ) -> Result<(), Fault> {
+        for (column, projected) in self.columns.iter().zip(&mut self.projection.columns) {
+            projected.labels = labels.find_map(session, column).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a column that is not followed may have a text that another label has taken.
+    pub(super) async fn has_taken_label(
+        &self,
+        env: &Env,
+        labels: LabelChanges,
+        difference: &TableDifference,
+    ) -> Result<bool, Fault> {
+        let all = self.columns.iter().zip(&self.projection.columns);
+        let is_searched = Vec::from_iter(
+            all.map(|(it, projected)| labels.may_affect(it) && projected.labels.is_none()),
+        );
+        if !is_searched.contains(&true) {
+            return Ok(false);
+        }
+        let sides = Side::BOTH.map(|side| difference.rows_of(side));
+        let searching = move || {
+            for (mut entries, rows) in sides {
+                for _ in 0..rows {
+                    let Some(Op::Put { row, .. }) = entries.next_entry()?.map(|it| it.op) else {
+                        break;
+                    };
+                    let mut fields = row.fields().skip(LEADING_COLUMNS.len()).zip(&is_searched);
+                    if fields.any(|(field, is_searched)| *is_searched && labels.is_taken(field)) {
+                        return Ok(true);
+                    }
+                }
+            }
+            Ok(false)
+        };
+        env.blocking(searching).await
     }
 
     pub(super) fn has_key(&self) -> bool {

@@ -12,7 +12,6 @@ use super::UndoTable;
 use super::columns::ColumnMatch;
 use super::departures::Departures;
 use super::dropped_columns::DroppedColumns;
-use super::labels::{LabelChanges, StampedLabels};
 use super::live_tables::LiveTable;
 use super::moves::{Commits, RowMoves};
 use super::net_steps::NetSteps;
@@ -23,12 +22,16 @@ use super::undone_changes::TableChanges;
 use crate::history::difference::{
     DifferenceBuilder, OtherChange, RowMarker, RowMarks, Side, TableDifference, TableState,
 };
+use crate::history::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
+use crate::history::same_values::SameValues;
 use crate::history::stretches::TableStretch;
 use crate::history::windows::DatabaseHistory;
 use crate::layer::lineage::LayerCatalog;
 use crate::log::carry::{AddedValue, read_added_values};
-use crate::server::layout::{Layout, Oid, WalPosition};
-use crate::server::session::Session;
+use crate::server::layout::{FIRST_USER_OID, Layout, Oid, WalPosition};
+use crate::server::session::{Session, sql_state};
+
+const UNDEFINED_FUNCTION: &str = "42883";
 
 /// Why a table is not undone.
 pub(super) enum Obstacle {
@@ -206,19 +209,51 @@ impl Comparison<'_> {
                 Box::pin(self.read_dropped(dropped, &live, &labels, &mut lost_rows)).await?
             }
         };
+        self.check_key_order(&columns).await?;
         let env = stored.history.chain.scratch_dirs.env();
-        if labels.find_taken(env, &columns, &difference).await? {
-            let why = "a label of its enum type was renamed since, and cannot be followed in all its rows";
-            return Err(why.to_owned().into());
+        if columns.has_taken_label(env, labels, &difference).await? {
+            return Err(UNFOLLOWED.to_owned().into());
         }
+        let stale = match changes {
+            TableChanges::Columns(dropped) if live.is_original => dropped.find_stale_state(),
+            _ => None,
+        };
         Ok(UndoTable {
             number,
+            stale,
             lost_rows,
             live,
             columns,
             difference,
             has_whole_rows: !matches!(changes, TableChanges::Columns(_)),
         })
+    }
+
+    /// An index accepts an array or a composite as its key, even if the server cannot compare its parts.
+    async fn check_key_order(&self, columns: &ColumnMatch) -> Result<(), Obstacle> {
+        let key = columns
+            .projection
+            .key
+            .iter()
+            .map(|place| &columns.columns[*place]);
+        for column in key.filter(|it| it.type_name.ends_with("[]") || it.type_oid >= FIRST_USER_OID)
+        {
+            let sql = format!(
+                "SELECT k FROM (SELECT NULL::{} LIMIT 0) t (k) ORDER BY k",
+                column.type_name
+            );
+            match self.session.execute(&sql).await {
+                Err(fault) if sql_state(&fault) == Some(UNDEFINED_FUNCTION) => {
+                    let name = &column.name;
+                    return Err(format!(
+                        "the server cannot compare the values of its key column {name}"
+                    )
+                    .into());
+                }
+                other => other?,
+            }
+        }
+        Ok(())
     }
 
     /// Returns `None` if no row has a mark, or is left out.
@@ -304,7 +339,7 @@ impl Comparison<'_> {
         let mut columns = self
             .match_columns(relations.map(|it| &it.layout), live, pair.expected)
             .await?;
-        labels.follow(self.session, &mut columns).await?;
+        columns.follow_labels(self.session, labels).await?;
         let mut states = Vec::new();
         let count = if pair.is_emptied { 1 } else { 2 };
         for (side, relation) in pair.states.iter().zip(relations).take(count) {
@@ -340,15 +375,16 @@ impl Comparison<'_> {
         let [first, last] = [&stretches[0], &stretches[stretches.len() - 1]];
         let layouts = [first, last].map(TableStretch::layout);
         let mut columns = self.match_columns(layouts, live, steps.expected).await?;
-        labels.follow(self.session, &mut columns).await?;
+        columns.follow_labels(self.session, labels).await?;
         let has_key = first.layout().is_tracked();
         if !has_key {
             columns.forget_key();
         }
         let chain = first.history.chain;
         let scratch = chain.scratch_dirs.take().await?;
+        let values = SameValues::of(&columns.columns, last.history.newest());
         let mut net = scratch
-            .blocking(move |it| NetSteps::new(&it, has_key))
+            .blocking(move |it| NetSteps::new(&it, has_key, values))
             .await?;
         for stretch in stretches {
             let projection = columns.project_between(layouts, stretch.layout());
@@ -417,7 +453,7 @@ impl Comparison<'_> {
             return Err(Obstacle::MissingColumns(additions));
         }
         let mut columns = ColumnMatch::of_dropped(layout, &dropped.columns, live)?;
-        labels.follow(self.session, &mut columns).await?;
+        columns.follow_labels(self.session, labels).await?;
         let with_columns = |columns| Layout {
             oid: live.oid,
             columns,

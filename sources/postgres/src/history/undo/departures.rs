@@ -1,7 +1,7 @@
 //! Finds the keys that other transactions have freed since the changes. The live row with such a key
 //! is another one, whatever its values.
 
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::moves::{Commits, Leaving, LeavingSink, read_leavings};
@@ -127,4 +127,24 @@ impl Departures {
             deleted: find_commit(false)?.max(*truncated),
         })
     }
+}
+
+/// Describes the times between `since` and `now` whose departures are not known.
+pub(super) fn describe_unseen(
+    history: &JoinedHistory<'_>,
+    since: Timestamp,
+    now: Timestamp,
+) -> Option<String> {
+    let mut lacks = history.describe_holes(since, now);
+    let last = history.last();
+    if !last.will_reach(now) && last.kept_until() < now {
+        lacks.push(format!(
+            "the collection has no changes after {}",
+            last.kept_until()
+        ));
+    }
+    let first = lacks.first()?;
+    Some(format!(
+        "{first}; a row that got another key in that time counts as deleted, and one that took its key counts as the same row"
+    ))
 }

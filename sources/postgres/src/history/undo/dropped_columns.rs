@@ -3,19 +3,23 @@
 //! They are in the last whole state that has the columns, and in the log from there to the next one.
 //! The undo writes them into new columns of the same names, which the user has added.
 
-use holdfast_types::{Fault, SegmentId};
+use holdfast_types::{Fault, SegmentId, Timestamp};
 use std::sync::Arc;
 
+use super::checks::join_all;
 use super::moves::Commits;
 use super::undone_changes::{TableChanges, UndoneChanges};
+use super::{CONTEXT, UndoTable};
 use crate::history::lines::{LineRequest, Reshaped};
 use crate::history::states::WholeTable;
 use crate::history::trails::{RowTrails, TrailBuilder};
 use crate::history::windows::DatabaseHistory;
 use crate::layer::catalog::{RelationEntry, RelationStamp};
+use crate::log::visibility::low_bits;
 use crate::server::identifier::quote;
 use crate::server::layout::{Column, Layout, Oid, WalPosition};
 use crate::server::session::Session;
+use crate::server::text_row::{LONG_DEADLINE, ask_within};
 use crate::state::segment::SegmentState;
 
 /// The name of the table to which a column of a partition is added.
@@ -29,6 +33,50 @@ pub(super) struct DroppedColumns<'a> {
     pub(super) base: WholeTable,
     /// The next whole state, if the log has the columns' changes until then.
     next: Option<WholeTable>,
+}
+
+/// A state whose rows may have been changed before the drop. Only the server knows which were not.
+pub(super) struct StaleState {
+    time: Timestamp,
+    /// The oldest transaction that it may lack.
+    xmin: u64,
+}
+
+impl StaleState {
+    /// Returns the condition that the live row `l` may have been written since.
+    pub(super) fn is_written_since(&self) -> String {
+        format!(
+            "age(l.xmin) BETWEEN 0 AND age('{}'::xid)",
+            low_bits(self.xmin)
+        )
+    }
+}
+
+/// Describes the rows of a table whose dropped values the collection may lack.
+pub(super) async fn describe_stale(
+    session: &Session,
+    table: &UndoTable,
+) -> Result<Option<String>, Fault> {
+    let Some(stale) = &table.stale else {
+        return Ok(None);
+    };
+    let dropped = &table.columns.columns[table.columns.projection.key.len()..];
+    let live = table.live.columns.iter();
+    let columns = live.filter(|it| dropped.iter().any(|own| own.attnum == it.column.attnum));
+    let has_values = join_all(columns.map(|it| format!("({})", table.has_written_value(it))));
+    let sql = format!(
+        "SELECT count(*) FROM ONLY {} l WHERE {} AND NOT ({has_values})",
+        table.live.quoted,
+        stale.is_written_since()
+    );
+    let rows = ask_within(LONG_DEADLINE, session, CONTEXT, &sql).await?;
+    let count = rows.first().map_or(Ok(0), |row| row.number(0))?;
+    Ok((count > 0).then(|| {
+        format!(
+            "{count} of the rows in {} were written after {}, and the collection has no later values: check those rows",
+            table.live.name, stale.time
+        )
+    }))
 }
 
 impl<'a> UndoneChanges<'a> {
@@ -205,6 +253,19 @@ impl DroppedColumns<'_> {
     /// Returns the position until which its rows are followed. They must have kept their keys since.
     pub(super) fn end(&self) -> WalPosition {
         self.next.as_ref().unwrap_or(&self.base).state.end
+    }
+
+    /// Returns the state that has the values, unless the log continues it until the drop.
+    pub(super) fn find_stale_state(&self) -> Option<StaleState> {
+        let state = &self.base.state;
+        let snapshot = self
+            .history
+            .find_snapshot(state)
+            .filter(|_| self.next.is_none())?;
+        Some(StaleState {
+            time: state.time,
+            xmin: snapshot.xmin,
+        })
     }
 
     /// Returns the statement that adds a column to a live table, without its default and constraints.

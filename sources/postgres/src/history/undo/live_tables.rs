@@ -3,13 +3,9 @@
 use holdfast_types::Fault;
 
 use super::live_constraints::{RowRule, RuleIndex, read_indexes, read_row_rules};
-use crate::layer::catalog::DatabaseCatalog;
 use crate::server::identifier::{literal, qualified};
 use crate::server::layout::{Column, FileNode, Layout, Oid};
 use crate::server::session::Session;
-
-const IDENTITY: &str = "SELECT s.system_identifier, d.oid FROM pg_catalog.pg_control_system() s, pg_catalog.pg_database d
-    WHERE d.datname = pg_catalog.current_database()";
 
 /// Prefers the table with the OID. Without a key to a constraint, an internal trigger is a partition's
 /// copy of a user's.
@@ -95,19 +91,6 @@ pub(super) struct LiveTable {
     /// Whether it has any that fire although triggers are silenced.
     pub(super) has_replica_triggers: bool,
     pub(super) missing_privileges: Vec<String>,
-}
-
-/// Returns whether the session is in the database that was backed up, or in a physical copy of it.
-/// Returns `None` if the role may not ask.
-pub(super) async fn is_same_database(
-    session: &Session,
-    catalog: &DatabaseCatalog,
-) -> Result<Option<bool>, Fault> {
-    let row = session.attempt(session.query_one(IDENTITY, &[])).await?;
-    Ok(row.ok().map(|row| {
-        row.get::<_, i64>(0).cast_unsigned() == catalog.system_id
-            && Oid(row.get(1)) == catalog.database
-    }))
 }
 
 impl LiveTable {

@@ -13,6 +13,7 @@ use super::moves::RowMoves;
 use crate::history::difference::{
     DifferenceBuilder, OtherChange, Projection, RowMarks, Side, TableDifference,
 };
+use crate::history::same_values::SameValues;
 use crate::history::trails::{KeyedRow, RowStep, RowTrails};
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{Entry, Fold, KeepVersions, Op, Version};
@@ -29,6 +30,7 @@ use crate::state::new_fold;
 pub(super) struct NetSteps {
     fold: Fold,
     has_key: bool,
+    values: SameValues,
     /// Orders the changes of a table without a key.
     count: u64,
     /// Those that a truncation removed do not count.
@@ -36,10 +38,15 @@ pub(super) struct NetSteps {
 }
 
 impl NetSteps {
-    pub(super) fn new(scratch: &ScratchDir, has_key: bool) -> Result<Self, Fault> {
+    pub(super) fn new(
+        scratch: &ScratchDir,
+        has_key: bool,
+        values: SameValues,
+    ) -> Result<Self, Fault> {
         Ok(Self {
             fold: new_fold(scratch, KeepVersions::All, "steps")?,
             has_key,
+            values,
             count: 0,
             counts: RowCounts::default(),
         })
@@ -148,7 +155,7 @@ impl NetSteps {
             };
             let departure = departures.find_last(table, &key)?;
             let mut net = if self.has_key {
-                add_up_row(&mut read, on_conflict, departure.deleted)?
+                add_up_row(&mut read, &self.values, on_conflict, departure.deleted)?
             } else {
                 add_up_copies(&mut read)?
             };
@@ -233,6 +240,7 @@ impl NetRow {
 /// `deleted` is the last commit with which others have deleted the row.
 fn add_up_row(
     read: NextOp<'_>,
+    values: &SameValues,
     on_conflict: OnConflict,
     deleted: WalPosition,
 ) -> Result<NetStep, Fault> {
@@ -251,6 +259,13 @@ fn add_up_row(
     while let Some((commit, theirs)) = read_row()? {
         if (last..commit).contains(&deleted) {
             sum.add_others(None, on_conflict)?;
+        }
+        // Each stretch has the forms of its own base.
+        if let Some(theirs) = &theirs {
+            for row in [&mut sum.before, &mut sum.after] {
+                let respelt = row.take().map(|it| values.spell_like(it, theirs));
+                *row = respelt.transpose()?;
+            }
         }
         sum.add_others(theirs, on_conflict)?;
         sum.after = read_row()?.and_then(|(_, row)| row);
@@ -327,6 +342,7 @@ mod tests {
         });
         let net = add_up_row(
             &mut || Ok(ops.next().map(|op| (WalPosition(1), op))),
+            &SameValues::default(),
             on_conflict,
             WalPosition::ZERO,
         )

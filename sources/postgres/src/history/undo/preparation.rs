@@ -4,17 +4,18 @@ use holdfast_env::Env;
 use holdfast_source::Steps;
 use holdfast_types::Fault;
 use holdfast_types::undo::{OnConflict, Undo, UndoPart, UndoPlan};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::comparison::{Comparison, Obstacle, list_moving, list_written};
-use super::departures::Departures;
+use super::departures::{Departures, describe_unseen};
 use super::live_constraints::read_foreign_keys;
-use super::live_tables::is_same_database;
 use super::moves::{Commits, RowMoves};
 use super::undone_changes::{TableChanges, UndoneChanges, choose_database};
-use super::{PreparedUndo, UndoTable, UndoWork, left_out, report, staging};
-use crate::history::row_filter::Database;
+use super::{PreparedUndo, UndoTable, UndoWork, dropped_columns, left_out, report, staging};
+use crate::history::chains::JoinedHistory;
+use crate::history::live_database::{LiveDatabase, is_same_database};
+use crate::history::values::describe_unreadable;
 use crate::history::windows::DatabaseHistory;
 use crate::restore::Target;
 use crate::schema::application_path;
@@ -37,7 +38,7 @@ impl PreparedUndo {
         let mut changes = Box::pin(UndoneChanges::find(
             history,
             undo,
-            Database { server, name },
+            LiveDatabase { server, name },
         ))
         .await?;
         let session = Target::new(env.clone(), server.clone())
@@ -68,7 +69,13 @@ impl PreparedUndo {
             }
             UndoPart::Whole | UndoPart::Transactions(_) => commits,
         };
-        let departures = Box::pin(Departures::find(history, &written, undone)).await?;
+        let whole = JoinedHistory::join(newest, chains);
+        let departures = Box::pin(Departures::find(&whole, &written, undone)).await?;
+        // Otherwise a row that is not as the changes left it is a conflict anyway.
+        if undo.on_conflict != OnConflict::Stop && !written.is_empty() {
+            plan.notes
+                .extend(describe_unseen(&whole, undo.scope.since, env.clock.now()));
+        }
         let comparison = Comparison {
             session: &session,
             is_same: is_same == Some(true),
@@ -81,16 +88,18 @@ impl PreparedUndo {
         let facts = &newest.newest().facts;
         let search_path = join_paths(["pg_catalog".to_owned(), application_path(facts)], []);
         steps.begin("sending the rows", 0, 0);
+        let mut refused = BTreeMap::new();
         for table in &tables {
-            Box::pin(staging::send_rows(
-                env,
-                &session,
-                table,
-                &facts.locale.encoding,
-                &search_path,
-            ))
-            .await?;
+            let sending =
+                staging::send_rows(env, &session, table, &facts.locale.encoding, &search_path);
+            if let Err(fault) = Box::pin(sending).await {
+                refused.insert(
+                    table.live.name.clone(),
+                    describe_unreadable(&session, fault).await?,
+                );
+            }
         }
+        changes.refuse(&refused)?;
         let ancestors = Vec::from_iter(
             tables
                 .iter()
@@ -188,6 +197,7 @@ async fn compare_all(
         match Box::pin(comparison.compare(own, tables.len())).await {
             Ok(table) => {
                 plan.problems.extend(describe_losses(own, &table));
+                plan.problems.extend(dropped_columns::describe_stale(comparison.session, &table).await?);
                 tables.extend((table.difference.counts.weight() > 0).then_some(table));
             }
             // A partition may have been dropped or detached first.

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use super::moves::Commits;
 use super::undone_changes::{TableChanges, UndoneChanges};
 use crate::history::chains::JoinedHistory;
-use crate::history::row_filter::{Database, find_matches};
+use crate::history::live_database::LiveDatabase;
+use crate::history::row_filter::find_matches;
 use crate::history::stretches::TableStretches;
 use crate::history::transaction_test::{ChangedRanges, TransactionTally, TransactionTest};
 use crate::server::layout::WalPosition;
@@ -126,7 +127,7 @@ impl UndoneChanges<'_> {
         &mut self,
         scope: &ChangeScope,
         choice: &TransactionChoice,
-        live: Database<'_>,
+        live: LiveDatabase<'_>,
     ) -> Result<(), Fault> {
         let history = self.history.clone();
         self.included.follow_renames(&history);

@@ -10,8 +10,8 @@ use super::moves::Commits;
 use super::state_pairs::TablePair;
 use super::transaction_set::{ChosenTransactions, TableSteps};
 use crate::history::chains::JoinedHistory;
+use crate::history::live_database::LiveDatabase;
 use crate::history::patterns::TablePatterns;
-use crate::history::row_filter::Database;
 use crate::history::states::WholeState;
 use crate::history::windows::DatabaseHistory;
 use crate::layer::catalog::DatabaseCatalog;
@@ -70,7 +70,7 @@ impl<'a> UndoneChanges<'a> {
     pub(super) async fn find(
         history: JoinedHistory<'a>,
         undo: &Undo,
-        live: Database<'_>,
+        live: LiveDatabase<'_>,
     ) -> Result<Self, Fault> {
         let mut own = Self {
             tables: Vec::new(),
@@ -216,11 +216,21 @@ pub(super) fn list(items: impl Iterator<Item = String>) -> String {
     items.join(", ")
 }
 
-/// Chooses the only database in the scope, or the only one with a matching table.
+/// Chooses the only database in the scope, or the only one with a matching table. It leaves out the chains
+/// that begin after the changes.
 pub(super) fn choose_database<'a>(
     chains: &'a [Vec<DatabaseHistory<'a>>],
     undo: &Undo,
 ) -> Result<JoinedHistory<'a>, Fault> {
+    let has_begun = |chain: &Vec<DatabaseHistory<'_>>| {
+        chain
+            .iter()
+            .any(|it| it.catalog(0).ended_at <= undo.scope.until)
+    };
+    let chains = &chains[..chains
+        .iter()
+        .rposition(has_begun)
+        .map_or(chains.len(), |last| last + 1)];
     // A database that was dropped and made again is another one.
     let mut matching = BTreeMap::new();
     for history in chains.iter().flatten() {

@@ -4,21 +4,21 @@
 //! schema has their texts in the same order. Where that does not suffice, and another label has taken
 //! a text, the table is refused: the server would accept the value as that other one.
 
-use holdfast_env::Env;
 use holdfast_types::Fault;
 use memchr::memmem;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::columns::ColumnMatch;
-use crate::history::difference::{LEADING_COLUMNS, Side, TableDifference};
-use crate::history::label_map::LabelMap;
-use crate::history::windows::DatabaseHistory;
-use crate::log::fold::{Entry, Op};
+use super::label_map::LabelMap;
+use super::windows::DatabaseHistory;
 use crate::schema::Archive;
-use crate::server::layout::{FIRST_USER_OID, Oid};
+use crate::server::layout::{Column, FIRST_USER_OID, Oid};
 use crate::server::session::Session;
 use crate::server::tuple::Field;
+
+/// Why the rows of a table cannot be used.
+pub(super) const UNFOLLOWED: &str =
+    "a label of its enum type was renamed since, and cannot be followed in all its rows";
 
 /// All labels of the types that have one of some labels, in their order.
 const LABELS: &str = "SELECT oid::text, xmin::text, convert_to(enumlabel::text, getdatabaseencoding()), enumtypid FROM pg_enum
@@ -110,70 +110,37 @@ impl LabelChanges {
         Ok(own)
     }
 
-    /// Makes a projection rename the labels in the columns of enum types and their arrays.
-    pub(super) async fn follow(
+    /// Returns the renamed labels of a column, if it has an enum type or an array of one.
+    pub(super) async fn find_map(
         &self,
         session: &Session,
-        columns: &mut ColumnMatch,
-    ) -> Result<(), Fault> {
-        for (column, projected) in columns.columns.iter().zip(&mut columns.projection.columns) {
-            if self.renames.is_empty() || column.type_oid < FIRST_USER_OID || column.as_text {
-                continue;
-            }
-            let found = session.query(ENUM_TYPE, &[&column.type_oid.0]).await?.pop();
-            projected.labels = found.and_then(|row| {
-                Some(Arc::new(LabelMap {
-                    texts: self.renames.get(&Oid(row.get(0)))?.clone(),
-                    is_array: row.get(1),
-                }))
-            });
+        column: &Column,
+    ) -> Result<Option<Arc<LabelMap>>, Fault> {
+        if self.renames.is_empty() || column.type_oid < FIRST_USER_OID || column.as_text {
+            return Ok(None);
         }
-        Ok(())
+        let found = session.query(ENUM_TYPE, &[&column.type_oid.0]).await?.pop();
+        Ok(found.and_then(|row| {
+            Some(Arc::new(LabelMap {
+                texts: self.renames.get(&Oid(row.get(0)))?.clone(),
+                is_array: row.get(1),
+            }))
+        }))
     }
 
-    /// Returns whether a column that is not followed may have a text that another label has taken.
-    pub(super) async fn find_taken(
-        self,
-        env: &Env,
-        columns: &ColumnMatch,
-        difference: &TableDifference,
-    ) -> Result<bool, Fault> {
-        let labels = self.written;
-        if labels.is_empty() {
-            return Ok(false);
-        }
-        let all = columns.columns.iter().zip(&columns.projection.columns);
-        let may_have_labels =
-            Vec::from_iter(all.map(|(it, projected)| {
-                it.type_oid >= FIRST_USER_OID && projected.labels.is_none()
-            }));
-        let sides = Side::BOTH.map(|side| difference.rows_of(side));
-        let searching = move || {
-            let has_label = |field: Field<'_>| match field {
-                Field::Value(value) => labels.iter().any(|it| memmem::find(value, it).is_some()),
-                Field::Null | Field::Unchanged => false,
-            };
-            for (mut entries, rows) in sides {
-                for _ in 0..rows {
-                    let Some(Entry {
-                        op: Op::Put { row, .. },
-                        ..
-                    }) = entries.next_entry()?
-                    else {
-                        break;
-                    };
-                    let mut fields = row
-                        .fields()
-                        .skip(LEADING_COLUMNS.len())
-                        .zip(&may_have_labels);
-                    if fields.any(|(field, may)| *may && has_label(field)) {
-                        return Ok(true);
-                    }
-                }
+    /// Whether the values of a column without a [map](Self::find_map) must be [searched](Self::is_taken).
+    pub(super) fn may_affect(&self, column: &Column) -> bool {
+        !self.written.is_empty() && column.type_oid >= FIRST_USER_OID
+    }
+
+    /// Whether a value may have a text that another label has taken.
+    pub(super) fn is_taken(&self, field: Field<'_>) -> bool {
+        match field {
+            Field::Value(value) => {
+                (self.written.iter()).any(|it| memmem::find(value, it).is_some())
             }
-            Ok(false)
-        };
-        env.blocking(searching).await
+            Field::Null | Field::Unchanged => false,
+        }
     }
 }
 
