@@ -18,11 +18,15 @@ use crate::log::pages::lock_unchanged;
 use crate::server::identifier::Spelling;
 use crate::server::layout::{Layout, Oid, WalPosition};
 
-use crate::server::session::{STATEMENT_DEADLINE, Session, fault, is_permanent_read_error};
+use crate::server::session::{
+    STATEMENT_DEADLINE, Session, fault, is_permanent_read_error, is_undefined_function, sql_state,
+};
 use crate::server::tuple::{Field, Tuple};
 
 /// The number of keys that one statement reads.
 const BATCH_KEYS: usize = 128;
+
+const UNDEFINED_OBJECT: &str = "42704";
 
 /// The size of the reread rows that are passed to the fold at once, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
@@ -149,7 +153,7 @@ pub async fn fix_up(
         };
         match again.await {
             Ok(statement) => prepared = Some(statement),
-            Err(fault) if is_permanent_read_error(&fault) || fault.code == ErrorCode::Internal => {
+            Err(fault) if needs_copy(&fault) => {
                 session.execute("ROLLBACK TO SAVEPOINT holdfast").await?;
                 replaced.insert(relation);
                 failed.insert(relation, fault);
@@ -160,6 +164,19 @@ pub async fn fix_up(
     let fixes = fixes.ok_or_else(lost)?;
     let overlaying = move || folded.overlay(fixes, &replaced);
     Ok((env.blocking(overlaying).await?, failed))
+}
+
+/// Whether a table's rows cannot be read by their keys, however often that is tried. A data session also
+/// fails on a type whose name or labels are not UTF-8, in the server or in the driver.
+fn needs_copy(fault: &Fault) -> bool {
+    use ErrorCode::{FailedPrecondition, Internal, InvalidArgument};
+    match sql_state(fault) {
+        Some(UNDEFINED_OBJECT) => true,
+        Some(_) => {
+            is_permanent_read_error(fault) || is_undefined_function(fault) || fault.code == Internal
+        }
+        None => matches!(fault.code, Internal | InvalidArgument | FailedPrecondition),
+    }
 }
 
 fn lost() -> Fault {
@@ -292,8 +309,9 @@ fn statement(layout: &Layout, operators: &[String], keys: usize, spelling: Spell
         } else {
             ""
         };
-        // Writing to a `String` cannot fail.
-        let _ = write!(sql, "{comma}t.{}{cast}", spelling.identifier(&column.name));
+        // The driver reads the names of a result as UTF-8. Writing to a `String` cannot fail.
+        let name = spelling.identifier(&column.name);
+        let _ = write!(sql, "{comma}t.{name}{cast} AS c{index}");
     }
     sql.push_str(" FROM (VALUES ");
     let mut parameter = 0;

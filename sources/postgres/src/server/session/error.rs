@@ -111,6 +111,12 @@ pub(crate) fn is_permanent_read_error(fault: &Fault) -> bool {
     }
 }
 
+/// Returns whether the server lacks a function or an operator. An index accepts an array or a composite as
+/// its key, even if there is none to compare its parts.
+pub(crate) fn is_undefined_function(fault: &Fault) -> bool {
+    sql_state(fault) == Some("42883")
+}
+
 /// Returns an error's message, without anything that may come from a row.
 #[must_use]
 pub fn describe(error: &tokio_postgres::Error) -> String {
