@@ -155,7 +155,8 @@ fn narrow_to(undo: &mut Undo, listed: &[ListedTransaction]) {
     }
 }
 
-/// Finds the only member of each chain, back to the newest one that starts before a period.
+/// Finds the only member of each chain, back to the newest one that starts before a period. An older
+/// one counts too if it goes on beside that, as a followed chain does beside a plain full.
 async fn find_period(search: &mut ChainSearch<'_>) -> Result<Vec<ChainMember>, Fault> {
     let since = search.request.scope.since;
     // A database of a full may have ended before the full itself. The source knows that.
@@ -169,9 +170,7 @@ async fn find_period(search: &mut ChainSearch<'_>) -> Result<Vec<ChainMember>, F
             );
         }
         chains.append(&mut members);
-        if chains.last().is_some_and(|it| it.start <= since) {
-            break;
-        }
+        search.needs_earlier &= chains.last().is_none_or(|it| since < it.start);
     }
     search.finish()?;
     if chains.is_empty() {

@@ -100,9 +100,13 @@ impl PostgresHistory {
                 opened.push(DatabaseHistory::open_all(chain, &undo.scope).await?);
             }
             // A period may end now, which the collected log has yet to reach.
-            let mut newest = opened.last().into_iter().flatten();
-            let is_behind =
-                undo.commit.is_none() && newest.any(|it| it.will_reach(undo.scope.until));
+            let until = undo.scope.until;
+            let databases = || opened.iter().flatten();
+            let is_reached = |own: &DatabaseHistory<'_>| {
+                databases().any(|it| it.id == own.id && until <= it.kept_until())
+            };
+            let is_awaited = databases().any(|it| it.will_reach(until) && !is_reached(it));
+            let is_behind = undo.commit.is_none() && is_awaited;
             if !is_behind || polls == LOG_POLLS {
                 return Box::pin(PreparedUndo::new(&self.env, server, undo, &opened, steps)).await;
             }

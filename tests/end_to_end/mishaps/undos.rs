@@ -391,7 +391,7 @@ fn filters_see_through_renamed_labels_and_other_forms_of_a_value() {
         "UPDATE t SET s = 'done'",
     );
     let scene = &accident.scene;
-    scene.sql("ALTER TYPE state RENAME VALUE 'done' TO 'closed'; ALTER TYPE state RENAME VALUE 'open' TO 'done'");
+    scene.sql("ALTER TYPE state RENAME VALUE 'done' TO 'closed'; ALTER TYPE state RENAME VALUE 'open' TO 'done'; ALTER TYPE state RENAME TO status");
     let list = |filter: &str| {
         scene.types(&format!(
             "holdfast changes ./c {filter} --server $SERVER/shop --json"
@@ -406,6 +406,66 @@ fn filters_see_through_renamed_labels_and_other_forms_of_a_value() {
     assert_eq!(count("--column tags --column ratio --where true"), Some(0));
     let nested = list(r#"--where "(nested).s = 'done'""#).stdout;
     assert!(nested.contains("could not be tested"), "{nested}");
+}
+
+#[test]
+fn a_condition_and_a_key_mean_what_they_mean_in_the_database() {
+    let accident = Accident::stage(
+        "ALTER DATABASE shop SET timezone = 'America/New_York';
+        CREATE TABLE t (due timestamptz PRIMARY KEY, note text)",
+        "INSERT INTO t VALUES ('2026-06-01 22:00', 'too old.')",
+    );
+    let list = |filter: &str| {
+        let command = format!("holdfast changes ./c {filter} --server $SERVER/shop --json");
+        accident.scene.types(&command).json()
+    };
+    let count = |filter: &str| list(filter)["transactions"].as_array().map(Vec::len);
+    assert_eq!(
+        count(r#"--where "due < '2026-06-02' AND note = 'too old.'""#),
+        Some(1)
+    );
+    assert_eq!(count("--where 'old.note IS NULL'"), Some(0));
+    let row = list("--table t --key 'due=2026-06-01 22:00'").to_string();
+    assert!(row.contains("too old."), "{row}");
+}
+
+#[tokio::test]
+async fn a_plain_full_does_not_hide_the_log_and_no_transaction_goes_untested_in_silence() {
+    let scene = Scene::new(
+        "CREATE TABLE t (id int PRIMARY KEY, price int, note text); INSERT INTO t VALUES (1, 1, 'old'), (2, 2, 'old')",
+    );
+    let _follower = scene.follow().await;
+    scene
+        .types("holdfast backup $SERVER/shop INTO ./c")
+        .assert_ok();
+    let since = scene.now();
+    scene.sql("UPDATE t SET price = 0, note = 'new' WHERE id = 1");
+    scene.types("holdfast point create first ./c").assert_ok();
+    scene.sql("ALTER TABLE t DROP note");
+    scene.types("holdfast point create second ./c").assert_ok();
+    scene.sql("ALTER TABLE t ADD note text, ADD is_gift bool DEFAULT false");
+    scene.wait_for_log().await;
+    scene.types("holdfast point create third ./c").assert_ok();
+    scene.sql("UPDATE t SET price = 0 WHERE id = 2");
+    let undo = |more: &str| {
+        scene.types(&format!(
+            "holdfast undo ./c --to $SERVER/shop --since {since} {more} --apply"
+        ))
+    };
+    let filter = format!(
+        "--until {} --where 'price = 0 AND NOT is_gift'",
+        scene.now()
+    );
+    let untested = undo(&filter).stderr;
+    assert!(
+        untested.contains("it lacked a column that the condition names"),
+        "{untested}"
+    );
+    undo("--table t --dropped-column note").assert_ok();
+    assert_eq!(
+        scene.sql("SELECT string_agg(note, ' ' ORDER BY id) FROM t"),
+        "new old"
+    );
 }
 
 #[test]
@@ -478,6 +538,10 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
     };
     assert_refused(
         scene.types(&elsewhere),
+        "is not the database shop that was backed up",
+    );
+    assert_refused(
+        scene.types(&elsewhere.replace("--apply", "--sql -")),
         "is not the database shop that was backed up",
     );
     scene

@@ -46,16 +46,29 @@ impl<'a> JoinedHistory<'a> {
         }
     }
 
-    /// Joins the database that `chosen` is in the chains that have it.
+    /// Joins the database that `chosen` is in the chains that have it. It leaves out a chain that has
+    /// nothing new, such as a plain full beside a followed chain.
     pub(super) fn join(
         chosen: &'a DatabaseHistory<'a>,
         chains: &'a [Vec<DatabaseHistory<'a>>],
     ) -> Self {
         let identify = |it: &DatabaseHistory<'_>| (it.newest().system_id, it.id);
         let all = chains.iter().flatten();
-        Self {
-            histories: all.filter(|it| identify(it) == identify(chosen)).collect(),
-        }
+        let mut histories = Vec::from_iter(all.filter(|it| identify(it) == identify(chosen)));
+        histories.dedup_by(|newer, older| {
+            newer.kept_end() <= older.kept_end() && newer.kept_until() <= older.kept_until()
+        });
+        Self { histories }
+    }
+
+    /// Leaves out the chains before the newest one that has the changes at a time.
+    pub(super) fn starting_at(mut self, time: Timestamp) -> Self {
+        let has_time = |it: &&DatabaseHistory<'_>| {
+            (it.windows.iter()).any(|window| window.since <= time && time <= window.until)
+        };
+        let first = self.histories.iter().rposition(has_time);
+        self.histories.drain(..first.unwrap_or(0));
+        self
     }
 
     pub(super) fn histories(&self) -> &[&'a DatabaseHistory<'a>] {

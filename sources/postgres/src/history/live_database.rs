@@ -3,12 +3,23 @@
 use holdfast_types::Fault;
 
 use crate::layer::catalog::DatabaseCatalog;
+use crate::schema::globals::DatabaseFacts;
 use crate::server::dsn::Dsn;
 use crate::server::layout::Oid;
 use crate::server::session::Session;
 
 const IDENTITY: &str = "SELECT s.system_identifier, d.oid FROM pg_catalog.pg_control_system() s, pg_catalog.pg_database d
     WHERE d.datname = pg_catalog.current_database()";
+
+/// The settings that decide what a user's literals mean.
+const OF_LITERALS: [&str; 6] = [
+    "datestyle",
+    "default_text_search_config",
+    "intervalstyle",
+    "lc_monetary",
+    "timezone",
+    "timezone_abbreviations",
+];
 
 /// A database of a server.
 #[derive(Clone, Copy)]
@@ -28,4 +39,21 @@ pub(super) async fn is_same_database(
         row.get::<_, i64>(0).cast_unsigned() == catalog.system_id
             && Oid(row.get(1)) == catalog.database
     }))
+}
+
+/// Makes a session read literals as the sessions of the database did, such as a time without a zone. A
+/// value that the server lacks is left out.
+pub(super) async fn adopt_settings(session: &Session, facts: &DatabaseFacts) -> Result<(), Fault> {
+    let settings = facts.result_settings();
+    for setting in settings.for_tables() {
+        if OF_LITERALS.contains(&setting.name.as_str())
+            && let Err(fault) = session
+                .execute(&format!("SET {}", setting.assignment()))
+                .await
+            && fault.is_retryable()
+        {
+            return Err(fault);
+        }
+    }
+    Ok(())
 }

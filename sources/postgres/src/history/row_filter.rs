@@ -197,12 +197,17 @@ impl Search<'_> {
             fits = true;
             for stretch in &stretches {
                 let renamed = rename_columns(stretch.layout(), fitting);
-                if let Some(layout) = self.find_fitting(vec![&renamed, stretch.layout()]).await?
-                    && let Err(why) = self.test_stretch(stretch, layout).await?
-                {
-                    tested.why = Some(why);
-                } else {
-                    tested.commits.push(stretch.commits.clone());
+                let may_pass = self.condition.is_some() && self.has_columns(&renamed);
+                let outcome = match self.find_fitting(vec![&renamed, stretch.layout()]).await? {
+                    Some(layout) => self.test_stretch(stretch, layout).await?,
+                    None if may_pass => {
+                        Err("it lacked a column that the condition names".to_owned())
+                    }
+                    None => Ok(()),
+                };
+                match outcome {
+                    Ok(()) => tested.commits.push(stretch.commits.clone()),
+                    Err(why) => tested.why = Some(why),
                 }
             }
         }
@@ -222,9 +227,14 @@ impl Search<'_> {
         Ok(None)
     }
 
-    async fn fits(&mut self, layout: &Layout) -> Result<bool, Fault> {
+    /// Whether a layout has one of the changed columns that the filter asks for, if it asks for any.
+    fn has_columns(&self, layout: &Layout) -> bool {
         let rows = &self.test.filter.rows;
-        if !rows.columns.is_empty() && find_columns(rows, layout).is_empty() {
+        rows.columns.is_empty() || !find_columns(rows, layout).is_empty()
+    }
+
+    async fn fits(&mut self, layout: &Layout) -> Result<bool, Fault> {
+        if !self.has_columns(layout) {
             return Ok(false);
         }
         match &mut self.condition {
@@ -261,6 +271,8 @@ impl Search<'_> {
         if layout.is_multiset() && self.test.counts(ChangeKind::Update) {
             kinds.push(ChangeKind::Insert);
         }
+        // Only an update has an old row. Nulls in its place would meet some conditions.
+        kinds.retain(|it| !needs_old_row || *it == ChangeKind::Update);
         let named = match &self.condition {
             Some(condition) => Some(Box::pin(condition.choose_values(stretch, layout)).await?),
             None => None,

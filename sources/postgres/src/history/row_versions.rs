@@ -87,7 +87,7 @@ pub(super) async fn find(
 ) -> Result<RowHistory, Fault> {
     let (history, table) = find_table(databases, query)?;
     let server = server.map(|dsn| dsn.with_database(&history.name));
-    let mut values = ValueConverter::new(env, server, &history.newest().facts.locale.encoding);
+    let mut values = ValueConverter::new(env, server, &history.newest().facts);
     let search_path = application_path(&history.newest().facts);
     let (key, is_certain) = read_key(table, query, &values, &search_path).await?;
     let mut versions = KeyVersions {

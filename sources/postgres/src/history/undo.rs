@@ -22,6 +22,7 @@ mod net_steps;
 mod own_keys;
 mod preparation;
 mod report;
+mod rights;
 mod script;
 mod staging;
 mod state_pairs;
@@ -91,6 +92,8 @@ pub(super) struct PreparedUndo {
     work: UndoWork,
     /// It has only the database, the blockers, the problems and the notes so far.
     plan: UndoPlan,
+    /// They block a job, but not a script, which another role may run.
+    missing_rights: Vec<String>,
 }
 
 impl PreparedUndo {
@@ -107,8 +110,20 @@ impl PreparedUndo {
         run(&self.session, CONTEXT, &sql).await
     }
 
+    fn refuse_blockers(&self) -> Result<(), Fault> {
+        if self.plan.blockers.is_empty() {
+            return Ok(());
+        }
+        let blockers = self.plan.blockers.join("; ");
+        Err(Fault::precondition(format!("{CONTEXT}: {blockers}")))
+    }
+
     /// Compares the rows under one snapshot, without locking any.
     pub(super) async fn plan(mut self, with_script: bool) -> Result<UndoPlan, Fault> {
+        if with_script {
+            self.refuse_blockers()?;
+        }
+        self.plan.blockers.append(&mut self.missing_rights);
         let mut backoff = LockBackoff::default();
         loop {
             self.begin("REPEATABLE READ").await?;
@@ -142,13 +157,9 @@ impl PreparedUndo {
     }
 
     /// Compares the rows under locks, and writes them in the same transaction.
-    pub(super) async fn apply(self, notes: &Notes, steps: &Steps) -> Result<RowCount, Fault> {
-        if !self.plan.blockers.is_empty() {
-            return Err(Fault::precondition(format!(
-                "{CONTEXT}: {}",
-                self.plan.blockers.join("; ")
-            )));
-        }
+    pub(super) async fn apply(mut self, notes: &Notes, steps: &Steps) -> Result<RowCount, Fault> {
+        self.plan.blockers.append(&mut self.missing_rights);
+        self.refuse_blockers()?;
         steps.begin("setting the rows back", 0, 0);
         let mut backoff = LockBackoff::default();
         let outcome = loop {

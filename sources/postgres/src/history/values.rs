@@ -8,7 +8,9 @@ use std::error::Error;
 use tokio::sync::OnceCell;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
+use super::live_database::adopt_settings;
 use crate::restore::set_path;
+use crate::schema::globals::DatabaseFacts;
 use crate::server::dsn::Dsn;
 use crate::server::identifier::{literal, qualified, quote};
 use crate::server::layout::{Column, Layout, Oid};
@@ -79,18 +81,20 @@ pub(super) struct ValueConverter<'a> {
     env: &'a Env,
     server: Option<Dsn>,
     session: OnceCell<Result<Session, Fault>>,
+    facts: &'a DatabaseFacts,
     is_utf8: bool,
     /// The types of which a value was shown as bytes.
     unshown: BTreeSet<String>,
 }
 
 impl<'a> ValueConverter<'a> {
-    pub(super) fn new(env: &'a Env, server: Option<Dsn>, encoding: &str) -> Self {
+    pub(super) fn new(env: &'a Env, server: Option<Dsn>, facts: &'a DatabaseFacts) -> Self {
         Self {
             env,
             server,
             session: OnceCell::new(),
-            is_utf8: encoding == "UTF8",
+            facts,
+            is_utf8: facts.locale.encoding == "UTF8",
             unshown: BTreeSet::new(),
         }
     }
@@ -98,6 +102,7 @@ impl<'a> ValueConverter<'a> {
     async fn session(&self) -> Option<&Session> {
         let connect = async |dsn| {
             let session = Session::connect(self.env, dsn, Purpose::Data).await?;
+            adopt_settings(&session, self.facts).await?;
             // The check of a domain may call any function.
             session
                 .execute("SET default_transaction_read_only = on")
@@ -258,7 +263,7 @@ pub(super) async fn describe_unreadable(session: &Session, fault: Fault) -> Resu
         Some(state) if state.starts_with(DATA_EXCEPTION) => {
             session.execute("ROLLBACK").await?;
             Ok(format!(
-                "the server does not accept one of its stored values: SQLSTATE {state}"
+                "the server does not accept one of its own values: SQLSTATE {state}"
             ))
         }
         _ => Err(fault),

@@ -51,7 +51,8 @@ const ACCEPTED: [Acceptance; 7] = [
     Acceptance {
         reason: "an undo needs rows that the server can read back and compare",
         texts: &[
-            "does not accept one of its stored values: SQLSTATE 22009",
+            "one of its own values: SQLSTATE 22009",
+            "one of its own values: SQLSTATE 22023",
             "cannot compare the values of its key column",
             "it has no column that it had then",
             "changed none of the chosen tables",

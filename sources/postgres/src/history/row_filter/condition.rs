@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use crate::history::label_map::LabelMap;
 use crate::history::labels::{LabelChanges, UNFOLLOWED};
-use crate::history::live_database::{LiveDatabase, is_same_database};
+use crate::history::live_database::{LiveDatabase, adopt_settings, is_same_database};
 use crate::history::stretches::TableStretch;
 use crate::history::trails::RowStep;
 use crate::history::values::{describe_unreadable, number_column};
@@ -28,8 +28,9 @@ use crate::restore::{
 use crate::schema::application_path;
 use crate::schema::globals::DatabaseFacts;
 use crate::server::identifier::quote;
-use crate::server::layout::{Column, Layout, Oid};
+use crate::server::layout::{Column, FIRST_USER_OID, Layout, Oid};
 use crate::server::session::{Session, sql_state};
+use crate::server::sql_tokens::split_tokens;
 use crate::server::text_row::{LONG_DEADLINE, run};
 use crate::server::tuple::{Field, Tuple};
 use crate::state::new_fold;
@@ -42,6 +43,9 @@ const PART_BYTES: usize = 8 << 20;
 /// The columns before a row's own. The old row of an update has the negative number.
 const NUMBER: &str = "holdfast_change";
 const COMMIT: &str = "holdfast_commit";
+
+const TYPE_NAME: &str =
+    "SELECT pg_catalog.format_type(oid, $2) FROM pg_catalog.pg_type WHERE oid = $1";
 
 const UNDEFINED_COLUMN: &str = "42703";
 
@@ -72,6 +76,7 @@ impl Condition {
         let env = history.chain.scratch_dirs.env().clone();
         let target = Target::new(env.clone(), server.server.clone());
         let session = target.session(server.name).await?;
+        adopt_settings(&session, &history.newest().facts).await?;
         Ok(Some(Self {
             is_same: is_same_database(&session, history.newest()).await? == Some(true),
             session,
@@ -84,9 +89,7 @@ impl Condition {
 
     /// Whether it looks at the old row of an update.
     pub(super) fn needs_old_row(&self) -> bool {
-        select_old_fields(&self.text)
-            .to_ascii_lowercase()
-            .contains("(old)")
+        select_old_fields(&self.text).is_some()
     }
 
     /// Returns the indexes of the columns that it may name.
@@ -123,20 +126,25 @@ impl Condition {
         Ok(NamedValues { columns, labels })
     }
 
-    fn list_columns(&self, layout: &Layout) -> Vec<Column> {
-        let named = self
-            .find_named(layout)
-            .into_iter()
-            .map(|it| layout.columns[it].clone());
-        [NUMBER, COMMIT]
-            .map(number_column)
-            .into_iter()
-            .chain(named)
-            .collect()
+    /// Returns the columns of the table for the changes. Their types have their present names.
+    async fn list_columns(&self, layout: &Layout) -> Result<Vec<Column>, Fault> {
+        let mut columns = Vec::from([NUMBER, COMMIT].map(number_column));
+        for place in self.find_named(layout) {
+            let mut column = layout.columns[place].clone();
+            if self.is_same && column.type_oid >= FIRST_USER_OID {
+                let rows = self
+                    .session
+                    .query(TYPE_NAME, &[&column.type_oid.0, &column.typmod])
+                    .await?;
+                column.type_name = rows.first().map_or(column.type_name, |row| row.get(0));
+            }
+            columns.push(column);
+        }
+        Ok(columns)
     }
 
     /// Begins a transaction, and creates the table for the changes in it.
-    async fn begin(&self, layout: &Layout) -> Result<(), Fault> {
+    async fn begin(&self, columns: &[Column]) -> Result<(), Fault> {
         let define = |it: &Column| {
             let collation = it.collation.as_ref().map(|it| format!(" COLLATE {it}"));
             format!(
@@ -146,7 +154,7 @@ impl Condition {
                 collation.unwrap_or_default()
             )
         };
-        let columns = Vec::from_iter(self.list_columns(layout).iter().map(define)).join(", ");
+        let columns = Vec::from_iter(columns.iter().map(define)).join(", ");
         let path = set_path(&application_path(&self.facts));
         let sql = format!(
             "BEGIN; {path}CREATE TEMPORARY TABLE holdfast_changes ({columns}) ON COMMIT DROP"
@@ -156,8 +164,9 @@ impl Condition {
 
     /// Whether a table has all columns that it names. Any other objection is an error.
     pub(super) async fn fits(&mut self, layout: &Layout) -> Result<bool, Fault> {
-        self.begin(layout).await?;
-        let has_old = self.list_columns(layout).iter().any(|it| it.name == "old");
+        let columns = self.list_columns(layout).await?;
+        self.begin(&columns).await?;
+        let has_old = columns.iter().any(|it| it.name == "old");
         let old = if has_old {
             ""
         } else {
@@ -165,7 +174,7 @@ impl Condition {
         };
         let table = format!("CREATE TEMPORARY TABLE new (LIKE pg_temp.holdfast_changes{old})");
         run(&self.session, CONTEXT, &table).await?;
-        let predicate = select_old_fields(&self.text);
+        let predicate = select_old_fields(&self.text).unwrap_or_else(|| self.text.clone());
         let checked = try_predicate(&self.session, "pg_temp.new", &predicate);
         let Err(objection) = checked.await? else {
             return Ok(true);
@@ -191,7 +200,7 @@ impl Condition {
         let mut target = LoadTarget {
             schema: "pg_temp".to_owned(),
             table: "holdfast_changes".to_owned(),
-            columns: self.list_columns(layout),
+            columns: self.list_columns(layout).await?,
             search_path: Some(application_path(&self.facts)),
             ..LoadTarget::of(layout, &self.facts)
         };
@@ -209,7 +218,7 @@ impl Condition {
             if block.rows == 0 {
                 return Ok(Ok(commits));
             }
-            self.begin(layout).await?;
+            self.begin(&target.columns).await?;
             target.accept_all_values(&self.session).await?;
             let part = stream::once(future::ok(block));
             if let Err(fault) = copy(&self.session, &target, part, CONTEXT).await {
@@ -228,22 +237,22 @@ impl Condition {
     }
 }
 
-/// Turns `old.price` into `(old).price`, because an index has only one table.
-fn select_old_fields(condition: &str) -> String {
-    let mut rewritten = String::new();
-    let mut copied = 0;
-    for (start, word) in condition.to_ascii_lowercase().match_indices("old.") {
-        let before = &condition[copied..start];
-        rewritten.push_str(before);
-        let is_word = !before.ends_with(|it: char| it.is_alphanumeric() || "_$.\"".contains(it));
-        copied = start + word.len();
-        rewritten.push_str(if is_word {
-            "(old)."
-        } else {
-            &condition[start..copied]
-        });
+/// Turns `old.price` into `(old).price`, because an index has only one table. Returns `None` if the
+/// condition does not name the old row.
+fn select_old_fields(condition: &str) -> Option<String> {
+    let mut tokens = Vec::from_iter(split_tokens(condition));
+    let meaningful = (0..tokens.len()).filter(|place| !tokens[*place].trim().is_empty());
+    let meaningful = Vec::from_iter(meaningful);
+    let mut has_old = false;
+    for (number, place) in meaningful.iter().enumerate() {
+        let is_dot = |number: usize| meaningful.get(number).is_some_and(|it| tokens[*it] == ".");
+        let is_old = tokens[*place].eq_ignore_ascii_case("old") || tokens[*place] == r#""old""#;
+        if is_old && is_dot(number + 1) && !number.checked_sub(1).is_some_and(is_dot) {
+            tokens[*place] = "(old)";
+            has_old = true;
+        }
     }
-    rewritten + &condition[copied..]
+    has_old.then(|| tokens.concat())
 }
 
 /// The columns that a condition may name, and what has happened to their labels.
@@ -354,8 +363,9 @@ mod tests {
     #[test]
     fn only_the_word_old_becomes_a_field() {
         assert_eq!(
-            select_old_fields("é=OLD.a*old.b AND sold.c"),
-            "é=(old).a*(old).b AND sold.c"
+            select_old_fields(r#"é=OLD.a*"old" . b AND sold.c"#).as_deref(),
+            Some("é=(old).a*(old) . b AND sold.c")
         );
+        assert_eq!(select_old_fields("old = 'too old.' AND s.old.x"), None);
     }
 }

@@ -29,9 +29,7 @@ use crate::history::windows::DatabaseHistory;
 use crate::layer::lineage::LayerCatalog;
 use crate::log::carry::{AddedValue, read_added_values};
 use crate::server::layout::{FIRST_USER_OID, Layout, Oid, WalPosition};
-use crate::server::session::{Session, sql_state};
-
-const UNDEFINED_FUNCTION: &str = "42883";
+use crate::server::session::{Session, is_undefined_function};
 
 /// Why a table is not undone.
 pub(super) enum Obstacle {
@@ -229,7 +227,7 @@ impl Comparison<'_> {
         })
     }
 
-    /// An index accepts an array or a composite as its key, even if the server cannot compare its parts.
+    /// Refuses a key that the server [cannot compare](is_undefined_function).
     async fn check_key_order(&self, columns: &ColumnMatch) -> Result<(), Obstacle> {
         let key = columns
             .projection
@@ -243,7 +241,7 @@ impl Comparison<'_> {
                 column.type_name
             );
             match self.session.execute(&sql).await {
-                Err(fault) if sql_state(&fault) == Some(UNDEFINED_FUNCTION) => {
+                Err(fault) if is_undefined_function(&fault) => {
                     let name = &column.name;
                     return Err(format!(
                         "the server cannot compare the values of its key column {name}"

@@ -159,54 +159,58 @@ impl<'a> UndoneChanges<'a> {
     ) -> Result<Option<DroppedColumns<'a>>, Fault> {
         let mut newest = None;
         let mut later: Option<WholeTable> = None;
-        for history in self.history.histories().iter().rev() {
-            for window in history.windows.iter().rev() {
-                let Some(layer) = history.find_in_layer(window.place, table) else {
-                    continue;
-                };
-                let following = later.replace(layer.clone());
-                let Some(column) = layer
-                    .entry
-                    .layout
-                    .columns
-                    .iter()
-                    .find(|it| it.name == name)
-                    .cloned()
-                else {
-                    continue;
-                };
-                let lacks_it = |entry: &RelationEntry| entry.layout.column(column.attnum).is_none();
-                if newest.is_some() && !following.as_ref().is_some_and(|it| lacks_it(&it.entry)) {
-                    continue;
-                }
-                let segments = window.segments.as_deref().unwrap_or_default();
-                let is_late = |_: &_, entry: Option<&RelationEntry>| entry.is_none_or(lacks_it);
-                let [last, first] = history
-                    .find_in_points(window.place, segments, table, &is_late)
-                    .await?;
-                let next = first.or(following.filter(|it| lacks_it(&it.entry)));
-                let is_dropped = next.is_some();
-                let stamp = layer.entry.standing.clone();
-                let base = last.unwrap_or(layer);
-                let is_logged = match &next {
-                    Some(next) => {
-                        has_named_lines(&base, next, &column)
-                            && is_in_log(history, segments, &stamp, next).await?
-                    }
-                    None => false,
-                };
-                let found = DroppedColumns {
-                    name: base.entry.layout.display_name(),
-                    history,
-                    next: next.filter(|_| is_logged),
-                    columns: vec![column],
-                    base,
-                };
-                if is_dropped {
-                    return Ok(Some(found));
-                }
-                newest = Some(found);
+        let histories = self.history.histories().iter().copied();
+        let mut windows = Vec::from_iter(
+            histories.flat_map(|it| it.windows.iter().map(move |window| (it, window))),
+        );
+        // The last layer of a chain may be later than the next full.
+        windows.sort_by_key(|(_, window)| window.since);
+        for (history, window) in windows.into_iter().rev() {
+            let Some(layer) = history.find_in_layer(window.place, table) else {
+                continue;
+            };
+            let following = later.replace(layer.clone());
+            let Some(column) = layer
+                .entry
+                .layout
+                .columns
+                .iter()
+                .find(|it| it.name == name)
+                .cloned()
+            else {
+                continue;
+            };
+            let lacks_it = |entry: &RelationEntry| entry.layout.column(column.attnum).is_none();
+            if newest.is_some() && !following.as_ref().is_some_and(|it| lacks_it(&it.entry)) {
+                continue;
             }
+            let segments = window.segments.as_deref().unwrap_or_default();
+            let is_late = |_: &_, entry: Option<&RelationEntry>| entry.is_none_or(lacks_it);
+            let [last, first] = history
+                .find_in_points(window.place, segments, table, &is_late)
+                .await?;
+            let next = first.or(following.filter(|it| lacks_it(&it.entry)));
+            let is_dropped = next.is_some();
+            let stamp = layer.entry.standing.clone();
+            let base = last.unwrap_or(layer);
+            let is_logged = match &next {
+                Some(next) => {
+                    has_named_lines(&base, next, &column)
+                        && is_in_log(history, segments, &stamp, next).await?
+                }
+                None => false,
+            };
+            let found = DroppedColumns {
+                name: base.entry.layout.display_name(),
+                history,
+                next: next.filter(|_| is_logged),
+                columns: vec![column],
+                base,
+            };
+            if is_dropped {
+                return Ok(Some(found));
+            }
+            newest = Some(found);
         }
         Ok(newest)
     }

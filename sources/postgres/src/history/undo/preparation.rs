@@ -12,7 +12,9 @@ use super::departures::{Departures, describe_unseen};
 use super::live_constraints::read_foreign_keys;
 use super::moves::{Commits, RowMoves};
 use super::undone_changes::{TableChanges, UndoneChanges, choose_database};
-use super::{PreparedUndo, UndoTable, UndoWork, dropped_columns, left_out, report, staging};
+use super::{
+    PreparedUndo, UndoTable, UndoWork, dropped_columns, left_out, report, rights, staging,
+};
 use crate::history::chains::JoinedHistory;
 use crate::history::live_database::{LiveDatabase, is_same_database};
 use crate::history::values::describe_unreadable;
@@ -113,11 +115,12 @@ impl PreparedUndo {
             fires_triggers: undo.fires_triggers,
             search_path,
         };
-        report::describe_tables(&session, &work, &mut plan).await?;
+        report::describe_tables(&work, &mut plan);
         left_out::describe(&session, &changes, &work, &mut plan).await?;
         left_out::describe_unread_heirs(&session, &changes, &undo.part, &mut plan).await?;
         Ok(Self {
             env: env.clone(),
+            missing_rights: rights::list_missing(&session, &work).await?,
             session,
             work,
             plan,

@@ -8,12 +8,12 @@ use holdfast_types::{ErrorCode, Fault, RowCount};
 use super::live_constraints::RuleIndex;
 use super::staging::text_of;
 use super::writes::Action;
-use super::{CONTEXT, SILENCE_TRIGGERS, UndoTable, UndoWork};
+use super::{CONTEXT, UndoTable, UndoWork};
 use crate::history::values::{MAX_SHOWN, shorten};
 use crate::layer::catalog::from_json;
 use crate::server::identifier::{literal, quote};
 use crate::server::session::Session;
-use crate::server::text_row::{LONG_DEADLINE, TextRow, ask_within, run};
+use crate::server::text_row::{LONG_DEADLINE, TextRow, ask_within};
 
 /// The number of conflicts that a plan lists.
 const MAX_CONFLICTS: usize = 1000;
@@ -23,33 +23,9 @@ const SAMPLES_PER_ACTION: usize = 3;
 const MAX_SAMPLES: usize = 60;
 
 /// Adds what follows from the definitions of the tables alone.
-pub(super) async fn describe_tables(
-    session: &Session,
-    work: &UndoWork,
-    plan: &mut UndoPlan,
-) -> Result<(), Fault> {
-    let role = &session.info().user;
+pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
     for table in &work.tables {
         let live = &table.live;
-        // Locking a row needs the right to update it.
-        let is_needed = |name: &&String| {
-            let mut actions = [Action::Insert, Action::Delete].into_iter();
-            *name == Action::Update.privilege()
-                || actions.any(|it| *name == it.privilege() && table.may(it, work))
-        };
-        let missing = Vec::from_iter(
-            live.missing_privileges
-                .iter()
-                .filter(is_needed)
-                .map(String::as_str),
-        )
-        .join(", ");
-        if !missing.is_empty() {
-            plan.blockers.push(format!(
-                "role {role} lacks {missing} on {}: grant that, or use other credentials",
-                live.name
-            ));
-        }
         if !table.columns.dropped.is_empty() {
             plan.notes.push(format!(
                 "{} no longer has these columns: {}",
@@ -95,17 +71,7 @@ pub(super) async fn describe_tables(
                 key.child.name
             ));
         }
-        let silencing = format!("BEGIN; {SILENCE_TRIGGERS}");
-        let silenced = run(session, CONTEXT, &silencing).await;
-        run(session, CONTEXT, "ROLLBACK").await?;
-        if silenced.is_err() {
-            plan.blockers.push(format!(
-                "role {role} may not keep triggers from firing: let them fire, use other credentials, or GRANT SET ON PARAMETER session_replication_role TO {}",
-                quote(role)
-            ));
-        }
     }
-    Ok(())
 }
 
 /// Describes the columns for which the rows that come back have no values.

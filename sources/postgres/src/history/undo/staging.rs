@@ -13,7 +13,7 @@ use crate::restore::{LoadTarget, LoadableValues, RowBlock, copy};
 use crate::server::identifier::quote;
 use crate::server::layout::Column;
 use crate::server::session::Session;
-use crate::server::text_row::run;
+use crate::server::text_row::{LONG_DEADLINE, ask_within, run};
 
 /// The bytes of rows that are read from disk at once.
 const BLOCK_BYTES: usize = 1 << 20;
@@ -174,6 +174,15 @@ pub(super) async fn send_rows(
             &format!("ANALYZE {}; COMMIT", table.staged(side)),
         )
         .await?;
+    }
+    // Without a key, every live row is read back from its text. Only here does a failure name its table.
+    if !table.columns.has_key() && table.columns.columns.iter().any(|it| it.as_text) {
+        let sql = format!(
+            "SELECT count({}) FROM ONLY {} l",
+            table.text_of_live(),
+            table.live.quoted
+        );
+        ask_within(LONG_DEADLINE, session, CONTEXT, &sql).await?;
     }
     Ok(())
 }

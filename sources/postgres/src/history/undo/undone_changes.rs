@@ -241,7 +241,7 @@ pub(super) fn choose_database<'a>(
         }
     }
     match Vec::from_iter(matching.values()).as_slice() {
-        [only] => Ok(JoinedHistory::join(only, chains)),
+        [only] => Ok(JoinedHistory::join(only, chains).starting_at(undo.scope.since)),
         [] => Err(Fault::not_found(format!(
             "the backup has no table {}",
             undo.scope.tables.join(", ")
