@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::label_map::LabelMap;
+use super::same_values::SameValues;
 use super::table_rows::{FilledSink, RowSink, fill, read_all};
 use crate::log::changes::ChangePosition;
 use crate::log::fold::{
@@ -254,6 +255,7 @@ pub(super) struct DifferenceBuilder {
     fold: Fold,
     /// See [`Projection::key`].
     key: Vec<usize>,
+    values: SameValues,
     count: u64,
     /// Whether the rows that the later state has gained are ignored.
     pub(super) only_deleted: bool,
@@ -266,12 +268,14 @@ impl DifferenceBuilder {
     pub(super) async fn new(
         chain: ChainReader<'_>,
         projection: &Projection,
+        values: SameValues,
     ) -> Result<Self, Fault> {
         let key = projection.key.clone();
         let creating = move |scratch| {
             Ok(Self {
                 fold: new_fold(&scratch, KeepVersions::Last, "candidates")?,
                 key,
+                values,
                 count: 0,
                 only_deleted: false,
                 has_new_base: false,
@@ -283,9 +287,10 @@ impl DifferenceBuilder {
 
     /// Blocking.
     pub(super) fn add(&mut self, side: Side, row: Tuple, marks: RowMarks) -> Result<(), Fault> {
+        let canonical = self.values.make_canonical(&row)?;
         let identity = match self.key.as_slice() {
-            [] => content_key(row.bytes())?,
-            key => Key::of(&row, key)?,
+            [] => content_key(canonical.bytes())?,
+            key => Key::of(&canonical, key)?,
         };
         self.count += 1;
         let order = [&[side as u8][..], &self.count.to_be_bytes()].concat();
@@ -304,6 +309,7 @@ impl DifferenceBuilder {
         let mut pairs = Pairs {
             fold: new_fold(&self.scratch, KeepVersions::Last, "pairs")?,
             has_key: !self.key.is_empty(),
+            values: self.values,
             only_deleted: self.only_deleted,
             count: 0,
             counts: RowCounts::default(),
@@ -436,6 +442,7 @@ struct Pair {
 struct Pairs {
     fold: Fold,
     has_key: bool,
+    values: SameValues,
     only_deleted: bool,
     count: u64,
     counts: RowCounts,
@@ -465,7 +472,10 @@ impl Pairs {
         self.add(pair)
     }
 
-    fn add(&mut self, Pair { sides, marks }: Pair) -> Result<(), Fault> {
+    fn add(&mut self, Pair { mut sides, marks }: Pair) -> Result<(), Fault> {
+        if let [Some((old, _)), Some((new, _))] = &mut sides {
+            *old = self.values.spell_like(old.clone(), new)?;
+        }
         let [before, after] = sides
             .each_ref()
             .map(|side| side.as_ref().map_or(0, |(_, copies)| *copies));

@@ -3,12 +3,13 @@
 //! A row from a backup and one from the log may spell a value differently, as with the null flag of an
 //! array or the sign of a NaN. That is no change.
 
+use bytes::Bytes;
 use holdfast_types::Fault;
 
 use crate::layer::catalog::DatabaseCatalog;
 use crate::server::layout::Column;
 use crate::server::tuple::{Field, Tuple};
-use crate::server::value_shape::{ValueForm, ValueShape};
+use crate::server::value_shape::{ValueForm, ValueShape, convert_row};
 
 /// The shapes of the columns of some rows.
 #[derive(Debug, Clone, Default)]
@@ -25,6 +26,20 @@ impl SameValues {
             shapes.clear();
         }
         Self { shapes }
+    }
+
+    /// Returns a row in the form that all rows with its values share.
+    pub(super) fn make_canonical(&self, row: &Tuple) -> Result<Tuple, Fault> {
+        if self.shapes.is_empty() {
+            return Ok(row.clone());
+        }
+        let mut buffer = Vec::new();
+        match convert_row(row.bytes(), &self.shapes, ValueForm::Canonical, &mut buffer) {
+            Some(bytes) if bytes != &row.bytes()[..] => {
+                Tuple::parse(Bytes::copy_from_slice(bytes), self.shapes.len())
+            }
+            _ => Ok(row.clone()),
+        }
     }
 
     /// Gives each value of `row` that `model` has too the form that it has there.

@@ -9,10 +9,11 @@ use super::DatabaseState;
 use super::moment::ChainReader;
 use super::point::RestoredPoint;
 use super::segment::SegmentState;
+use super::stored_changes::SORT_MEMORY;
 use crate::layer::catalog::{Content, DatabaseCatalog, end_after};
 use crate::layer::lineage::LayerCatalog;
 use crate::log::changes::{ChangeStream, RowTally, TimeCut, UnplannedRelation};
-use crate::log::fold::{DEFAULT_MEMORY, Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
+use crate::log::fold::{Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
 use crate::log::scratch_dirs::ScratchDir;
 use crate::server::layout::{Oid, WalPosition};
 use crate::server::plugin::Plugin;
@@ -223,7 +224,7 @@ impl LoggedVersions {
         let (env, own) = (scratch.env(), scratch.clone());
         let directory = env.blocking(move || own.part("log")).await?;
         let disk = Arc::clone(&env.disk);
-        let fold = Fold::new(KeepVersions::All, disk, &directory, DEFAULT_MEMORY);
+        let fold = Fold::new(KeepVersions::All, disk, &directory, SORT_MEMORY);
         let versions = fold.take(env, stream).await?;
         Ok(Self {
             versions,
@@ -242,7 +243,7 @@ impl LoggedVersions {
         let env = scratch.env().clone();
         let computing = move || {
             let history = versions.finish_history()?;
-            let rows = history.as_of(upto, &scratch.part("state")?, DEFAULT_MEMORY)?;
+            let rows = history.as_of(upto, &scratch.part("state")?, SORT_MEMORY)?;
             Ok(LoggedChanges {
                 ranges: rows.relations()?,
                 tallies,

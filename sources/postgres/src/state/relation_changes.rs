@@ -254,13 +254,16 @@ impl RelationChanges {
         }
     }
 
-    /// Like [`Self::filter`], for one base row.
-    pub(super) fn filter_row(&self, row: Tuple) -> Result<Option<Tuple>, Fault> {
-        let key = self.identity.key_of(row.bytes())?;
-        if self.touched.contains(self.layout.oid, &key)? {
-            self.complete_from(&key, &row)
-        } else {
-            Ok(Some(row))
+    /// Returns a function like [`Self::filter`] for single base rows, each with its key. It is fastest
+    /// in the order of the keys.
+    pub(super) fn row_filter(&self) -> impl FnMut(&Key, &Tuple) -> Result<Option<Tuple>, Fault> {
+        let mut touched = self.touched.cursor();
+        move |key, row| {
+            if touched.contains(self.layout.oid, key.bytes())? {
+                self.complete_from(key, row)
+            } else {
+                Ok(Some(row.clone()))
+            }
         }
     }
 

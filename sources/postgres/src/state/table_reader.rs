@@ -305,15 +305,18 @@ impl SharedBase {
         let mut picked = [Vec::new(), Vec::new()];
         let mut cursor = self.keys.cursor();
         let mut buffers = KeyBuffers::default();
+        let mut filters =
+            (self.tables.each_ref()).map(|it| it.changes.as_ref().map(RelationChanges::row_filter));
         for range in &block.rows {
             let row = whole_row(block.bytes.get(range.clone()), columns)?;
             if !cursor.contains(Oid(0), first.identity.find_key(row, &mut buffers)?)? {
                 continue;
             }
             let row = Tuple::parse(block.bytes.slice_ref(row), columns)?;
-            for (table, picked) in self.tables.iter().zip(&mut picked) {
-                picked.extend(match &table.changes {
-                    Some(changes) => changes.filter_row(row.clone())?,
+            let key = first.identity.key_of(row.bytes())?;
+            for (filter, picked) in filters.iter_mut().zip(&mut picked) {
+                picked.extend(match filter {
+                    Some(filter) => filter(&key, &row)?,
                     None => Some(row.clone()),
                 });
             }

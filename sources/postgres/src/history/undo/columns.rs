@@ -11,9 +11,12 @@ use tokio_postgres::types::Type;
 use super::live_constraints::Operator;
 use super::live_tables::{LiveColumn, LiveTable};
 use crate::history::difference::{
-    EarlierValue, LEADING_COLUMNS, ProjectedColumn, Projection, Side, TableDifference,
+    DifferenceBuilder, EarlierValue, LEADING_COLUMNS, ProjectedColumn, Projection, Side,
+    TableDifference,
 };
 use crate::history::labels::LabelChanges;
+use crate::history::same_values::SameValues;
+use crate::history::windows::DatabaseHistory;
 use crate::log::carry::{AddedValue, find_value};
 use crate::log::fold::Op;
 use crate::server::layout::{Column, Layout};
@@ -269,6 +272,15 @@ impl ColumnMatch {
             Ok(false)
         };
         env.blocking(searching).await
+    }
+
+    /// Begins the difference between two states, whose rows have these columns.
+    pub(super) async fn begin_difference(
+        &self,
+        history: &DatabaseHistory<'_>,
+    ) -> Result<DifferenceBuilder, Fault> {
+        let values = SameValues::of(&self.columns, history.newest());
+        DifferenceBuilder::new(history.chain, &self.projection, values).await
     }
 
     pub(super) fn has_key(&self) -> bool {

@@ -20,7 +20,7 @@ use super::state_pairs::TablePair;
 use super::transaction_set::TableSteps;
 use super::undone_changes::TableChanges;
 use crate::history::difference::{
-    DifferenceBuilder, OtherChange, RowMarker, RowMarks, Side, TableDifference, TableState,
+    OtherChange, RowMarker, RowMarks, Side, TableDifference, TableState,
 };
 use crate::history::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
 use crate::history::same_values::SameValues;
@@ -346,7 +346,7 @@ impl Comparison<'_> {
                 table: side.history.open_table(&side.state, relation).await?,
             });
         }
-        let mut builder = DifferenceBuilder::new(states[0].chain, &columns.projection).await?;
+        let mut builder = columns.begin_difference(pair.states[1].history).await?;
         builder.only_deleted = pair.only_deleted;
         let marker = self.make_marker(relations[0].layout.oid, pair.own_keys.clone());
         let finding = TableDifference::find(
@@ -409,7 +409,7 @@ impl Comparison<'_> {
                 "its stored rows do not match the numbers that the log has for the transactions";
             return Err(why.to_owned().into());
         }
-        let builder = DifferenceBuilder::new(chain, &columns.projection).await?;
+        let builder = columns.begin_difference(last.history).await?;
         let moves = Arc::clone(&self.moves);
         let departures = Arc::clone(&self.departures);
         let table = first.layout().oid;
@@ -466,8 +466,7 @@ impl Comparison<'_> {
             columns.projection.clone(),
             columns.project_added(&added.unwrap_or_default()),
         ];
-        let mut builder =
-            DifferenceBuilder::new(dropped.history.chain, &columns.projection).await?;
+        let mut builder = columns.begin_difference(dropped.history).await?;
         let trails = dropped.read().await??;
         let table = layout.oid;
         let moves = Arc::clone(&self.moves);

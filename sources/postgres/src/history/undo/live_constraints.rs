@@ -27,7 +27,8 @@ const INDEXES: &str = "c.oid, c.relname::text AS name, pg_get_expr(i.indpred, i.
     LEFT JOIN pg_collation co ON co.oid = i.indcollation[k - 1]
     WHERE i.indrelid = $1 AND (i.indisunique OR i.indisexclusion) AND i.indisready ORDER BY c.oid, k";
 
-/// Only the table itself can evaluate a check of the whole row or of a system column.
+/// Only the table itself can evaluate a check of the whole row or of a system column. A hash
+/// partition needs its key in the domain that a target row lacks.
 const ROW_RULES: &str = "SELECT 'check constraint ' || conname, pg_get_expr(conbin, conrelid), coalesce(conkey, '{}') FROM pg_constraint f
     WHERE conrelid = $1 AND contype = 'c' AND 0 < ALL (conkey) AND to_jsonb(f) ->> 'conenforced' IS DISTINCT FROM 'false'
     UNION ALL (WITH RECURSIVE domains(attname, attnum, oid) AS (
@@ -36,7 +37,12 @@ const ROW_RULES: &str = "SELECT 'check constraint ' || conname, pg_get_expr(conb
     SELECT 'domain ' || typname, format('SELECT %s FROM (SELECT %I AS value) domain', rule, attname), ARRAY[attnum]
     FROM domains JOIN pg_type t USING (oid), LATERAL (SELECT pg_get_expr(conbin, 0) FROM pg_constraint WHERE contypid = t.oid AND contype = 'c'
         UNION ALL SELECT 'num_nulls(value) = 0' WHERE typnotnull) rules (rule))
-    UNION ALL SELECT 'the bounds of its partition', it, '{}' FROM pg_get_partition_constraintdef($1) it WHERE it IS NOT NULL
+    UNION ALL SELECT 'the bounds of its partition', coalesce('SELECT ' || it || ' FROM (SELECT ' || casts || ') hashed', it), '{}'
+    FROM pg_get_partition_constraintdef($1) it, (
+        SELECT string_agg(DISTINCT format('%1$I::%2$s AS %1$I', attname, format_type(atttypid, atttypmod)), ', ')
+        FROM pg_partition_ancestors($1) JOIN pg_partitioned_table ON partrelid = relid AND partstrat = 'h'
+        JOIN pg_attribute ON attrelid = partrelid AND attnum = ANY (partattrs) JOIN pg_type t ON t.oid = atttypid AND typtype = 'd'
+    ) domains (casts) WHERE it IS NOT NULL
     ORDER BY 1";
 
 /// A key is compared in its parent's collation.

@@ -455,9 +455,11 @@ pub(super) fn transaction(commit: WalPosition, time: i64, xid: u32) -> Transacti
 fn fits(layout: &Layout, relation: &Relation) -> bool {
     let is_key = |index: usize| match relation.identity {
         b'f' => true,
+        // The server lets a published table without a replica identity have only insertions.
+        b'n' => false,
         _ => layout.key.contains(&index),
     };
-    matches!(relation.identity, b'd' | b'i' | b'f')
+    matches!(relation.identity, b'd' | b'i' | b'f' | b'n')
         && !layout.key.is_empty()
         && layout.columns.len() == relation.columns.len()
         && layout

@@ -46,8 +46,16 @@ const CHECKS: &str = "SELECT CASE WHEN c.contypid <> 0 \
 
 /// Filters for the checks that may reject rows that they once accepted. They depend on a
 /// user-defined function or operator, or their text refers to the time, the role, the database's
-/// name or a setting.
-const MAY_REFUSE: &str = "AND (pg_catalog.pg_get_constraintdef(c.oid) ~* '(current_|user|date|time|now\\(|age\\(|random|setting|privilege|pg_)' OR EXISTS (SELECT FROM pg_catalog.pg_depend AS d \
+/// name or a setting. The latter stay if a column has their domain within an array, a composite or a
+/// range, because the server could not validate them again.
+const MAY_REFUSE: &str = "AND (pg_catalog.pg_get_constraintdef(c.oid) ~* '(current_|user|date|time|now\\(|age\\(|random|setting|privilege|pg_)' \
+       AND (c.contypid = 0 OR NOT EXISTS (WITH RECURSIVE holder(oid, is_nested, is_stored) AS (SELECT c.contypid, false, false \
+         UNION SELECT t.oid, h.is_nested OR t.typtype <> 'd', h.is_nested AND COALESCE(r.relkind IN ('r', 'p', 'm'), false) FROM holder AS h \
+         JOIN pg_catalog.pg_depend AS d ON d.refclassid = 'pg_catalog.pg_type'::pg_catalog.regclass AND d.refobjid = h.oid \
+         LEFT JOIN pg_catalog.pg_class AS r ON (r.tableoid, r.oid) = (d.classid, d.objid) \
+         JOIN pg_catalog.pg_type AS t ON t.oid = CASE WHEN d.classid = d.refclassid THEN d.objid ELSE r.reltype END) \
+         SELECT FROM holder WHERE is_stored)) \
+       OR EXISTS (SELECT FROM pg_catalog.pg_depend AS d \
          WHERE d.classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND d.objid = c.oid \
            AND d.refclassid IN ('pg_catalog.pg_proc'::pg_catalog.regclass, 'pg_catalog.pg_operator'::pg_catalog.regclass) \
            AND d.refobjid >= 16384 \

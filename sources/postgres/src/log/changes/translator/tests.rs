@@ -220,13 +220,27 @@ fn a_value_in_another_form_than_planned_is_read_again() {
 }
 
 #[test]
+fn an_insertion_needs_no_replica_identity() {
+    let insertion = Message::Insert {
+        relation: TABLE,
+        new: vec![cell("1"), Cell::Null, Cell::Null],
+    };
+    let without = relation(b'n', [false, false, false], ["id", "a", "r"]);
+    let events = events(vec![begin(10), without, insertion]).expect("in order");
+    assert!(
+        matches!(events[..], [Event::Begin(_), Event::Row(_)]),
+        "{events:?}"
+    );
+}
+
+#[test]
 fn another_form_key_or_identity_is_said_and_its_changes_are_left_out() {
     let row = || update(None, [cell("1"), Cell::Null, Cell::Null]);
     for reshaped in [
         relation(b'd', [true, false, false], ["id", "b", "r"]),
         relation(b'd', [false, true, false], ["id", "a", "r"]),
         relation(b'i', [true, true, false], ["id", "a", "r"]),
-        relation(b'n', [false, false, false], ["id", "a", "r"]),
+        relation(b'd', [false, false, false], ["id", "a", "r"]),
     ] {
         let messages = vec![
             begin(10),
