@@ -24,6 +24,7 @@ fn list_chains(collection: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_copy_that_is_killed_again_and_again_outlives_the_first_store() {
     let scene = Scene::new(
         "CREATE TABLE keyless AS SELECT n, md5(n::text) FROM generate_series(1, 50000) n",

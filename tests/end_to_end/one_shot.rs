@@ -41,6 +41,7 @@ fn back_up_and_restore_with_one_command_each() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_same_command_goes_on_where_a_killed_one_stopped() {
     let (server, bank) = server_with_bank(10);
     let place = TestDirectory::create();

@@ -29,6 +29,7 @@ async fn commit(node: &Node, server: &Server, sql: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn in_a_panic_a_dropped_table_comes_back_with_the_rows_after_its_last_backup() {
     let (node, server) = shop("--recovery-point 2s --passphrase-file password").await;
     let late = "INSERT INTO orders (status) SELECT 'late' FROM generate_series(1, 7)";

@@ -107,6 +107,7 @@ fn a_dropped_publication_ends_the_chain_at_once() {
 
 /// Revoked functions stand in for Aurora, which refuses them unless its `wal_level` is logical.
 #[test]
+#[ignore = "long"]
 fn snapshot_mode_needs_no_position_in_the_wal() {
     let scene = Scene::new(
         "CREATE ROLE reader LOGIN IN ROLE pg_read_all_data; CREATE TABLE orders AS SELECT 1 AS id;

@@ -80,6 +80,7 @@ fn load(target: &Server, database: &str, (format, jobs): (&str, &str), path: &st
 }
 
 #[test]
+#[ignore = "long"]
 fn every_kind_of_object_is_exported_as_well_as_by_pg_dump() {
     let every_kind = Vec::from_iter(databases().pop());
     let wrong = compare_exports(&every_kind, &["directory", "plain"], "-j2");

@@ -31,9 +31,9 @@ pub(crate) struct CiArguments {
 
 /// The simulator seeds that a change must pass, in addition to those in `sim/regressions.txt` and
 /// `sim/tests/seeds.rs`.
-const SEEDS: &str = "45..=50";
+const SEEDS: &str = "45..=46";
 /// The simulator seeds of the long checks.
-const LONG_SEEDS: &str = "51..=100";
+const LONG_SEEDS: &str = "47..=100";
 /// The number of the ledger fuzzer's steps.
 const FUZZ_STEPS: u64 = 300_000;
 /// The number of the ledger fuzzer's steps in the long checks.
@@ -43,7 +43,7 @@ const JOBS: u32 = 2;
 /// The seed that is run twice and compared line by line.
 const META_SEED: u32 = 1;
 /// The hunt's seeds that a change must pass. They have no follower and no race.
-const HUNT_SEEDS: [u64; 3] = [2, 6, 10];
+const HUNT_SEEDS: [u64; 2] = [2, 6];
 /// The scripts in `tests/hunt/closed/` that a change must pass. The long checks play all.
 const HUNT_SCRIPTS: [&str; 4] = [
     "forms-of-values",

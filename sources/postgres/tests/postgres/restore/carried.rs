@@ -76,6 +76,7 @@ async fn rows_are_carried_across_added_dropped_and_renamed_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn rows_are_carried_with_a_publication_too() {
     Box::pin(carry_rows(true)).await;
 }
