@@ -2,6 +2,7 @@
 //! harms the application.
 
 mod answers;
+mod bugs_and_migrations;
 mod collections;
 mod comparisons;
 mod omissions;
