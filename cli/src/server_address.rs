@@ -177,6 +177,13 @@ pub fn resolve(
             keywords::check_unused(name, value)?;
         }
     }
+    if let (Some(value), None) = (
+        environment.variable("PGGSSENCMODE"),
+        parts.get("gssencmode"),
+    ) {
+        keywords::check_unused("gssencmode", &value)
+            .map_err(|fault| fault.context("PGGSSENCMODE"))?;
+    }
     parts.add_variables(environment);
     let has_host = parts.get("host").or(parts.get("hostaddr")).is_some();
     if !has_host && ends_in_role(address) {

@@ -4,6 +4,7 @@
 
 mod channels;
 mod delivery;
+mod heartbeat;
 mod watch;
 
 use holdfast_ledger::MAX_NOTIFICATION_TEXT;

@@ -2,12 +2,12 @@
 //! includes every external input, such as the time or a new id.
 
 use holdfast_types::{
-    ByteCount, Cadence, CalendarChange, ClusterId, ConnectionName, ConnectionRecord, ControlVerb,
-    Digest, Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec, KeepChange,
-    LayerPath, Locality, LogReport, MemberName, NewSchedule, ObjectRef, Party, PlannedSpan,
-    Relation, RequestKey, RowCount, RunResult, ScheduleChange, ScheduleId, ScheduleVerb,
-    SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId, Timestamp, UserName,
-    UserRecord, WorkerId, added,
+    ByteCount, Cadence, CalendarChange, ChannelKind, ClusterId, ConnectionName, ConnectionRecord,
+    ControlVerb, Digest, Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec,
+    KeepChange, LayerPath, Locality, LogReport, MemberName, NewSchedule, ObjectRef, Party,
+    PlannedSpan, Relation, RequestKey, RowCount, RunResult, ScheduleChange, ScheduleId,
+    ScheduleVerb, SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId, Timestamp,
+    UserName, UserRecord, WorkerId, added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -378,6 +378,11 @@ impl Action {
             }
             // Release 0.1.0 would report the missing verifier as damage.
             Self::PutUser { user, .. } if !user.has_password() => 1,
+            Self::Notify(NotifyChange::PutChannel { channel, .. })
+                if channel.kind == ChannelKind::Heartbeat =>
+            {
+                3
+            }
             _ if self.job_options().is_some_and(JobOptions::needs_level_3) => 3,
             _ if self.job_options().is_some_and(JobOptions::needs_level_2) => 2,
             Self::Access(change) if change.names_undoer() => 2,

@@ -45,7 +45,8 @@ impl ChannelDefinition {
     /// Whether the channel gets this notification.
     #[must_use]
     pub fn covers(&self, notification: &Notification) -> bool {
-        self.source.is_none() || self.source == notification.source
+        self.kind != ChannelKind::Heartbeat
+            && (self.source.is_none() || self.source == notification.source)
     }
 }
 

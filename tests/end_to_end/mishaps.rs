@@ -6,6 +6,7 @@ mod bugs_and_migrations;
 mod collections;
 mod comparisons;
 mod omissions;
+mod protection;
 pub(crate) mod scene;
 mod schedules;
 mod targets;

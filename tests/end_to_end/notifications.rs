@@ -240,3 +240,28 @@ async fn a_failed_schedule_fires_once_and_resolves_once_across_a_change_of_leade
         "a secret is stored in clear"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_heartbeat_is_sent_only_for_what_is_protected() {
+    let [of_bank, of_all] = [200, 200].map(Webhook::start);
+    let cluster = Cluster::start(Shape {
+        coordinators: 1,
+        ..SHAPE
+    })
+    .await;
+    Accounts::create(cluster.member_addresses(), "bank", 10, 10).await;
+    cluster.register("other").await;
+    let schedule = create_schedule(&cluster).await;
+    add_channel(&cluster, &format!("all heartbeat {}", of_all.url())).await;
+    add_channel(
+        &cluster,
+        &format!("bank heartbeat {} --source bank", of_bank.url()),
+    )
+    .await;
+    tokio::time::sleep(QUIET).await;
+    assert!(of_bank.requests().is_empty());
+    command(&cluster, 0, &["schedule", "run", &schedule.to_string()]).await;
+    eventually("the first beat", || async { of_bank.requests().pop() }).await;
+    tokio::time::sleep(QUIET).await;
+    assert!(of_all.requests().is_empty());
+}

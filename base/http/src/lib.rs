@@ -54,12 +54,16 @@ impl GuardedConnector {
         }
     }
 
-    /// Starts a POST request that follows no redirects. It blocks while it reads the system's
+    /// Starts a request that follows no redirects. It blocks while it reads the system's
     /// authorities.
     ///
     /// # Errors
     /// The URL names a refused address, or the authorities are unusable.
-    pub fn post(&self, url: &Url) -> Result<reqwest::RequestBuilder, Fault> {
+    pub fn request(
+        &self,
+        method: reqwest::Method,
+        url: &Url,
+    ) -> Result<reqwest::RequestBuilder, Fault> {
         check_url(&self.policy, url)?;
         // A proxy would carry the request, and any password in it, off this machine.
         let is_local = url.host_str().is_some_and(is_loopback_host);
@@ -70,7 +74,7 @@ impl GuardedConnector {
             Fault::precondition(message)
                 .hint("check the certificate authorities of the system, and the given ones")
         })?;
-        Ok(client.post(url.clone()))
+        Ok(client.request(method, url.clone()))
     }
 
     fn client(&self, allow_http: bool) -> reqwest::Result<reqwest::Client> {

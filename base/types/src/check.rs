@@ -26,6 +26,19 @@ pub struct MemberCheck {
     /// For a large restore, the time to expect, and then the settings that would shorten it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub advice: Vec<String>,
+    /// For the check of a schedule, what it takes of the server at its peak, in sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub costs: Vec<String>,
+}
+
+/// A schedule for whose whole life a member is checked.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ScheduleScope {
+    /// The databases that it covers. Empty: all.
+    pub databases: Vec<String>,
+    /// Whether their log is followed.
+    pub is_followed: bool,
 }
 
 /// What something that a member lacks is needed for.
@@ -40,6 +53,10 @@ pub enum Need {
     RestoreTest,
     /// Following a table in the log, instead of scanning it.
     FollowedTable,
+    /// Restores and undos on the member itself. Only the check of a schedule reports it.
+    Restore,
+    /// The server's safety while Holdfast does not run. Only the check of a schedule reports it.
+    Safety,
 }
 
 /// A right, a setting or a key that is missing.

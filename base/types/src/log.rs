@@ -9,6 +9,7 @@ use crate::alert_rule::LargeChange;
 use crate::error::Fault;
 use crate::ids::{Epoch, JobId, MemberName, RelationId};
 use crate::position::Hlc;
+use crate::printable::printable;
 use crate::source::{DatabaseName, TableName};
 use crate::time::Timestamp;
 use crate::units::{ByteCount, Millis};
@@ -142,6 +143,33 @@ pub struct LogGap {
     pub until: Timestamp,
 }
 
+impl LogGap {
+    /// How the reason of an unreadable table begins. Segments and ledgers store it, so it must not change.
+    const UNREADABLE: &str = "it cannot be read: ";
+
+    /// Returns the reason of a table that the role cannot read.
+    #[must_use]
+    pub fn explain_unreadable(why: &str, remedy: Option<&str>) -> String {
+        let remedy = remedy.map(|it| format!("; to fix it: {it}"));
+        format!("{}{why}{}", Self::UNREADABLE, remedy.unwrap_or_default())
+    }
+
+    /// Returns whether a reason is that of such a table. No layer and no complete point has it either.
+    #[must_use]
+    pub fn is_unreadable(reason: &str) -> bool {
+        reason.starts_with(Self::UNREADABLE)
+    }
+
+    /// Says that this table of a database is not protected, and why.
+    #[must_use]
+    pub fn describe_loss(&self, database: &str) -> String {
+        printable(&format!(
+            "{} in database {database} is not protected: {}",
+            self.object, self.reason
+        ))
+    }
+}
+
 /// A follower's report about one database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogReport {
@@ -155,8 +183,8 @@ pub struct LogReport {
     pub until: Timestamp,
     /// The stored bytes that were written since the previous report.
     pub written: ByteCount,
-    /// The first objects that the log cannot restore, at most [`Self::MAX_GAPS`]. Those that a new
-    /// layer would cover come first.
+    /// The first objects that the log cannot restore, at most [`Self::MAX_GAPS`]. Unreadable
+    /// tables come first, and then those that a new layer would cover.
     pub gaps: Vec<LogGap>,
     /// The number of all such objects.
     pub gaps_total: u64,

@@ -19,10 +19,12 @@ pub enum ChannelKind {
     Alertmanager,
     /// Mail over SMTP.
     Mail,
+    /// A request each minute, only while everything is protected. It gets no notifications.
+    Heartbeat,
 }
 
 impl ChannelKind {
-    /// Every kind.
+    /// Every kind that gets notifications.
     pub const ALL: [Self; 4] = [Self::Webhook, Self::Slack, Self::Alertmanager, Self::Mail];
 
     /// The name that users type.
@@ -33,6 +35,7 @@ impl ChannelKind {
             Self::Slack => "slack",
             Self::Alertmanager => "alertmanager",
             Self::Mail => "mail",
+            Self::Heartbeat => "heartbeat",
         }
     }
 }
@@ -47,12 +50,12 @@ impl FromStr for ChannelKind {
     type Err = Fault;
 
     fn from_str(text: &str) -> Result<Self, Fault> {
-        let mut kinds = Self::ALL.into_iter();
+        let mut kinds = Self::ALL.into_iter().chain([Self::Heartbeat]);
         let found = kinds.find(|kind| kind.as_str().eq_ignore_ascii_case(text));
         // The text is not quoted, because it may be a secret URL in the wrong position.
         found.ok_or_else(|| {
             let message = "the channel's kind is missing or unknown";
-            Fault::invalid(message).hint("use webhook, slack, alertmanager or mail")
+            Fault::invalid(message).hint("use webhook, slack, alertmanager, mail or heartbeat")
         })
     }
 }

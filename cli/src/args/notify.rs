@@ -28,7 +28,7 @@ pub enum NotifyCommand {
 pub struct ChannelArgs {
     /// The channel's name
     pub name: String,
-    /// webhook, slack, alertmanager or mail
+    /// webhook, slack, alertmanager, mail, or heartbeat: a GET each minute while all is protected
     pub kind: String,
     /// The receiver; for mail, smtp:// (STARTTLS), smtps:// or smtp+plain://. Other users of this
     /// machine can see this argument

@@ -30,7 +30,14 @@ pub(super) async fn run(context: &Context, command: PointCommand) -> Result<Exit
         }
     };
     context.output.result(&points, || describe(&points));
-    Ok(Exit::Ok)
+    for problem in &points.problems {
+        context.output.warning(problem);
+    }
+    Ok(if points.problems.is_empty() {
+        Exit::Ok
+    } else {
+        Exit::Problems
+    })
 }
 
 async fn create(context: &Context, arguments: CreatePointArgs) -> Result<v1::NamedPoints, Fault> {

@@ -234,11 +234,17 @@ impl<'a> Plan<'a> {
             at_risk,
             retention,
             test,
+            ("rights", review.describe_rights().to_owned()),
             ("encryption", self.key.describe()),
             ("cluster", cluster),
         ]);
         text += "\nWhat it costs the server:\n";
         text.extend(review.costs.iter().map(|cost| format!("  {cost}\n")));
+        if !review.advice.is_empty() {
+            text += "\nAdvice for an administrator of the server:\n";
+            let advice = String::from_iter(review.advice.iter().map(write_remedy));
+            text.extend(advice.lines().map(|line| format!("  {line}\n")));
+        }
         if !review.weak_tables.is_empty() {
             text += &format!(
                 "\n{} table(s) are scanned, because the log cannot follow them. The largest:\n",
@@ -348,25 +354,23 @@ impl<'a> Plan<'a> {
     }
 }
 
+/// Writes what is lacking as a comment, and then its remedy.
+fn write_remedy(lack: &Lack) -> String {
+    let place = (lack.database.as_ref()).map_or(String::new(), |it| format!("in database {it}, "));
+    // A name must not end the comment.
+    let what = holdfast_types::printable(&format!("{place}{}", lack.what));
+    format!(
+        "-- {what}\n{}\n",
+        lack.remedy.as_deref().unwrap_or_default()
+    )
+}
+
 /// Prints the missing statements and settings, and returns the error.
 fn report_missing(context: &Context, missing: &[Lack]) -> Fault {
-    let lines = missing.iter().map(|lack| {
-        let place = lack
-            .database
-            .as_ref()
-            .map_or(String::new(), |it| format!("in database {it}, "));
-        // A name must not end the comment.
-        let what = holdfast_types::printable(&format!("{place}{}", lack.what));
-        format!(
-            "-- {what}\n{}\n",
-            lack.remedy.as_deref().unwrap_or_default()
-        )
-    });
+    let document = serde_json::json!({ "missing": missing });
     context
         .output
-        .result(&serde_json::json!({ "missing": missing }), || {
-            lines.collect()
-        });
+        .result(&document, || missing.iter().map(write_remedy).collect());
     let mut hint =
         "supply them as an administrator of the server, and run this command again".to_owned();
     for (need, option) in [

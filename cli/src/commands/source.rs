@@ -82,6 +82,7 @@ async fn check(
     members: Vec<String>,
 ) -> Result<Exit, Fault> {
     let request = v1::CheckSourceRequest {
+        schedule: None,
         name: name.clone(),
         members,
         target: None,

@@ -63,12 +63,14 @@ impl ServerList {
     }
 
     /// Chooses one server for the whole job, because all its sessions must use the same one. A
-    /// single server is returned without connecting to it.
+    /// single server is returned without connecting to it, unless it must have a role.
     pub async fn choose(self, env: &Env) -> Result<ServerAddress, Fault> {
-        if self.servers.len() == 1 {
+        let target = RequiredRole::read(self.target.as_deref())?;
+        if self.servers.len() == 1
+            && matches!(target, RequiredRole::Any | RequiredRole::PreferStandby)
+        {
             return self.single();
         }
-        let target = RequiredRole::read(self.target.as_deref())?;
         let mut passed_over: Vec<String> = Vec::new();
         let mut primary = None;
         for mut server in self.servers {

@@ -80,6 +80,7 @@ pub(crate) enum Protocol {
     Webhook(Box<hmac::Key>),
     Slack,
     Alertmanager,
+    Heartbeat,
     Mail(Box<MailAccount>),
 }
 
@@ -124,6 +125,7 @@ impl Destination {
         let protocol = match kind {
             ChannelKind::Webhook => Protocol::Webhook(Box::new(signing_key(secret)?)),
             ChannelKind::Slack => Protocol::Slack,
+            ChannelKind::Heartbeat => Protocol::Heartbeat,
             ChannelKind::Alertmanager => {
                 let base = url.path().trim_end_matches('/');
                 let path = format!("{}{ALERTS_PATH}", base.trim_end_matches(ALERTS_PATH));

@@ -31,7 +31,7 @@ const MAIL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 /// Delivers messages. Tests and the simulator substitute their own.
 #[async_trait]
 pub trait Transport: Debug + Send + Sync {
-    /// Sends messages in order, within [`SEND_TIMEOUT`]. A mail may take longer, unless it is a test.
+    /// Sends messages in order, or one beat to a heartbeat, within [`SEND_TIMEOUT`]. A mail may take longer, unless it is a test.
     ///
     /// # Errors
     /// The receiver did not confirm all of them. The error is not retryable if the receiver
@@ -76,6 +76,7 @@ impl NetworkTransport {
                     self.pauses.post(env, to, web::slack(message)).await?;
                 }
             }
+            Protocol::Heartbeat => web::beat(env, to).await?,
             Protocol::Mail(account) => {
                 for message in messages {
                     let mail = mail::compose(account, message, now)?;

@@ -7,7 +7,7 @@ use holdfast_env::Env;
 use holdfast_http::{GuardedConnector, policy_error};
 use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
-use reqwest::{Response, StatusCode};
+use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -176,11 +176,25 @@ fn requested_pause(response: &Response) -> Option<Duration> {
     Some(Duration::from_secs(seconds.trim().parse().ok()?).min(MAX_PAUSE))
 }
 
-/// Posts a payload. The response's body is never read, because it may quote the secret path.
-async fn post(env: &Env, to: &Destination, payload: Payload) -> Result<Response, Fault> {
+/// Sends a heartbeat. It is a GET, because some monitors take nothing else.
+pub(crate) async fn beat(env: &Env, to: &Destination) -> Result<(), Fault> {
+    let response = start_request(env, to, Method::GET).await?.send().await;
+    judge(response.map_err(request_error)?.status())
+}
+
+async fn start_request(
+    env: &Env,
+    to: &Destination,
+    method: Method,
+) -> Result<RequestBuilder, Fault> {
     let connector = GuardedConnector::new(env, Some(to.ca_certificates.as_bytes().into()));
     let url = to.url.clone();
-    let mut request = env.blocking(move || connector.post(&url)).await?;
+    env.blocking(move || connector.request(method, &url)).await
+}
+
+/// Posts a payload. The response's body is never read, because it may quote the secret path.
+async fn post(env: &Env, to: &Destination, payload: Payload) -> Result<Response, Fault> {
+    let mut request = start_request(env, to, Method::POST).await?;
     for (name, value) in payload.headers {
         request = request.header(name, value);
     }

@@ -2,6 +2,7 @@
 //! only it has the workers' streams.
 
 use holdfast_proto::{CheckWhat, v1};
+use holdfast_types::check::ScheduleScope;
 use holdfast_types::{
     Fault, JobSpec, MemberName, MemberRecord, RestoreSpec, SourceKind, SourceName, Target,
 };
@@ -26,9 +27,13 @@ pub(super) async fn check_source(
     let term = &present.term;
     core.replica.linearizable().await?;
     let (kind, members) = find(core, request)?;
-    let what = match read_target(request.target.clone())? {
-        Target::Source => CheckWhat::Backup,
-        target => CheckWhat::Missing(target),
+    let what = match (read_target(request.target.clone())?, &request.schedule) {
+        (Target::Source, None) => CheckWhat::Backup,
+        (Target::Source, Some(scope)) => CheckWhat::Schedule(ScheduleScope {
+            databases: scope.databases.clone(),
+            is_followed: scope.followed,
+        }),
+        (target, _) => CheckWhat::Missing(target),
     };
     let questions = members
         .into_iter()

@@ -74,6 +74,15 @@ pub(super) fn following_status(job: &Job) -> String {
             name.escape_debug()
         ))
     });
+    let unprotected = || {
+        job.followed().find_map(|(_, name, database)| {
+            let gap = database
+                .gaps
+                .first()
+                .filter(|it| LogGap::is_unreadable(&it.reason))?;
+            Some(format!("following, but {}", gap.describe_loss(name)))
+        })
+    };
     let hindered = || {
         job.followed().find_map(|(_, name, database)| {
             let why = database.hindrance.as_ref()?;
@@ -84,6 +93,7 @@ pub(super) fn following_status(job: &Job) -> String {
         })
     };
     failed
+        .or_else(unprotected)
         .or_else(hindered)
         .unwrap_or_else(|| "following".to_owned())
 }

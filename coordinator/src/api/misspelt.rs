@@ -25,6 +25,7 @@ impl Coordinator {
             return Ok(());
         };
         let request = v1::CheckSourceRequest {
+            schedule: None,
             name: source.to_owned(),
             members: Vec::new(),
             target: Some(target.clone()),

@@ -9,7 +9,7 @@ use holdfast_format::{Manifest, Segment};
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
 use holdfast_types::{
-    BackupSpec, ErrorCode, Fault, JobSpec, PointName, SegmentId, SourceName, Timestamp,
+    BackupSpec, ErrorCode, Fault, JobSpec, LogGap, PointName, SegmentId, SourceName, Timestamp,
 };
 use std::time::Duration;
 
@@ -31,13 +31,19 @@ struct FollowedChain {
     full: String,
 }
 
+/// A new point, and the tables that it lacks.
+struct CreatedPoint {
+    point: v1::NamedPoint,
+    problems: Vec<String>,
+}
+
 pub(super) async fn create(
     core: &Core,
     request: v1::CreatePointRequest,
 ) -> Result<v1::NamedPoints, Fault> {
     let name: PointName = request.name.parse()?;
     catch_up(core).await?;
-    let points = match (request.source.as_str(), request.collection.as_str()) {
+    let created = match (request.source.as_str(), request.collection.as_str()) {
         (source, "") if !source.is_empty() => {
             create_in_source(core, &source.parse()?, &name).await?
         }
@@ -47,7 +53,12 @@ pub(super) async fn create(
         }
         _ => return Err(Fault::invalid("name either a source or a collection")),
     };
-    Ok(v1::NamedPoints { points })
+    let mut named = v1::NamedPoints::default();
+    for CreatedPoint { point, problems } in created {
+        named.points.push(point);
+        named.problems.extend(problems);
+    }
+    Ok(named)
 }
 
 /// Creates a point in each chain that follows a source. One that a new full replaces meanwhile needs none.
@@ -55,7 +66,7 @@ async fn create_in_source(
     core: &Core,
     source: &SourceName,
     name: &PointName,
-) -> Result<Vec<v1::NamedPoint>, Fault> {
+) -> Result<Vec<CreatedPoint>, Fault> {
     let mut points = Vec::new();
     let mut chains = open_source(core, source).await?;
     while !chains.is_empty() {
@@ -75,8 +86,9 @@ async fn create_in_source(
         // The follower of the new full may have started since.
         chains = open_source(core, source).await?;
         chains.retain(|chain| {
-            let is_own =
-                |it: &v1::NamedPoint| it.subdir == chain.full && it.collection == chain.collection;
+            let is_own = |it: &CreatedPoint| {
+                it.point.subdir == chain.full && it.point.collection == chain.collection
+            };
             !points.iter().any(is_own)
         });
     }
@@ -96,7 +108,10 @@ pub(super) async fn list(
             let collection = collection.to_string();
             points.extend(named.map(|(name, time)| view(&name, time, &collection, &chain.full)));
         }
-        Ok(v1::NamedPoints { points })
+        Ok(v1::NamedPoints {
+            points,
+            problems: Vec::new(),
+        })
     };
     core.bounded(format!("listing {collection}"), listing).await
 }
@@ -180,7 +195,7 @@ impl FollowedChain {
     }
 
     /// Waits until every database has a new point, and every log has reached the last of them.
-    async fn create_point(&self, core: &Core, name: &PointName) -> Result<v1::NamedPoint, Fault> {
+    async fn create_point(&self, core: &Core, name: &PointName) -> Result<CreatedPoint, Fault> {
         let (store, what) = (
             &self.store,
             format!("creating a point in {}", self.collection),
@@ -202,7 +217,10 @@ impl FollowedChain {
         let time = time?;
         core.bounded(&what, store.name_point(&self.full, name, time))
             .await?;
-        Ok(view(name, time, &self.collection, &self.full))
+        Ok(CreatedPoint {
+            point: view(name, time, &self.collection, &self.full),
+            problems: logs.iter().flat_map(WatchedLog::list_losses).collect(),
+        })
     }
 
     async fn open_logs<'a>(&self, layer: &'a Manifest) -> Result<Vec<WatchedLog<'a>>, Fault> {
@@ -266,6 +284,13 @@ impl WatchedLog<'_> {
             Some(points.newest.as_ref()?.time)
         })
         .await
+    }
+
+    /// Describes the tables that were unreadable in the last segment.
+    fn list_losses(&self) -> impl Iterator<Item = String> {
+        let gaps = self.last.iter().flat_map(|segment| &segment.gaps.first);
+        let lost = gaps.filter(|gap| LogGap::is_unreadable(&gap.reason));
+        lost.map(|gap| gap.describe_loss(self.database))
     }
 
     async fn wait_for_time(&mut self, time: Timestamp) -> Result<(), Fault> {

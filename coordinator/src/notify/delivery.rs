@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::shortened;
+use super::{heartbeat, shortened};
 use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
@@ -77,6 +77,13 @@ async fn serve(core: Arc<Core>, name: ChannelName) -> ChannelName {
         });
         match next {
             None => return name,
+            Some(Some(delivery))
+                if delivery.is_beat()
+                    && !heartbeat::may_beat(&core, delivery.channel.definition.source.as_ref())
+                        .await =>
+            {
+                tokio::time::sleep(heartbeat::RETRY_INTERVAL).await;
+            }
             // A leader without a quorum may have a successor, which sends the same message.
             Some(Some(delivery)) if core.replica.linearizable().await.is_ok() => {
                 let result = send(&core, &delivery.channel.definition, &delivery.messages).await;
@@ -118,9 +125,15 @@ async fn record(core: &Core, delivery: Delivery, result: Result<(), Fault>) {
 struct Delivery {
     /// The channel as it was before the attempt.
     channel: ChannelRecord,
-    /// The message from the queue; `None` if alerts are repeated.
+    /// The message from the queue; `None` for repeated alerts and for a beat.
     queued: Option<QueuedMessage>,
     messages: Vec<Message>,
+}
+
+impl Delivery {
+    fn is_beat(&self) -> bool {
+        self.channel.definition.kind == ChannelKind::Heartbeat
+    }
 }
 
 /// Decides what a channel sends next, and when. Times are monotonic.
@@ -133,7 +146,7 @@ struct Pacing {
     /// The messages that the receiver rejected since the last success. The next attempt skips them,
     /// so that one unacceptable message does not block the others.
     rejections: usize,
-    /// When open alerts are next sent to Alertmanager again.
+    /// When open alerts are next sent to Alertmanager again, or the next beat is due.
     repeat_at: Duration,
     /// The alerts that were resolved recently, each with the time until which it is repeated.
     resolved: Vec<(Duration, Message)>,
@@ -168,6 +181,9 @@ impl Pacing {
             queued,
             messages,
         };
+        if channel.definition.kind == ChannelKind::Heartbeat {
+            return (now >= self.repeat_at).then(|| delivery(None, Vec::new()));
+        }
         if channel.definition.kind == ChannelKind::Alertmanager && now >= self.repeat_at {
             let unsent = BTreeSet::from_iter(channel.queue.iter().map(|it| it.notification));
             let firing = (ledger.open_notifications())
@@ -205,6 +221,13 @@ impl Pacing {
     }
 
     fn note(&mut self, delivery: &Delivery, result: &Result<(), Fault>, now: Duration) {
+        if delivery.is_beat() {
+            let pause = result
+                .as_ref()
+                .map_or(heartbeat::RETRY_INTERVAL, |()| heartbeat::INTERVAL);
+            self.repeat_at = now + pause;
+            return;
+        }
         let queued = delivery.queued;
         let is_alertmanager = delivery.channel.definition.kind == ChannelKind::Alertmanager;
         if is_alertmanager && result.is_ok() && queued.is_some_and(|it| it.resolved) {

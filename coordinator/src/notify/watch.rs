@@ -45,7 +45,8 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     })
 }
 
-async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
+/// Returns the cluster's whole health, with the unfinished jobs.
+pub(super) async fn ask_health(core: &Core, api: &Coordinator) -> Result<Health, Fault> {
     // Alerts depend only on unfinished jobs, which are listed first.
     let jobs = v1::ListJobsRequest {
         limit: core
@@ -55,9 +56,11 @@ async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
     };
     let mut health = Health::ask(api, jobs).await?;
     // An incomplete picture would resolve problems that it only fails to show.
-    if let Some(fault) = health.unanswered.pop() {
-        return Err(fault);
-    }
+    health.unanswered.pop().map_or(Ok(health), Err)
+}
+
+async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
+    let health = ask_health(core, api).await?;
     if health.status.leader != health.status.node {
         return Ok(());
     }

@@ -204,6 +204,9 @@ impl Health {
                         format!("the newest backup of {part_name} {state}"),
                         format!("holdfast job show {}", part.incomplete_job),
                     );
+                    if !has_differed {
+                        found.alert_unprotected(name, &names(part).join(" "));
+                    }
                 }
                 if let (Some(until), Some(most)) = (restorable_until(source, part), max_age)
                     && now.since(until) > most

@@ -47,6 +47,20 @@ pub struct Review {
     pub weak_tables: Vec<Lack>,
     /// What it will cost the servers, in sentences.
     pub costs: Vec<String>,
+    /// What it works without, but should have: rights for restores, and limits that guard the servers.
+    pub advice: Vec<Lack>,
+}
+
+impl Review {
+    /// Says what the registered role may restore and undo.
+    #[must_use]
+    pub fn describe_rights(&self) -> &'static str {
+        if self.advice.iter().any(|it| it.need == Need::Restore) {
+            "the role can back up, but not restore or undo everything: see the advice"
+        } else {
+            "the role can also restore and undo on this server"
+        }
+    }
 }
 
 impl Protection {
@@ -142,12 +156,17 @@ impl Protection {
     pub async fn review(&self, api: &dyn ControlApi) -> Result<Review, Fault> {
         let request = v1::CheckSourceRequest {
             name: self.source.clone(),
+            schedule: Some(v1::ScheduleScope {
+                databases: self.databases.clone(),
+                followed: self.recovery_point.is_some(),
+            }),
             ..v1::CheckSourceRequest::default()
         };
         let (mut review, mut sizes) = (Review::default(), Vec::new());
         for member in api.check_source(request).await?.members {
             let check = read_check(&member)?;
             review.servers.push(check.server);
+            review.costs.extend(check.costs);
             sizes.extend(
                 check
                     .sizes
@@ -164,7 +183,14 @@ impl Protection {
                 match lack.need {
                     Need::FollowedTable => review.weak_tables.push(lack),
                     Need::Log if self.recovery_point.is_none() => {}
-                    Need::RestoreTest if !self.tests_itself() => {}
+                    // The right to create databases.
+                    Need::RestoreTest if !self.tests_itself() => {
+                        review.advice.push(Lack {
+                            need: Need::Restore,
+                            ..lack
+                        });
+                    }
+                    Need::Restore | Need::Safety => review.advice.push(lack),
                     _ if is_known => {}
                     _ => review.missing.push(lack),
                 }
@@ -174,11 +200,10 @@ impl Protection {
             sizes.iter().map(|it| it.tables).sum::<u64>(),
             ByteCount(sizes.iter().map(|it| it.bytes).sum()),
         );
-        review.costs.push(format!(
-            "each full reads {size} in {tables} table(s), with a few connections"
-        ));
+        review
+            .costs
+            .insert(0, format!("each full reads {size} in {tables} table(s)"));
         if self.recovery_point.is_some() {
-            review.costs.push(format!("{} replication slot(s) retain the WAL of up to an hour, and are dropped before they exceed their budget", sizes.len()));
             review.costs.push(format!("the log is decoded all the time, and complete points take up to {DEFAULT_POINT_BUDGET}% of a core"));
         }
         if self.tests_itself() {

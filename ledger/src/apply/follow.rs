@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use holdfast_types::{
     ALL_DATABASES, BackupSpec, DatabaseName, Fault, HoldId, HoldUse, JobEvent, JobId, JobSpec,
-    JobState, LargeChange, LayerPath, LogReport, Millis, RequestKey, TaskId, Timestamp, fail_point,
-    printable,
+    JobState, LargeChange, LayerPath, LogGap, LogReport, Millis, RequestKey, TaskId, Timestamp,
+    fail_point, printable,
 };
 
 use super::Apply;
@@ -305,7 +305,11 @@ fn databases_of(job: &Job, spec: &BackupSpec) -> Vec<BTreeMap<DatabaseName, Foll
 /// restorable time of a dropped table can be found in the collection.
 fn describe(report: &LogReport) -> String {
     let database = &report.database;
-    let text = match (report.needs_layer, &report.error, report.gaps.first()) {
+    let mut gaps = report.gaps.iter();
+    let cause = gaps
+        .find(|gap| !LogGap::is_unreadable(&gap.reason))
+        .or(report.gaps.first());
+    let text = match (report.needs_layer, &report.error, cause) {
         (false, ..) => "automatic: the previous layer is a day old".to_owned(),
         (true, None, Some(gap)) => format!(
             "automatic: after {}, {database}: {} ({})",

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_types::changes::{ChangeFilter, RowQuery};
+use holdfast_types::check::ScheduleScope;
 use holdfast_types::undo::{LaterChain, Undo};
 use holdfast_types::{
     CopySpec, Digest, ExportPart, Fault, HoldId, JobOptions, JobSpec, MemberRecord, RestoreSpec,
@@ -34,6 +35,8 @@ pub struct CheckOrder {
 pub enum CheckWhat {
     /// How it would be backed up.
     Backup,
+    /// Whether it has all that a schedule needs.
+    Schedule(ScheduleScope),
     /// The status of this hold.
     Hold(HoldId),
     /// The status of all Holdfast holds on it, from any cluster.
@@ -141,6 +144,10 @@ impl From<&CheckOrder> for v1::CheckOrder {
         };
         match &order.what {
             CheckWhat::Backup => wire,
+            CheckWhat::Schedule(scope) => Self {
+                schedule: to_json(scope),
+                ..wire
+            },
             CheckWhat::Hold(hold) => Self {
                 hold: hold.0,
                 ..wire
@@ -207,6 +214,9 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
                 }
                 _ if !wire.export.is_empty() => {
                     CheckWhat::Export(from_json(&wire.export, "check_order.export")?)
+                }
+                _ if !wire.schedule.is_empty() => {
+                    CheckWhat::Schedule(from_json(&wire.schedule, "check_order.schedule")?)
                 }
                 (0, true) if wire.target.is_empty() => CheckWhat::Backup,
                 (0, true) => match from_json::<Target>(&wire.target, "check_order.target")? {

@@ -101,6 +101,7 @@ impl LogFollower for ModelFollower {
         let uncovered = (self.tables.iter()).filter(|entry| !is_covered(entry, &definitions));
         let gap = |entry: &TableEntry| (entry.layout.name.clone(), "not in the log".to_owned());
         Ok(LogRound {
+            is_costly: false,
             spoilt_until: None,
             end: end.0,
             until,

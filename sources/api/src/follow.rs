@@ -50,13 +50,16 @@ pub struct LogRound {
     /// Whether nothing changed in the database, and no backup waits for the log. The round then
     /// only moves the position and time, and need not be stored.
     pub is_quiet: bool,
+    /// Whether the follower connects anew for each round and each point. It then makes no round that
+    /// need not be stored, and no point that the log makes needless.
+    pub is_costly: bool,
     /// The database's definitions as of a moment after `end`. They are stored only if they differ
     /// from the previous round's.
     pub description: Bytes,
     /// The part of the description that changes often.
     pub details: Bytes,
-    /// The objects that the log cannot restore, each with the reason. Those that a new layer would
-    /// cover come first.
+    /// The objects that the log cannot restore, each with the reason. Unreadable tables come
+    /// first, and then those that a new layer would cover.
     pub gaps: Vec<(String, String)>,
     /// The objects that were dropped in this round, each with the last time that still restores it.
     /// Other new gaps begin where the previous round ended.

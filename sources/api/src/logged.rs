@@ -14,6 +14,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
+use holdfast_types::check::ScheduleScope;
 use holdfast_types::{
     ByteCount, DatabaseName, Fault, HoldId, JobId, JobOptions, KeyRange, Mismatch, Position,
     Relation, RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase, TableName, Target,
@@ -347,6 +348,12 @@ pub trait LoggedSource: Debug + Send + Sync {
     /// Changes nothing.
     async fn check(&self) -> Result<MemberCheck, Fault> {
         Ok(MemberCheck::default())
+    }
+
+    /// Like [`Self::check`], for the databases of a schedule and all that it needs at its peak.
+    async fn check_schedule(&self, scope: &ScheduleScope) -> Result<MemberCheck, Fault> {
+        let _ = scope;
+        self.check().await
     }
 
     /// Returns the target's databases, tables and patterns that match nothing on the member. This

@@ -40,7 +40,9 @@ pub trait PointMaker: Send {
     async fn make(
         &mut self,
         layer_reader: &dyn LayerReader,
-
         sink: &mut dyn PointSink,
     ) -> PointAttempt;
+
+    /// Closes its connections, because no point is due for a while.
+    fn disconnect(&mut self) {}
 }

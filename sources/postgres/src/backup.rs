@@ -36,6 +36,7 @@ mod plan;
 mod point;
 pub mod preflight;
 mod read;
+mod schedule_needs;
 pub mod settle;
 mod spans;
 mod stamps;
@@ -43,6 +44,7 @@ mod taken_names;
 mod unreadable_objects;
 mod wal_budget;
 mod wal_watch;
+mod yielding;
 mod yielding_dump;
 
 use holdfast_env::Env;
@@ -59,10 +61,12 @@ use crate::server::dsn::Dsn;
 use crate::server::layout::Oid;
 use crate::server::session::{Purpose, Session};
 use crate::server::throttle::MemberThrottle;
+use follow::seats::Seats;
 use holds::UnplacedHolds;
 use idle_sessions::IdleSessions;
 pub use wal_budget::DEFAULT_BUDGET;
 use wal_budget::SlotChecks;
+use yielding::Lookouts;
 
 /// The maximum length of a tag. A slot name must also fit the hold's id and the database's OID.
 const LONGEST_TAG: usize = 16;
@@ -124,6 +128,8 @@ pub struct PostgresMember {
     looks: Arc<SlotChecks>,
     idle: Arc<IdleSessions>,
     unplaced: Arc<UnplacedHolds>,
+    lookouts: Arc<Lookouts>,
+    seats: Arc<Seats>,
     /// Held while a follower connects to its slot.
     connecting: Arc<tokio::sync::Mutex<()>>,
     /// Held while the schema of a complete point is dumped.
@@ -184,7 +190,8 @@ impl PostgresMember {
             unplaced: Arc::default(),
             connecting: Arc::default(),
             dumping: Arc::default(),
-
+            lookouts: Arc::default(),
+            seats: Arc::default(),
             tool: Arc::default(),
             restorer: Arc::new(restorer),
             env,

@@ -10,6 +10,7 @@ pub mod layout;
 pub(crate) mod lock_capacity;
 pub mod pgoutput;
 pub mod plugin;
+pub(crate) mod provider;
 pub mod replication;
 pub(crate) mod search_path;
 pub mod session;

@@ -102,3 +102,49 @@ async fn a_followed_database_can_be_dropped() {
     let slots = "SELECT count(*) FROM pg_replication_slots";
     assert_eq!(scene.server.psql("postgres", slots), "0");
 }
+
+#[tokio::test]
+async fn a_backup_gives_way_while_it_dumps_the_schema_and_still_ends() {
+    let scene =
+        Scene::new("CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)");
+    // A pg_dump that holds its locks until the file is gone, as it does for a while in a large schema.
+    let tools = scene.directory.path("tools");
+    let real = scene.sql("SELECT setting FROM pg_config WHERE name = 'BINDIR'");
+    scene.sql(
+        "DO $$ BEGIN EXECUTE format('COMMENT ON TABLE orders IS %L', repeat('x', 400000)); END $$",
+    );
+    let wrapper = format!(
+        "#!/bin/bash\n[[ $* == *--snapshot* ]] && exec {real}/pg_dump \"$@\" > >(while [ -e {tools}/slow ]; do sleep 0.1; done; cat)\nexec {real}/pg_dump \"$@\"\n"
+    );
+    scene
+        .types(&format!(
+            "mkdir tools && touch tools/slow && ln -s {real}/pg_restore tools/"
+        ))
+        .assert_ok();
+    std::fs::write(format!("{tools}/pg_dump"), wrapper).expect("written");
+    let line = format!(
+        "chmod +x tools/pg_dump && holdfast backup $SERVER/shop INTO ./c --pg-tools {tools}"
+    );
+    std::thread::scope(|threads| {
+        let backup = threads.spawn(|| scene.types(&line));
+        let holds = "SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid)
+            WHERE relation = 'orders'::regclass AND application_name ~ ' dump '";
+        while scene.sql(holds) == "0" && !backup.is_finished() {}
+        let altered = scene.server.try_psql(
+            "shop",
+            "SET lock_timeout = '30s'; ALTER TABLE orders ADD note text",
+        );
+        std::fs::remove_file(format!("{tools}/slow")).expect("removed");
+        altered.expect("the migration gets its lock");
+        backup.join().expect("no panic").assert_ok();
+    });
+    scene
+        .types("holdfast restore ./c --to $SERVER/back")
+        .assert_ok();
+    assert_eq!(
+        scene
+            .server
+            .psql("back", "SELECT count(*), count(note) FROM orders"),
+        "1|0"
+    );
+}

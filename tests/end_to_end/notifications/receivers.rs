@@ -100,7 +100,7 @@ fn read_request(stream: &TcpStream, status: u16) -> Option<Request> {
         })
         .collect();
     let header = |name: &str| headers.get(name).cloned().unwrap_or_default();
-    let mut body = vec![0; header("content-length").parse().ok()?];
+    let mut body = vec![0; header("content-length").parse().unwrap_or(0)];
     reader.read_exact(&mut body).ok()?;
     let key = STANDARD.decode(SECRET.trim_start_matches("whsec_")).ok()?;
     let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
@@ -109,7 +109,7 @@ fn read_request(stream: &TcpStream, status: u16) -> Option<Request> {
     Some(Request {
         id: header("webhook-id"),
         is_signed: header("webhook-signature") == format!("v1,{}", STANDARD.encode(tag)),
-        body: serde_json::from_slice(&body).ok()?,
+        body: serde_json::from_slice(&body).unwrap_or_default(),
         status,
     })
 }

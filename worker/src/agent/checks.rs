@@ -68,7 +68,9 @@ impl Handler<CheckDone> for Agent {
 
 async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<CheckReport, Fault> {
     let what = match &order.what {
-        CheckWhat::Backup => format!("checking member {}", order.member.name),
+        CheckWhat::Backup | CheckWhat::Schedule(_) => {
+            format!("checking member {}", order.member.name)
+        }
         CheckWhat::Hold(hold) => format!("checking hold {hold} on member {}", order.member.name),
         CheckWhat::AllHolds => format!("checking the holds on member {}", order.member.name),
         CheckWhat::Restore(..) => format!("checking a restore onto member {}", order.member.name),
@@ -105,6 +107,7 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
         let source = shared.sources.logged(order.kind, &order.member)?;
         match &order.what {
             CheckWhat::Backup => source.check().await.map(whole),
+            CheckWhat::Schedule(scope) => source.check_schedule(scope).await.map(whole),
             CheckWhat::Missing(target) => source.missing(target).await.map(names),
             CheckWhat::TakenEndings(tables, endings) => Ok(CheckReport {
                 report: to_json(&source.taken_endings(tables, endings).await?),

@@ -28,6 +28,8 @@ pub enum Event {
     LargeChange,
     /// A schedule's second collection is behind.
     CopyLag,
+    /// A table cannot be read, or the newest backup lacks objects.
+    Unprotected,
 }
 
 impl Event {
@@ -45,6 +47,7 @@ impl Event {
             Self::RestoreTestOverdue => "restore_test_overdue",
             Self::LargeChange => "large_change",
             Self::CopyLag => "copy_lag",
+            Self::Unprotected => "unprotected",
         }
     }
 
@@ -115,9 +118,19 @@ impl Health {
                         && !hold.missing_on.iter().any(|it| it == member)
                 })
         };
-        self.schedules
-            .iter()
-            .any(|schedule| of_schedule(schedule) || of_test(schedule))
+        // A new layer clears the gaps until the follower's next report.
+        let of_source = |source: &v1::Source| {
+            key.starts_with(&Event::Unprotected.key(&format!("source/{}/", source.name)))
+                && source
+                    .protection
+                    .iter()
+                    .any(|part| part.incomplete_job != 0)
+        };
+        self.sources.iter().any(of_source)
+            || self
+                .schedules
+                .iter()
+                .any(|schedule| of_schedule(schedule) || of_test(schedule))
             || self.status.holds.iter().any(of_hold)
     }
 
@@ -169,6 +182,16 @@ impl Problems {
     /// The key names the source, because another job may take over a lagging chain.
     pub(super) fn alert_lag(&mut self, source: &str) {
         self.alert(Event::LogLag, source, &format!("source/{source}"));
+    }
+
+    /// `place` is a database, or the names in a backup. A digest of it keeps the key short.
+    pub(super) fn alert_unprotected(&mut self, source: &str, place: &str) {
+        let digest = Digest::of(place.as_bytes()).to_string();
+        self.alert(
+            Event::Unprotected,
+            source,
+            &format!("source/{source}/{digest:.12}"),
+        );
     }
 
     pub(super) fn alert_large_change(&mut self, source: &str, time: Timestamp) {

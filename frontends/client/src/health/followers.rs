@@ -1,7 +1,7 @@
 //! The problems of follow jobs.
 
 use holdfast_proto::v1;
-use holdfast_types::{JobKind, JobState, Millis, Timestamp, printable};
+use holdfast_types::{JobKind, JobState, LogGap, Millis, Timestamp, printable};
 use std::collections::BTreeSet;
 
 use super::{Health, Level, Problems, for_whom, time};
@@ -66,6 +66,39 @@ fn check_gaps(job: &v1::Job, found: &mut Problems) {
     let since = time(&gap.restorable_until).max(time(&database.complete_until));
     let since = since.map(|time| time.to_string()).unwrap_or_default();
     found.add(Level::Warning, what, &since, remedy);
+}
+
+/// Reports the tables of each database that the role can no longer read.
+fn check_unreadable(job: &v1::Job, found: &mut Problems) {
+    for database in &job.followed {
+        let mut lost = database
+            .gaps
+            .iter()
+            .filter(|gap| LogGap::is_unreadable(&gap.reason));
+        let Some(gap) = lost.next() else {
+            continue;
+        };
+        let others = if lost.next().is_some() {
+            ", like other tables"
+        } else {
+            ""
+        };
+        let what = format!(
+            "{} in database {} of source {} is not protected{others}: {}",
+            gap.object, database.database, job.source, gap.reason
+        );
+        let remedy = format!("holdfast source check {}", job.source);
+        found.add(
+            Level::Critical,
+            printable(&what),
+            &gap.restorable_until,
+            remedy,
+        );
+        found.alert_unprotected(
+            &job.source,
+            &format!("{} {}", database.member, database.database),
+        );
+    }
 }
 
 /// Names one database with its member, or else the members of several.
@@ -167,6 +200,7 @@ impl Health {
         let Some(jobs) = &self.jobs else { return };
         self.check_missing_followers(jobs, found);
         for job in jobs.iter().filter(|job| job.finished.is_empty()) {
+            check_unreadable(job, found);
             check_gaps(job, found);
             let excess = |it: &v1::FollowedDatabase| it.lag_seconds - it.recovery_point_seconds;
             let slowest = (job.followed.iter()).max_by(|a, b| excess(a).total_cmp(&excess(b)));

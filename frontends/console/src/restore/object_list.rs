@@ -107,6 +107,7 @@ pub(super) async fn lacking(
         return Vec::new();
     }
     let request = v1::CheckSourceRequest {
+        schedule: None,
         name: source.to_owned(),
         members: Vec::new(),
         target: Some(target),

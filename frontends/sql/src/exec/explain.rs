@@ -121,6 +121,7 @@ impl Execution<'_> {
         let kind = source.kind.parse::<SourceKind>();
         if kind.is_ok_and(|kind| kind.descriptor().has_preflight) {
             let check = v1::CheckSourceRequest {
+                schedule: None,
                 name: source.name.clone(),
                 members: Vec::new(),
                 target: None,

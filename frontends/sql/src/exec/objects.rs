@@ -169,6 +169,7 @@ impl Execution<'_> {
         mut rows: Rows,
     ) -> Result<Rows, SqlError> {
         let request = v1::CheckSourceRequest {
+            schedule: None,
             name: name.to_owned(),
             members: members.to_vec(),
             target: None,

@@ -25,7 +25,11 @@ impl Execution<'_> {
         } else {
             (request.collection, request.more_collections) = self.stores(&create.collection)?;
         }
-        Ok(add_points(rows, self.api().create_point(request).await?))
+        let created = self.api().create_point(request).await?;
+        for problem in &created.problems {
+            self.notice(problem, None).await;
+        }
+        Ok(add_points(rows, created))
     }
 
     pub(super) async fn show_points(

@@ -41,31 +41,44 @@ pub(crate) async fn begin(
     let session = member
         .pooled(&member.dsn.database, Purpose::Control)
         .await?;
-    let requested = backup
-        .job_options
-        .publication
-        .then_some(PublicationReason::Requested);
-    let relations = match Box::pin(plan(member, &session, backup, requested)).await {
-        Err(fault) if Plugin::is_refused(&fault) => {
-            backup.notes.add(format!(
-                "the log is read through a publication: {}",
-                fault.message
-            ));
-            let refused = Some(PublicationReason::Refused(fault.message));
-            Box::pin(plan(member, &session, backup, refused)).await?
-        }
-        planned => planned?,
+    let is_requested = backup.job_options.publication;
+    let mut request = Request {
+        publication: is_requested.then_some(PublicationReason::Requested),
+        ..Request::default()
     };
+    let relations = loop {
+        let fault = match Box::pin(plan(member, &session, backup, request.clone())).await {
+            Ok(relations) => break relations,
+            Err(fault) => fault,
+        };
+        let has_refused_text = matches!(request.publication, Some(PublicationReason::Refused(_)));
+        match Plugin::refused_by(&fault) {
+            Some(Plugin::TestDecoding) if !has_refused_text => {
+                request.publication = Some(PublicationReason::Refused(fault.message));
+            }
+            Some(Plugin::Pgoutput) if !request.is_pgoutput_refused => {
+                request.is_pgoutput_refused = true
+            }
+            _ => return Err(fault),
+        }
+    };
+    if let (Some(PublicationReason::Refused(message)), false) =
+        (request.publication, request.is_pgoutput_refused)
+    {
+        backup
+            .notes
+            .add(format!("the log is read through a publication: {message}"));
+    }
     member.idle.give_back(session);
     Ok(relations)
 }
 
-/// Plans the backup over a session in the address's database.
+/// Plans the backup over a session in the address's database. `request` says which plugins to use.
 async fn plan(
     member: &PostgresMember,
     session: &Session,
     backup: &LoggedBackup,
-    publication: Option<PublicationReason>,
+    mut request: Request,
 ) -> Result<Vec<LoggedRelation>, Fault> {
     throttle::check_spare_connections(session).await?;
     let parents = parents(backup)?;
@@ -79,15 +92,11 @@ async fn plan(
         return Ok(Vec::new());
     }
     let tool = member.tried_dump_tool(session.info().major());
-    let plugins = parents.iter().map(|(oid, parent)| (*oid, parent.plugin()));
-    let report = run_preflight(
-        member,
-        session,
-        backup,
-        &chosen,
-        plugins.collect(),
-        publication,
-    );
+    request.continued = parents
+        .iter()
+        .map(|(oid, parent)| (*oid, parent.plugin()))
+        .collect();
+    let report = run_preflight(member, session, backup, &chosen, request);
     let (report, tool) = join(report, tool).await;
     let report = report?;
     tool?;
@@ -144,7 +153,7 @@ async fn plan(
                 has_others |= !started.is_empty();
                 relations.extend(started);
             }
-            Err(fault) if Plugin::is_refused(&fault) => return Err(fault),
+            Err(fault) if Plugin::refused_by(&fault).is_some() => return Err(fault),
             Err(fault) if omissions::affects_only_one_database(&fault) => {
                 relations.push(unreadable(backup, database, &fault.message)?);
                 failures.push((database.name.as_str(), fault));
@@ -238,16 +247,13 @@ async fn run_preflight(
     session: &Session,
     backup: &LoggedBackup,
     chosen: &[Database],
-    continued: BTreeMap<Oid, Plugin>,
-    publication: Option<PublicationReason>,
+    request: Request,
 ) -> Result<preflight::Report, Fault> {
     let exclude = &backup.job_options.exclude;
     let request = Request {
         target: backup.target.clone(),
         has_exclusions: !exclude.schemas.is_empty() || !exclude.tables.is_empty(),
-        continued,
-        publication,
-        ..Request::default()
+        ..request
     };
     // With many databases, idle sessions would pile up before they are used.
     let reuse = |session| {

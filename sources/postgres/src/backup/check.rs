@@ -2,12 +2,14 @@
 
 use holdfast_source::{CheckFinding, CheckLevel, DatabaseSize, MemberCheck};
 use holdfast_types::Fault;
+use holdfast_types::check::ScheduleScope;
 
-use super::{PostgresMember, hold_status, lacks};
+use super::{PostgresMember, hold_status, lacks, schedule_needs};
 use crate::backup::preflight;
-use crate::backup::preflight::{Mode, Report, Request, Severity};
+use crate::backup::preflight::{Mode, PublicationReason, Report, Request, Severity};
 use crate::restore::may_create_databases;
 use crate::server::layout::{Handling, WholeReason};
+use crate::server::plugin::Plugin;
 use crate::server::session::{Purpose, Session};
 use crate::server::throttle;
 
@@ -15,14 +17,27 @@ use crate::server::throttle;
 /// counted.
 const FINE_NAMED: usize = 1000;
 
-/// See [`holdfast_source::LoggedSource::check`].
-pub(crate) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault> {
+/// See [`holdfast_source::LoggedSource::check`], and `check_schedule` for one with a scope.
+pub(crate) async fn check(
+    member: &PostgresMember,
+    scope: Option<&ScheduleScope>,
+) -> Result<MemberCheck, Fault> {
+    let (env, dsn) = (&member.env, &member.dsn);
+    let refusal = preflight::find_refusal(env, dsn, Plugin::TestDecoding).await;
     let request = Request {
         connections: throttle::max_member_sessions(member.limits.streams),
-        publication: preflight::find_refusal(&member.env, &member.dsn).await,
+        is_pgoutput_refused: refusal.is_some()
+            && preflight::find_refusal(env, dsn, Plugin::Pgoutput)
+                .await
+                .is_some(),
+        publication: refusal.map(PublicationReason::Refused),
+        finds_owners: scope.is_some(),
         ..Request::default()
     };
-    let report = preflight::check(&member.env, &member.dsn, None, &request).await?;
+    let names = scope.into_iter().flat_map(|it| &it.databases);
+    let names = Vec::from_iter(names.map(String::as_str));
+    let chosen = (!names.is_empty()).then_some(names.as_slice());
+    let report = preflight::check(env, dsn, chosen, &request).await?;
     let (major, minor) = (report.version / 10_000, report.version % 10_000);
     let (word, mode) = mode(&report);
     let tool = tool(member, major).await?;
@@ -32,7 +47,7 @@ pub(crate) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault>
         findings.extend(of_database(database));
     }
     let session = Session::connect(&member.env, &member.dsn, Purpose::Control).await?;
-    Ok(MemberCheck {
+    let mut check = MemberCheck {
         server: format!(
             "PostgreSQL {major}.{minor} at {}, role {}, {word}",
             member.dsn.address(),
@@ -45,7 +60,15 @@ pub(crate) async fn check(member: &PostgresMember) -> Result<MemberCheck, Fault>
         lacks: lacks::list(&report, tool, may_create_databases(&session).await?),
         sizes: report.databases.iter().map(size).collect(),
         advice: Vec::new(),
-    })
+        costs: Vec::new(),
+    };
+    if let Some(scope) = scope {
+        Box::pin(schedule_needs::add(
+            &mut check, member, &session, &report, scope,
+        ))
+        .await?;
+    }
+    Ok(check)
 }
 
 fn mode(report: &Report) -> (&'static str, String) {

@@ -6,12 +6,15 @@
 
 mod alerts;
 mod feed;
+pub(super) mod followed_server;
 mod kept_tables;
 mod last_changes;
 mod observer;
 mod partition_watch;
 mod rest;
+pub(super) mod seats;
 pub(super) mod summaries;
+mod unreadable_tables;
 mod visibility;
 pub(super) mod waiting_backup;
 mod window_writer;
@@ -26,7 +29,7 @@ use std::time::Duration;
 
 use self::rest::rest;
 use super::PostgresMember;
-use super::point::{DatabasePoints, FollowedServer, read_start_time};
+use super::point::DatabasePoints;
 use crate::layer::catalog::{DatabaseCatalog, split_relation_id, to_json};
 use crate::layer::description::Description;
 use crate::layer::gaps::{BaseState, GapReport};
@@ -35,11 +38,15 @@ use crate::log::hold;
 use crate::log::snapshot::{clock, log_end};
 use crate::server::layout::{Oid, WalPosition};
 use crate::server::plugin::Plugin;
-use crate::server::session::Session;
+use crate::server::session::{Purpose, Session};
+use crate::server::throttle::Connections;
 use feed::Feed;
+use followed_server::FollowedServer;
 use kept_tables::KeptTables;
 use observer::Observer;
+use seats::Seat;
 use summaries::Summaries;
+use unreadable_tables::UnreadableTables;
 use visibility::{OpenWriters, wait_for_logged};
 use window_writer::RoundSummary;
 
@@ -50,12 +57,17 @@ const MAX_READS: u32 = 3;
 /// The tables of [`Description::unusable`], which a follower shares with its maker of points.
 pub(super) type UnusableTables = Arc<Mutex<BTreeMap<Oid, WalPosition>>>;
 
-/// Follows one database over a control session and a feed.
+/// Follows one database over a control session and a feed. See [`seats`] for how long it keeps them.
 struct Follower {
     request: LoggedFollow,
     server: FollowedServer,
     base: BaseState,
-    session: Session,
+    /// `None` for a visitor.
+    seated: Option<Seated>,
+    /// When a round last had something to store.
+    busy_at: Duration,
+    /// How far a visitor may advance the slot in its next round.
+    confirmed: Option<WalPosition>,
     feed: Feed,
     observer: Observer,
     kept: KeptTables,
@@ -65,11 +77,18 @@ struct Follower {
     position: WalPosition,
     /// The gaps, until the description or the base changes.
     gaps: Option<GapReport>,
+    unreadable: UnreadableTables,
     /// Whether a table may have lost its replica identity, and still be published.
     must_unpublish: bool,
     unusable: UnusableTables,
     /// See [`LogRound::spoilt_until`].
     spoilt_until: Option<Timestamp>,
+}
+
+/// What a follower with a seat keeps between its rounds.
+struct Seated {
+    session: Session,
+    seat: Seat,
 }
 
 /// See [`holdfast_source::LoggedSource::timeline`].
@@ -91,30 +110,36 @@ pub(crate) async fn start(
     let base = BaseState::read(&member.env, request.database, layer_reader).await?;
     let database = split_relation_id(request.database).0;
     let names = member.hold_names(request.hold, database)?;
-    let session = member.control(&base.catalog.facts.name).await?;
-    check_database(&session, database).await?;
     let position = WalPosition(request.start);
     let unusable = Box::pin(read_unusable(&base.catalog, layer_reader)).await;
-    let opening = Feed::open(member, &session, &base.catalog, names.clone(), position);
-    let feed = Box::pin(opening).await?;
+    let _visit = member.seats.visit().await?;
+    let session = member.control(&base.catalog.facts.name).await?;
+    let server = FollowedServer::of(member, &session, &base.catalog).await?;
+    let seat = member.seats.take(Connections::read(&session).await?);
+    server.set_seated(seat.is_some());
+    let feed = Box::pin(Feed::open(
+        &server,
+        &session,
+        &base.catalog,
+        names.clone(),
+        position,
+    ))
+    .await?;
     Ok(Box::new(Follower {
         observer: Observer::new(&base.catalog, names, request.job_options.globals),
         kept: KeptTables::default(),
         summaries: Summaries::new(&base.catalog, position),
         request: request.clone(),
-        server: FollowedServer {
-            member: member.clone(),
-            dsn: member.dsn.with_database(&base.catalog.facts.name),
-            timeline: base.catalog.timeline,
-            started_at: read_start_time(&session).await?,
-        },
-
+        server,
         base,
-        session,
+        seated: seat.map(|seat| Seated { session, seat }),
+        busy_at: member.env.clock.monotonic(),
+        confirmed: None,
         feed,
         writers: OpenWriters::default(),
         position,
         gaps: None,
+        unreadable: UnreadableTables::default(),
         must_unpublish: false,
         unusable: Arc::new(Mutex::new(unusable)),
         spoilt_until: None,
@@ -151,23 +176,6 @@ async fn read_unusable(
     })
 }
 
-/// Checks that the session is in the chain's database, on a primary.
-async fn check_database(session: &Session, database: Oid) -> Result<(), Fault> {
-    if session.info().in_recovery {
-        let message = "the address leads to a standby, and the log is kept on the primary";
-        return Err(Fault::unavailable(message));
-    }
-    let sql =
-        "SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
-    if Oid(session.query_one(sql, &[]).await?.get(0)) == database {
-        Ok(())
-    } else {
-        Err(Fault::not_found(
-            "the database was dropped, and another one has its name",
-        ))
-    }
-}
-
 /// Takes the tables that lost their replica identity out of the publication, because the application
 /// cannot update them there. Returns `false` if one is locked.
 async fn unpublish_unidentified(session: &Session, base: &DatabaseCatalog) -> Result<bool, Fault> {
@@ -196,10 +204,10 @@ impl Follower {
     /// Reads the log to its current end, or for one step. Waits until those commits are visible.
     async fn read_log(
         &mut self,
+        session: &Session,
         sink: &mut dyn LogSink,
         read: &mut RoundSummary,
     ) -> Result<ReadEnd, Fault> {
-        let session = &self.session;
         // Read the clock first, so that every commit acknowledged by then precedes the end.
         let now = clock(session).await?;
         let server_end = log_end(session).await?.max(self.position);
@@ -242,56 +250,25 @@ impl Follower {
             visible_before: self.writers.visible_before(&remaining),
         })
     }
-}
 
-#[async_trait]
-impl LogFollower for Follower {
-    async fn rebase(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
-        let env = self.base.env.clone();
-        let base = BaseState::read(&env, self.request.database, layer_reader).await?;
-        if base.catalog.timeline != self.base.catalog.timeline {
-            let message = "the chain continues on a promoted standby";
-            return Err(Fault::unavailable(message));
-        }
-        let mut entries = base.catalog.relations.iter();
-        if entries.any(|entry| entry.standing.lag.is_some()) {
-            // A new WAL sender has no old names in its caches.
-            let member = &self.server.member;
-            let names = member.hold_names(self.request.hold, base.catalog.database)?;
-            let opening = Feed::open(member, &self.session, &base.catalog, names, self.position);
-            self.feed = Box::pin(opening).await?;
-        }
-        self.base = base;
-        self.kept.forget_digest();
-        self.gaps = None;
-        Ok(())
-    }
-
-    fn point_maker(&self, previous: Option<CompletePoint>) -> Option<Box<dyn PointMaker>> {
-        let (server, request) = (self.server.clone(), self.request.clone());
-        let changes = Arc::clone(&self.summaries.of_points);
-        Some(Box::new(DatabasePoints::new(
-            server,
-            request,
-            previous,
-            changes,
-            Arc::clone(&self.unusable),
-        )))
-    }
-
-    async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
+    /// Reads the log, and describes the database.
+    async fn run_round(
+        &mut self,
+        session: &Session,
+        sink: &mut dyn LogSink,
+    ) -> Result<LogRound, Fault> {
         let (mut read, mut reads) = (RoundSummary::default(), 0);
         read.alerts.rule = self.request.job_options.alert_rows;
         let read_end = loop {
-            let read_end = Box::pin(self.read_log(sink, &mut read)).await?;
-            let describing = Box::pin(self.observer.describe(&self.session));
+            let read_end = Box::pin(self.read_log(session, sink, &mut read)).await?;
+            let describing = Box::pin(self.observer.describe(session));
             let has_lost_table = self.feed.keep_alive_during(describing).await??;
             reads += 1;
             if !has_lost_table || read_end.is_behind || reads == MAX_READS {
                 break read_end;
             }
         };
-        let (session, changes) = (&self.session, &mut self.feed.last_changes);
+        let changes = &mut self.feed.last_changes;
         let base = &self.base.catalog;
         let ending = (self.observer).end_round(session, base, &read_end, &changes.times);
         let observation = Box::pin(ending).await?;
@@ -308,7 +285,15 @@ impl LogFollower for Follower {
             .filter(|_| !observation.has_new_description);
         let gaps = match known {
             Some(gaps) => gaps,
-            None => GapReport::of(&self.base, self.observer.description(), &self.request)?,
+            None => {
+                let mut gaps =
+                    GapReport::of(&self.base, self.observer.description(), &self.request)?;
+                let adding = self
+                    .unreadable
+                    .add_to(&mut gaps, session, &self.request.target, base);
+                self.feed.keep_alive_during(Box::pin(adding)).await??;
+                gaps
+            }
         };
         let until = if read_end.is_behind {
             // An earlier time ends before one of these commits.
@@ -340,6 +325,7 @@ impl LogFollower for Follower {
             until,
             is_behind: read_end.is_behind,
             is_quiet,
+            is_costly: !self.server.is_seated(),
             description: observation.description,
             details: to_json(&details)?,
             gaps: gaps.objects.clone(),
@@ -353,11 +339,138 @@ impl LogFollower for Follower {
         Ok(round)
     }
 
+    /// Connects to the slot anew, in the way that the follower's seat allows.
+    async fn reopen_feed(&mut self, session: &Session) -> Result<(), Fault> {
+        let (member, base) = (&self.server.member, &self.base.catalog);
+        let names = member.hold_names(self.request.hold, base.database)?;
+        self.feed = Box::pin(Feed::open(
+            &self.server,
+            session,
+            base,
+            names,
+            self.position,
+        ))
+        .await?;
+        self.kept.forget_digest();
+        Ok(())
+    }
+
+    /// Runs a round, and then keeps the seat unless it is needed elsewhere.
+    async fn run_seated(
+        &mut self,
+        seated: Seated,
+        sink: &mut dyn LogSink,
+    ) -> Result<LogRound, Fault> {
+        let round = Box::pin(self.run_round(&seated.session, sink)).await?;
+        let member = &self.server.member;
+        let now = member.env.clock.monotonic();
+        if self.is_busy(&round) {
+            self.busy_at = now;
+        }
+        if member
+            .seats
+            .must_leave(Connections::read(&seated.session).await?, self.busy_at, now)
+        {
+            self.server.set_seated(false);
+            self.reopen_feed(&seated.session).await?;
+            drop(seated.seat);
+        } else {
+            self.seated = Some(seated);
+        }
+        Ok(round)
+    }
+
+    /// Connects for one round. A busy database stays if there is a seat.
+    async fn visit(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
+        let member = self.server.member.clone();
+        let _visit = member.seats.visit().await?;
+        let session = self.server.connect(Purpose::Control).await?;
+        let connections = Connections::read(&session).await?;
+        connections.check_available(0)?;
+        self.observer.forget_session();
+        if let Some(upto) = self.confirmed.take() {
+            match self.feed.confirm(&session, upto).await {
+                // A backup may be reading the slot.
+                Err(fault) if fault.is_retryable() => self.confirmed = Some(upto),
+                confirmed => confirmed?,
+            }
+        }
+        let round = Box::pin(self.run_round(&session, sink)).await?;
+        if !self.is_busy(&round) {
+            return Ok(round);
+        }
+        self.busy_at = member.env.clock.monotonic();
+        match member.seats.take(connections) {
+            Some(seat) => {
+                self.server.set_seated(true);
+                self.reopen_feed(&session).await?;
+                self.seated = Some(Seated { session, seat });
+            }
+            None => member.seats.ask(self.busy_at),
+        }
+        Ok(round)
+    }
+
+    /// Whether the database deserves a seat. Partitions can only be watched over a standing connection.
+    fn is_busy(&self, round: &LogRound) -> bool {
+        !round.is_quiet || !self.observer.description().schema.partitions.is_empty()
+    }
+}
+
+#[async_trait]
+impl LogFollower for Follower {
+    async fn rebase(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
+        let env = self.base.env.clone();
+        let base = BaseState::read(&env, self.request.database, layer_reader).await?;
+        if base.catalog.timeline != self.base.catalog.timeline {
+            let message = "the chain continues on a promoted standby";
+            return Err(Fault::unavailable(message));
+        }
+        let has_lag = (base.catalog.relations.iter()).any(|entry| entry.standing.lag.is_some());
+        self.base = base;
+        if let Some(seated) = self.seated.take_if(|_| has_lag) {
+            // A new WAL sender has no old names in its caches.
+            self.reopen_feed(&seated.session).await?;
+            self.seated = Some(seated);
+        }
+        self.kept.forget_digest();
+        self.gaps = None;
+        Ok(())
+    }
+
+    fn point_maker(&self, previous: Option<CompletePoint>) -> Option<Box<dyn PointMaker>> {
+        let (server, request) = (self.server.clone(), self.request.clone());
+        let changes = Arc::clone(&self.summaries.of_points);
+        Some(Box::new(DatabasePoints::new(
+            server,
+            request,
+            previous,
+            changes,
+            Arc::clone(&self.unusable),
+        )))
+    }
+
+    async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
+        match self.seated.take() {
+            Some(seated) => Box::pin(self.run_seated(seated, sink)).await,
+            None => Box::pin(self.visit(sink)).await,
+        }
+    }
+
     async fn rest(&mut self, duration: Duration) -> Result<(), Fault> {
-        rest(&self.session, &mut self.feed, duration).await
+        match &self.seated {
+            Some(seated) => rest(&seated.session, &mut self.feed, duration).await,
+            None => Ok(()),
+        }
     }
 
     async fn confirm(&mut self, end: u64) -> Result<(), Fault> {
-        self.feed.confirm(&self.session, WalPosition(end)).await
+        match &self.seated {
+            Some(seated) => self.feed.confirm(&seated.session, WalPosition(end)).await,
+            None => {
+                self.confirmed = Some(WalPosition(end));
+                Ok(())
+            }
+        }
     }
 }

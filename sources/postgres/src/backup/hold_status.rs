@@ -7,6 +7,7 @@ use super::{PostgresMember, any_database, wal_budget};
 use crate::log::hold;
 use crate::log::hold::{HoldNames, PREFIX, SlotState, WalStatus};
 use crate::schema::system_catalog::databases;
+use crate::server::plugin::Plugin;
 use crate::server::session::Session;
 
 /// See [`holdfast_source::LoggedSource::look_after_hold`].
@@ -25,7 +26,9 @@ pub(super) async fn look_after(
             return Err(lost(&names.slot, &state));
         }
         wal_budget::check(member, &session, hold, &names, None).await?;
-        if let Err(fault) = unpublish_keyless_tables(member, &session, &database.name, &names).await
+        if state.plugin.as_deref() == Some(Plugin::Pgoutput.name())
+            && let Err(fault) =
+                unpublish_keyless_tables(member, &session, &database.name, &names).await
         {
             tracing::warn!(database = %database.name, %fault, "cannot maintain a publication");
         }

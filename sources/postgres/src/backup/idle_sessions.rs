@@ -14,6 +14,9 @@ use crate::server::session::{Purpose, Session};
 /// sessions to leave.
 const KEPT: Duration = Duration::from_secs(1);
 
+/// The number of databases that have idle sessions. A backup of many small ones would pile them up.
+const MAX_DATABASES: usize = 3;
+
 /// The time after which an idle session that does not answer is replaced.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
 
@@ -30,6 +33,20 @@ struct IdleState {
     /// The number of sessions returned so far.
     count: u64,
     idle: Vec<IdleSession>,
+}
+
+impl IdleState {
+    fn close_oldest_databases(&mut self) {
+        let mut kept: Vec<String> = Vec::new();
+        for idle in self.idle.iter().rev() {
+            let database = &idle.session.info().database;
+            if kept.len() < MAX_DATABASES && !kept.contains(database) {
+                kept.push(database.clone());
+            }
+        }
+        self.idle
+            .retain(|idle| kept.contains(&idle.session.info().database));
+    }
 }
 
 /// A pool of sessions that wait for reuse.
@@ -75,6 +92,7 @@ impl IdleSessions {
             state.count += 1;
             let number = state.count;
             state.idle.push(IdleSession { number, session });
+            state.close_oldest_databases();
             number
         };
         let own = Arc::clone(self);

@@ -27,7 +27,7 @@ pub(super) fn list(report: &Report, tool: CheckFinding, may_create_databases: bo
             need: Need::RestoreTest,
             database: None,
             what: format!(
-                "role {}: it may not create the scratch databases of restore tests",
+                "role {}: it may not create databases, as restores and their tests do",
                 report.role
             ),
             remedy: Some(format!("ALTER ROLE {} CREATEDB;", quote(&report.role))),

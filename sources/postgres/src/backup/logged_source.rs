@@ -6,6 +6,7 @@ use holdfast_source::{
     LoggedCompaction, LoggedFollow, LoggedRelation, LoggedRestore, LoggedSource, MemberCheck,
     ObjectDefinition, SettledDatabase,
 };
+use holdfast_types::check::ScheduleScope;
 use holdfast_types::{
     Fault, HoldId, JobId, KeyRange, Position, Relation, RelationId, RowSum, TableName, Target,
 };
@@ -20,7 +21,11 @@ use crate::layer::definitions;
 #[async_trait]
 impl LoggedSource for PostgresMember {
     async fn check(&self) -> Result<MemberCheck, Fault> {
-        check::check(self).await
+        check::check(self, None).await
+    }
+
+    async fn check_schedule(&self, scope: &ScheduleScope) -> Result<MemberCheck, Fault> {
+        check::check(self, Some(scope)).await
     }
 
     async fn missing(&self, target: &Target) -> Result<Vec<TableName>, Fault> {

@@ -228,6 +228,11 @@ impl OmittedObjects {
         Ok(())
     }
 
+    /// Returns the findings about the covered relations that cannot be read.
+    pub(super) fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
     pub(crate) fn has(&self, relation: Oid) -> bool {
         self.relations.contains(&relation)
     }

@@ -19,7 +19,6 @@ mod sample;
 mod scan;
 mod table_reads;
 mod unlogged_changes;
-mod yielding;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -36,59 +35,25 @@ use self::meter::{Meter, StoredObject};
 use self::sample::Sampler;
 use self::scan::Scanner;
 use self::unlogged_changes::UnloggedChanges;
-use super::PostgresMember;
 use super::follow::UnusableTables;
+use super::follow::followed_server::FollowedServer;
 use super::follow::summaries::PointChanges;
-use super::late_ddl::check_names;
 use super::unreadable_objects::UnreadRelation;
+use super::yielding::{Lookout, Sessions, Work};
 use crate::layer::catalog::{from_json, to_json};
 use crate::layer::point::{PG_LARGEOBJECT, PointContents, PointDetails, VERSION};
 use crate::log::snapshot::{clock, import, log_end};
 use crate::log::visibility::Visibility;
 use crate::schema::globals::Globals;
 use crate::schema::{definition_marks, sequences};
-use crate::server::dsn::Dsn;
 use crate::server::session::{Purpose, Session, is_lock_timeout, is_permanent_read_error};
+use crate::server::throttle::check_spare_connections;
 
 /// Releases the locks of a point, and keeps its snapshot.
 const UNLOCK: &str = "ROLLBACK TO SAVEPOINT point";
 
-/// The server that a follower is connected to.
-#[derive(Debug, Clone)]
-pub(super) struct FollowedServer {
-    pub(super) member: PostgresMember,
-    /// The address of the database.
-    pub(super) dsn: Dsn,
-    pub(super) timeline: u32,
-    /// It tells the server from any other behind the same address.
-    pub(super) started_at: String,
-}
-
-/// Returns the time at which the session's server was started.
-pub(super) async fn read_start_time(session: &Session) -> Result<String, Fault> {
-    let sql = "SELECT pg_catalog.pg_postmaster_start_time()::text";
-    Ok(session.query_one(sql, &[]).await?.get(0))
-}
-
-impl FollowedServer {
-    async fn connect(&self, purpose: Purpose) -> Result<Session, Fault> {
-        let session = Session::connect(&self.member.env, &self.dsn, purpose).await?;
-        if read_start_time(&session).await? == self.started_at {
-            return Ok(session);
-        }
-        Err(Fault::unavailable(
-            "the address leads to another server than the one that is followed",
-        ))
-    }
-
-    /// Checks that no object was renamed since the snapshot of `then`.
-    async fn check_names(&self, then: &Session) -> Result<(), Fault> {
-        let now = (self.member.pooled(&self.dsn.database, Purpose::Control)).await?;
-        check_names(then, &now).await?;
-        self.member.idle.give_back(now);
-        Ok(())
-    }
-}
+/// The number of characters of the user's application name that a point's sessions keep.
+const NAME_CHARS: usize = 20;
 
 /// Makes the complete points of one database, and remembers what it has stored.
 pub(super) struct DatabasePoints {
@@ -98,6 +63,8 @@ pub(super) struct DatabasePoints {
     inherited: Option<CompletePoint>,
     base: Option<PointBase>,
     control: Option<Session>,
+    /// The settings and rights of the session that read the definitions.
+    login_digest: i64,
     /// The session for rows, if the database's encoding is not that of the control session.
     data: Option<Session>,
     definitions: Option<Definitions>,
@@ -123,13 +90,19 @@ impl DatabasePoints {
         changes: PointChanges,
         unusable: UnusableTables,
     ) -> Self {
-        server.dsn.application_name = yielding::application_name(&server.dsn);
+        let own = server
+            .dsn
+            .application_name
+            .chars()
+            .filter(char::is_ascii_graphic);
+        server.dsn.application_name = format!("{}-point", String::from_iter(own.take(NAME_CHARS)));
         Self {
             server,
             request,
             inherited,
             base: None,
             control: None,
+            login_digest: 0,
             data: None,
             definitions: None,
             schema: None,
@@ -173,17 +146,23 @@ impl DatabasePoints {
             Some(session) if session.is_up_to_date().await? => session,
             outdated => {
                 drop(outdated);
-                // They have the settings of an earlier session.
-                (self.definitions, self.previous) = (None, None);
-                self.server.connect(Purpose::Control).await?
+                let session = self.server.connect(Purpose::Control).await?;
+                check_spare_connections(&session).await?;
+                session
             }
         };
-        let server = self.server.clone();
-        let made = tokio::select! {
-            biased;
-            made = Box::pin(self.make_point(&control, meter)) => made,
-            fault = Box::pin(yielding::wait_until_in_the_way(&server)) => Err(fault),
+        let login_digest = control.info().login_digest;
+        if std::mem::replace(&mut self.login_digest, login_digest) != login_digest {
+            (self.definitions, self.previous) = (None, None);
+        }
+        let member = self.server.member.clone();
+        let work = Work {
+            database: &control.info().database,
+            sessions: Sessions::Named(&control.info().application_name),
+            is_cheap: true,
         };
+        let making = self.make_point(&control, meter);
+        let made = Lookout::new(&member).watch(work, making).await;
         if made.as_ref().is_err_and(is_lock_timeout) {
             meter.refund(control.brief_wait());
         }
@@ -412,12 +391,27 @@ impl PointMaker for DatabasePoints {
         layer_reader: &dyn LayerReader,
         sink: &mut dyn PointSink,
     ) -> PointAttempt {
-        let read = self.read_collection(layer_reader).await;
-        let mut meter = Meter::start(&self.server.member.env, sink);
-        let point = match read {
-            Ok(()) => self.make_with_session(&mut meter).await,
-            Err(fault) => Err(fault),
+        let preparing = async {
+            self.read_collection(layer_reader).await?;
+            if self.server.is_seated() {
+                return Ok(None);
+            }
+            self.server.member.seats.visit_for_point().await.map(Some)
         };
+        let visit = preparing.await;
+        let mut meter = Meter::start(&self.server.member.env, sink);
+        let point = match &visit {
+            Ok(_) => self.make_with_session(&mut meter).await,
+            Err(fault) => Err(fault.clone()),
+        };
+        if !self.server.is_seated() {
+            self.disconnect();
+        }
         meter.finish(point)
+    }
+
+    fn disconnect(&mut self) {
+        self.control = None;
+        self.data = None;
     }
 }

@@ -7,7 +7,6 @@
 mod database;
 mod plugin;
 mod pooler;
-mod provider;
 pub(super) mod relation;
 mod report;
 mod server;
@@ -16,6 +15,7 @@ pub use plugin::PublicationReason;
 pub(crate) use plugin::find_refusal;
 pub(crate) use relation::FOR_ALL_TABLES;
 pub use report::{DatabaseReport, Finding, Mode, RelationReport, Report, Severity};
+pub(crate) use server::limit_slots;
 
 use futures::{StreamExt, TryStreamExt, stream, try_join};
 use holdfast_env::Env;
@@ -49,6 +49,10 @@ pub struct Request {
     pub continued: BTreeMap<Oid, Plugin>,
     /// Why new chains need a publication, if all of them do.
     pub publication: Option<PublicationReason>,
+    /// Whether the server has refused `pgoutput`.
+    pub is_pgoutput_refused: bool,
+    /// Whether to find the owners whose objects the role cannot restore.
+    pub finds_owners: bool,
     /// Whether to use snapshot mode even if the server supports log mode.
     pub snapshot_mode: bool,
     /// The maximum number of sessions that a backup uses.
@@ -62,6 +66,8 @@ impl Default for Request {
             has_exclusions: false,
             continued: BTreeMap::new(),
             publication: None,
+            is_pgoutput_refused: false,
+            finds_owners: false,
             snapshot_mode: false,
             connections: CONNECTIONS,
         }
@@ -103,6 +109,7 @@ pub(crate) async fn check_with(
             return Ok((shared, None));
         }
         let mut findings = server::check_server(session, databases.len()).await?;
+        findings.extend(plugin::check_allowed(request));
         let identity = server::try_replication(env, dsn, &mut findings).await;
         Ok((findings, identity))
     };

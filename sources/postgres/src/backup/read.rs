@@ -6,6 +6,7 @@ use holdfast_types::{ByteCount, Fault, KeyRange, Relation};
 
 use super::plan::{RelationPlan, relation_plan};
 use super::spans::page_bound;
+use super::yielding::{Lookout, Sessions, Work};
 use super::{PostgresMember, unreadable_objects, wal_budget};
 use crate::layer::catalog::split_relation_id;
 use crate::log::hold;
@@ -37,6 +38,7 @@ pub(crate) async fn read(
     let start = page(&range.start)?.unwrap_or(0);
     let parts = plan.parts(start, page(&range.end)?);
     let hold = member.hold_names(backup.hold, split_relation_id(relation.id).0)?;
+    let connecting = member.throttle.connecting().await;
     let mut session = match member.data(database).await {
         Ok(session) => session,
         Err(fault) => {
@@ -45,6 +47,7 @@ pub(crate) async fn read(
         }
     };
     throttle::check_spare_connections(&session).await?;
+    drop(connecting);
     // An unpublished relation is copied in full when the backup settles. It may have been
     // unpublished because another range was unreadable.
     if let Some(membership) = plan.standing.membership
@@ -53,6 +56,12 @@ pub(crate) async fn read(
         member.idle.give_back(session);
         return layer_writer.advance(None, ByteCount(0)).await;
     }
+    let lookout = Lookout::new(member);
+    let work = Work {
+        database,
+        sessions: Sessions::One(session.info().pid),
+        is_cheap: false,
+    };
     let mut renames = 0;
     let mut parts = parts.into_iter().peekable();
     while let Some(part) = parts.peek().copied() {
@@ -78,7 +87,8 @@ pub(crate) async fn read(
             }
         };
         let mut rows = RowWriter::begin(layer_writer, &plan.layout).await?;
-        let copied = match copy(&mut opened, &member.throttle, &mut rows).await {
+        let copying = copy(&mut opened, &member.throttle, &mut rows);
+        let copied = match lookout.watch(work, copying).await {
             // The rows are only valid once the WAL for everything they reflect is flushed.
             Ok(()) => opened.finish().await,
             Err(fault) => Err(fault),

@@ -40,6 +40,7 @@ use std::time::Duration;
 use super::omissions::OmittedObjects;
 use super::plan::{DatabasePlan, LogPlan, database_plan};
 use super::unreadable_objects::UnreadRelation;
+use super::yielding::{Lookout, Sessions, Work};
 use super::{PostgresMember, any_database, unreadable_objects};
 use crate::layer::catalog::{
     Content, DatabaseCatalog, HoldState, RelationEntry, RelationStamp, table_name,
@@ -54,7 +55,6 @@ use crate::schema::system_catalog::RelationFacts;
 use crate::server::dsn::Dsn;
 use crate::server::layout::{Handling, Layout, Oid, WalPosition, WholeReason};
 use crate::server::session::{Purpose, Session, is_permanent_read_error};
-use crate::server::throttle;
 use attempt::settle_once;
 use changes::{ChangeCollector, WindowChanges};
 use collected_log::Reach;
@@ -147,7 +147,7 @@ async fn settle_database(
         // This session checks the server, so it must be with the one that the address leads to now.
         member.control(&plan.name).await?
     };
-    throttle::check_spare_connections(&session).await?;
+    let _turn = member.throttle.make_room_to_settle(&session).await?;
     let settling = SettleContext {
         member,
         backup,
@@ -175,10 +175,17 @@ async fn settle_database(
         settling.bad_pages.lock().extend(bad_pages);
     }
     settling.publish().await?;
+    let lookout = Lookout::new(member);
+    let work = Work {
+        database: &plan.name,
+        sessions: Sessions::Named(&settling.session.info().application_name),
+        is_cheap: false,
+    };
     let (mut tries, mut missed) = (0, None);
     loop {
         tries += 1;
-        let fault = match Box::pin(settle_once(&settling, layer_writer)).await {
+        let attempt = Box::pin(settle_once(&settling, layer_writer));
+        let fault = match lookout.watch(work, attempt).await {
             Ok(None) => {
                 // Each such attempt leaves fewer relations to compare.
                 tries -= 1;
@@ -197,6 +204,9 @@ async fn settle_database(
         };
         if let Some(why) = settling.given_up.get() {
             return Err(why.clone());
+        }
+        if Plugin::is_forbidden(&fault) {
+            return Err(Plugin::explain_refusal(fault));
         }
         settling.check_publication(&fault)?;
         // A dropped object is not in any later snapshot. If the same object is missing again, the

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::{PostgresMember, any_database, wal_budget};
 use crate::log::hold::PREFIX;
 use crate::server::session::Session;
+use crate::server::throttle;
 
 /// The interval between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -28,6 +29,7 @@ pub(super) async fn watched<T>(
         return step.await;
     }
     let session = any_database(member).await?;
+    throttle::check_spare_connections(&session).await?;
     let budget = wal_budget::budget(member, &session).await?;
     check(&session, budget).await?;
     let watch = Box::pin(async {

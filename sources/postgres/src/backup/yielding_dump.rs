@@ -17,6 +17,15 @@ const NAME_CHARS: usize = 30;
 const WAITING: &str = "SELECT a.pid FROM pg_catalog.pg_stat_get_activity(NULL) a
     WHERE a.application_name = $1 AND a.wait_event_type = 'Lock'";
 
+/// Returns the application name of the pg_dump that a session with `own` starts under a snapshot.
+pub(super) fn dump_name(own: &str, snapshot: &str) -> String {
+    let own = own.chars().filter(char::is_ascii_graphic);
+    format!(
+        "{} dump {snapshot}",
+        String::from_iter(own.take(NAME_CHARS))
+    )
+}
+
 /// Dumps a schema, and starts again after `backoff` if pg_dump had to yield. `watcher` must be idle.
 ///
 /// # Errors
@@ -28,11 +37,9 @@ pub(super) async fn dump_yielding(
     watcher: &Session,
     mut backoff: LockBackoff,
 ) -> Result<Vec<u8>, Fault> {
-    let own = dsn.application_name.chars().filter(char::is_ascii_graphic);
-    let own: String = own.take(NAME_CHARS).collect();
     let snapshot = options.snapshot.as_deref().unwrap_or_default();
     let dsn = Dsn {
-        application_name: format!("{own} dump {snapshot}"),
+        application_name: dump_name(&watcher.info().application_name, snapshot),
         ..dsn.clone()
     };
 

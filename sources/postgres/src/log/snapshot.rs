@@ -67,15 +67,14 @@ impl HeldSnapshot {
             let system_id = slots.identify().await?.system_id;
             // A temporary slot belongs to its session, so the backend's pid makes the name unique.
             let name = format!("holdfast_exact_{}", slots.pid());
-            let slot = create_slot(
-                &first,
-                &mut slots,
-                (&name, Plugin::Pgoutput),
-                true,
-                deadline,
-                show,
-            )
-            .await?;
+            let usual = (name.as_str(), Plugin::Pgoutput);
+            let slot = match create_slot(&first, &mut slots, usual, true, deadline, show).await {
+                Err(fault) if Plugin::refused_by(&fault).is_some() => {
+                    let other = (name.as_str(), Plugin::TestDecoding);
+                    create_slot(&first, &mut slots, other, true, deadline, show).await?
+                }
+                created => created?,
+            };
             Ok((first, slots, system_id, name, slot))
         };
         let ((first, mut slots, system_id, name, slot), second) = try_join!(creating, holder())?;

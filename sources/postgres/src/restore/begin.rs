@@ -17,6 +17,7 @@ use super::plan::definitions::DatabaseSchema;
 use super::plan::{Contents, OWN_DATABASES, PlannedDatabase};
 use super::select::skipped_objects;
 use super::select::{SelectedDatabase, SelectedRelation, Stage};
+use super::test_owners::note_untested;
 use super::{RestoreReporter, Restorer};
 use crate::restore::{DatabaseRestore, is_rejection, usable_tablespaces};
 use crate::schema::DumpTool;
@@ -62,6 +63,7 @@ impl Restorer {
         let selection = self.selection(restore, layer_reader).await?;
         let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
         let restore = fitted.as_deref().unwrap_or(restore);
+        note_untested(restore);
         let maintenance = self.target.maintenance().await?;
         let mut plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
         plan.refuse()?;

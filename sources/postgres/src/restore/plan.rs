@@ -8,6 +8,7 @@ pub(super) mod definitions;
 pub(super) mod finding;
 mod globals;
 mod missing_roles;
+mod needed_roles;
 mod objects;
 pub(super) mod patterns;
 mod report;
@@ -109,7 +110,9 @@ impl Restorer {
             );
             return Ok(plan);
         }
-        if let Some(globals) = globals(restore, selection, layer_reader).await? {
+        if let Some(globals) =
+            Box::pin(globals(restore, selection, &plan.target, layer_reader)).await?
+        {
             let must_join = !plan.target.is_superuser
                 && restore.options.owners
                 && restore.job_options.globals != Scope::Only;
@@ -118,8 +121,11 @@ impl Restorer {
             } else {
                 BTreeSet::new()
             };
-            let (statements, findings) =
+            let (statements, mut findings) =
                 plan_globals(maintenance, globals, &owners, &mut plan.target).await?;
+            if restore.target != Target::Source {
+                needed_roles::adapt_findings(&mut findings);
+            }
             plan.globals = statements;
             plan.add(None, findings);
         }
@@ -418,15 +424,21 @@ async fn of_large_objects(
     }))
 }
 
-/// Reads the roles, memberships and tablespaces. They are only restored with a whole source, and
-/// never by a restore test.
+/// Reads the roles, memberships and tablespaces to restore. A whole source has all of them, and
+/// databases have the missing roles that they need. A restore test has none.
 async fn globals(
     restore: &LoggedRestore,
     selection: &Selection,
+    target: &TargetFacts,
     layer_reader: &dyn LayerReader,
 ) -> Result<Option<Globals>, Fault> {
-    let is_wanted = restore.job_options.globals != Scope::Without
-        && restore.target == Target::Source
+    let has_globals = match restore.target {
+        Target::Source => true,
+        Target::Databases(_) => restore.options.owners && !restore.options.skip_missing_roles,
+        Target::Tables(_) => false,
+    };
+    let is_wanted = has_globals
+        && restore.job_options.globals != Scope::Without
         && !restore.into_existing
         && restore.job_options.scratch.is_none();
     // The databases may have different times, and the latest one needs the most roles.
@@ -439,7 +451,20 @@ async fn globals(
     let bytes = layer_reader
         .blob(newest.layer, &newest.catalog.globals)
         .await?;
-    from_json(&bytes).map(Some)
+    let mut globals: Globals = from_json(&bytes)?;
+    if restore.target == Target::Source {
+        return Ok(Some(globals));
+    }
+    if globals
+        .roles
+        .iter()
+        .all(|role| target.roles.contains(&role.name))
+    {
+        return Ok(None);
+    }
+    let named = needed_roles::list_named(selection, layer_reader).await?;
+    needed_roles::keep_needed(&mut globals, named, &target.roles);
+    Ok((!globals.roles.is_empty()).then_some(globals))
 }
 
 /// The databases that every server has. A restore of a whole source skips them if they are empty.

@@ -38,3 +38,16 @@ impl Restorer {
         Ok(Some(fitted))
     }
 }
+
+/// Notes what a restore test leaves out, so that nobody takes it for more than it is.
+pub(super) fn note_untested(restore: &LoggedRestore) {
+    if restore.job_options.scratch.is_none() {
+        return;
+    }
+    restore.notes.add(if restore.options.owners {
+        "not tested: creating the roles and tablespaces, as on an empty server"
+    } else {
+        "not tested: creating the roles and tablespaces, and giving the objects to their owners; \
+         a real restore needs a role that is a member of those owners"
+    }.to_owned());
+}

@@ -2,6 +2,7 @@
 
 use holdfast_types::{ErrorCode, Fault};
 
+use crate::server::provider::Provider;
 use crate::server::session::{Session, sql_state};
 use crate::server::text_row::query_rows;
 
@@ -18,6 +19,7 @@ pub(crate) struct LockCapacity {
     /// The total for all transactions. A single transaction may use all of it.
     pub(crate) locks: i64,
     transactions: i64,
+    provider: Provider,
 }
 
 impl LockCapacity {
@@ -35,13 +37,14 @@ impl LockCapacity {
         Ok(Self {
             locks: locks.saturating_mul(transactions),
             transactions,
+            provider: Provider::find(session).await?,
         })
     }
 
-    /// Returns the statement that raises the capacity to `locks`, plus a margin for other sessions.
-    pub(crate) fn raise_statement(&self, locks: i64) -> String {
+    /// Returns the remedy that raises the capacity to `locks`, plus a margin for other sessions.
+    pub(crate) fn raising_remedy(&self, locks: i64) -> String {
         let needed = (locks / self.transactions.max(1)).saturating_mul(5) / 4 + 1;
-        format!("ALTER SYSTEM SET {SETTING} = {needed}; -- and restart the server")
+        self.provider.raise(SETTING, needed)
     }
 
     /// Adds a remedy to the error of a server that could not lock `tables` tables. A table may need
@@ -53,7 +56,7 @@ impl LockCapacity {
         let locks = own.max(self.locks).saturating_mul(2);
         let what =
             "all tables are locked at once, and the server's lock table is too small for that";
-        let fault = fault.context(what).hint(self.raise_statement(locks));
+        let fault = fault.context(what).hint(self.raising_remedy(locks));
         if own.saturating_mul(2) > self.locks {
             Fault {
                 code: ErrorCode::FailedPrecondition,
@@ -113,6 +116,7 @@ mod tests {
         let capacity = LockCapacity {
             locks: 6400,
             transactions: 100,
+            provider: Provider::Own,
         };
         for (tables, value, passes) in
             [(3000, 161, true), (5000, 161, false), (50_000, 1251, false)]

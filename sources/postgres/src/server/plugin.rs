@@ -1,6 +1,6 @@
 //! The output plugins through which a slot's changes are read.
 
-use holdfast_types::Fault;
+use holdfast_types::{ErrorCode, Fault};
 use serde::Serialize;
 
 use super::session::sql_state;
@@ -40,9 +40,30 @@ impl Plugin {
         publication.map_or(Self::TestDecoding, |_| Self::Pgoutput)
     }
 
-    /// Whether an error from creating a slot says that the server lacks or forbids `test_decoding`.
-    pub(crate) fn is_refused(fault: &Fault) -> bool {
-        sql_state(fault).is_some() && fault.message.contains(Self::TestDecoding.name())
+    /// Returns the plugin that the server lacks or forbids, if an error from a slot says so.
+    pub(crate) fn refused_by(fault: &Fault) -> Option<Self> {
+        let is_of_server = sql_state(fault).is_some();
+        let mut all = [Self::TestDecoding, Self::Pgoutput].into_iter();
+        all.find(|plugin| is_of_server && fault.message.contains(plugin.name()))
+    }
+
+    /// Whether an error says that `output_plugin_libraries` forbids a plugin.
+    pub(crate) fn is_forbidden(fault: &Fault) -> bool {
+        sql_state(fault) == Some("42501") && Self::refused_by(fault).is_some()
+    }
+
+    /// Ends the chain if an error says that the server no longer allows its plugin.
+    pub(crate) fn explain_refusal(fault: Fault) -> Fault {
+        if !Self::is_forbidden(&fault) {
+            return fault;
+        }
+        let message = format!(
+            "the server no longer allows the chain's plugin: {}",
+            fault.message
+        );
+        Fault::new(ErrorCode::HistoryGone, message).hint(
+            "add it to output_plugin_libraries, or take a full backup: it starts a chain with what is allowed",
+        )
     }
 
     /// Whether an error from reading a slot says that a row's text exceeds the server's limit of

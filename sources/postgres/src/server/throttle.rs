@@ -6,24 +6,30 @@ use holdfast_types::Fault;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{MutexGuard, Semaphore, SemaphorePermit};
 
 use crate::server::session::{CLIENTS, Session};
 
 /// The number of a member's databases that are settled at once. Each uses up to
 /// [`SETTLING_SESSIONS`] sessions.
-const SETTLING: usize = 2;
+pub(crate) const SETTLING: usize = 2;
 
 /// Two snapshot holders, one session that creates the snapshot, and one reader each for changes,
 /// relations and catalogs.
 const SETTLING_SESSIONS: usize = 6;
+
+/// The available connections with which two databases are settled at once.
+const SETTLING_ROOM: i64 = 20;
+
+/// Those with which one is settled at all, beside its first session.
+const LEAST_SETTLING_ROOM: i64 = 6;
 
 /// The burst allowance after a pause.
 const BURST: Duration = Duration::from_millis(250);
 
 /// The number of connections left free for the application, in addition to the server's reserved
 /// ones.
-const SPARE_CONNECTIONS: i64 = 3;
+pub(crate) const SPARE_CONNECTIONS: i64 = 3;
 
 /// The number of readers beyond the number of streams. They open the next part or finish the
 /// previous one, so that the server never waits for either.
@@ -38,6 +44,9 @@ pub(crate) struct MemberThrottle {
     /// Limits the readers to which the server is sending rows.
     streams: Semaphore,
     settling: Semaphore,
+    /// Held while a database is settled with few free connections.
+    scarce: tokio::sync::Mutex<()>,
+    connecting: tokio::sync::Mutex<()>,
     bytes_per_second: Option<u64>,
     /// The time until which the bytes sent so far use up the rate.
     used_until: Mutex<Duration>,
@@ -54,6 +63,8 @@ impl MemberThrottle {
             readers: Semaphore::new(readers(streams).clamp(1, Semaphore::MAX_PERMITS)),
             streams: Semaphore::new(streams.clamp(1, Semaphore::MAX_PERMITS)),
             settling: Semaphore::new(SETTLING),
+            scarce: tokio::sync::Mutex::default(),
+            connecting: tokio::sync::Mutex::default(),
             bytes_per_second,
             used_until: Mutex::default(),
         }
@@ -78,6 +89,30 @@ impl MemberThrottle {
     /// Waits for a permit to settle a database.
     pub(crate) async fn settling(&self) -> Result<SemaphorePermit<'_>, Fault> {
         self.settling.acquire().await.map_err(|_| closed())
+    }
+
+    /// Waits until no other database is settled, if the server lacks the connections for two.
+    ///
+    /// # Errors
+    /// `Unavailable` if it lacks them for one.
+    pub(crate) async fn make_room_to_settle(
+        &self,
+        session: &Session,
+    ) -> Result<Option<MutexGuard<'_, ()>>, Fault> {
+        let is_scarce = Connections::read(session).await?.available < SETTLING_ROOM;
+        let mut turn = None;
+        if is_scarce {
+            turn = Some(self.scarce.lock().await);
+        }
+        Connections::read(session)
+            .await?
+            .check_available(LEAST_SETTLING_ROOM)?;
+        Ok(turn)
+    }
+
+    /// Waits until no other reader is between opening its session and counting the free ones.
+    pub(crate) async fn connecting(&self) -> MutexGuard<'_, ()> {
+        self.connecting.lock().await
     }
 
     /// Waits until `bytes` of rows that were just read are within the rate limit. This also slows
@@ -116,29 +151,51 @@ fn closed() -> Fault {
     Fault::internal("the member's client was closed")
 }
 
+/// The connections that the server gives to roles without special rights.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Connections {
+    pub(crate) usable: i64,
+    /// How many of them Holdfast may still take. It is negative if it should give some back.
+    pub(crate) available: i64,
+}
+
+impl Connections {
+    pub(crate) async fn read(session: &Session) -> Result<Self, Fault> {
+        let sql = format!(
+            "SELECT pg_catalog.current_setting('max_connections')::pg_catalog.int8
+                  - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int8
+                  - coalesce(pg_catalog.current_setting('reserved_connections', true)::pg_catalog.int8, 0), {CLIENTS}"
+        );
+        let row = session.query_one(&sql, &[]).await?;
+        let (usable, clients): (i64, i64) = (row.get(0), row.get(1));
+        Ok(Self {
+            usable,
+            available: usable - clients - SPARE_CONNECTIONS,
+        })
+    }
+
+    /// Checks that `more` connections can be opened, and the application keeps its spare ones.
+    ///
+    /// # Errors
+    /// `Unavailable` if not. The caller can retry later.
+    pub(crate) fn check_available(self, more: i64) -> Result<(), Fault> {
+        if self.available >= more {
+            return Ok(());
+        }
+        Err(Fault::unavailable(format!(
+            "the server has only {} free connections, which are left for the application",
+            (self.available + SPARE_CONNECTIONS).max(0)
+        ))
+        .hint("Holdfast will retry; raise max_connections, or give backups fewer streams"))
+    }
+}
+
 /// Checks that the server has spare connections for its application.
 ///
 /// # Errors
 /// `Unavailable` if it does not. The caller can retry later.
 pub(crate) async fn check_spare_connections(session: &Session) -> Result<(), Fault> {
-    let row = session
-        .query_one(
-            &format!("SELECT pg_catalog.current_setting('max_connections')::pg_catalog.int8
-                  - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int8
-                  - coalesce(pg_catalog.current_setting('reserved_connections', true)::pg_catalog.int8, 0)
-                  - {CLIENTS}"),
-            &[],
-        )
-        .await?;
-    let free: i64 = row.get(0);
-    if free >= SPARE_CONNECTIONS {
-        return Ok(());
-    }
-    Err(Fault::unavailable(format!(
-        "the server has only {} free connections, which are left for the application",
-        free.max(0)
-    ))
-    .hint("Holdfast will retry; raise max_connections, or give backups fewer streams"))
+    Connections::read(session).await?.check_available(0)
 }
 
 #[cfg(test)]

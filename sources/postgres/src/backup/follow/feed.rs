@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use super::followed_server::FollowedServer;
 use super::last_changes::LastChanges;
-use crate::backup::PostgresMember;
 use crate::layer::catalog::DatabaseCatalog;
 use crate::log::changes::{
     MessageFilter, SlotMessages, TextDecoder, WindowRequest, wait_until_free,
@@ -71,6 +71,8 @@ enum Transport {
         ahead: Option<Bytes>,
     },
     Sql(Session),
+    /// Like `Sql`, over a session that is opened for each window.
+    Visiting(Box<FollowedServer>),
 }
 
 /// The changes of one slot.
@@ -91,12 +93,13 @@ impl Feed {
     /// # Errors
     /// `HistoryGone` if it does not, or a server error.
     pub(super) async fn open(
-        member: &PostgresMember,
+        server: &FollowedServer,
         control: &Session,
         base: &DatabaseCatalog,
         names: HoldNames,
         start: WalPosition,
     ) -> Result<Self, Fault> {
+        let member = &server.member;
         // Connect one database at a time, so that each counts the WAL senders of the others.
         let _turn = member.connecting.lock().await;
         let (slot, name) = (names.slot.as_str(), base.facts.name.as_str());
@@ -121,7 +124,9 @@ impl Feed {
         control.query(END_FOLLOWER, &[&slot]).await?;
         enable_failover(&mut sender, control, slot).await?;
         let free: i64 = control.query_one(FREE_SENDERS, &[]).await?.get(0);
-        let transport = if free < SPARE_SENDERS || matches_all(control).await? {
+        let transport = if !server.is_seated() {
+            Transport::Visiting(Box::new(server.clone()))
+        } else if free < SPARE_SENDERS || matches_all(control).await? {
             drop(sender);
             let connecting = Session::connect(&member.env, &dsn, Purpose::Data);
             Transport::Sql(control.connect_another(connecting).await?)
@@ -134,7 +139,8 @@ impl Feed {
                 names.publication_for(plugin),
                 start,
             )
-            .await?;
+            .await
+            .map_err(Plugin::explain_refusal)?;
             // From now on only this stream can move the slot, so this check is final.
             let state = hold::state(control, slot).await?;
             hold::verify(state.as_ref(), name, start, &then, &now)?;
@@ -188,6 +194,7 @@ impl Feed {
             last_changes: Some(&mut self.last_changes).filter(|_| !is_text),
         };
         let decoder = self.decoder.as_mut();
+        let request = WindowRequest::of(&self.names, self.plugin, writer.window.clone());
         let reading = async {
             match &mut self.transport {
                 Transport::Stream { stream, ahead } => {
@@ -199,19 +206,28 @@ impl Feed {
                     let decoding = decoder.map(|decoder| (decoder, control));
                     *ahead = writer.take_stream(stream, ahead.take(), decoding).await?;
                 }
-                Transport::Sql(_) if writer.window.is_empty() => {
+                _ if writer.window.is_empty() => {
                     control.query(KEEP_ACTIVE, &[&self.names.slot]).await?;
                 }
                 Transport::Sql(session) => {
-                    let request =
-                        WindowRequest::of(&self.names, self.plugin, writer.window.clone());
-                    let opening = SlotMessages::open_checked(session, control, &request);
-                    // A new layer may have moved the slot. The next attempt starts at that layer.
-                    let moved =
-                        || Fault::unavailable("the replication slot has moved past the follower");
-                    let messages = opening.await?.ok_or_else(moved)?;
                     writer
-                        .take_sql(messages.decoded_by(decoder, control))
+                        .take_sql(
+                            open_window(session, control, &request)
+                                .await?
+                                .decoded_by(decoder, control),
+                        )
+                        .await?;
+                }
+                Transport::Visiting(server) => {
+                    let session = control
+                        .connect_another(server.connect(Purpose::Data))
+                        .await?;
+                    writer
+                        .take_sql(
+                            open_window(&session, control, &request)
+                                .await?
+                                .decoded_by(decoder, control),
+                        )
                         .await?;
                 }
             }
@@ -219,7 +235,7 @@ impl Feed {
         };
         reading
             .await
-            .map_err(|fault| explain_large_row(self.plugin, fault))
+            .map_err(|fault| explain_large_row(self.plugin, Plugin::explain_refusal(fault)))
     }
 
     /// Runs `work`, and meanwhile keeps the WAL sender from timing out. The follower leaves the
@@ -253,11 +269,24 @@ impl Feed {
     ) -> Result<(), Fault> {
         match &mut self.transport {
             Transport::Stream { stream, .. } => stream.confirm(upto).await,
-            Transport::Sql(_) => hold::advance(control, &self.names.slot, upto)
-                .await
-                .map(drop),
+            Transport::Sql(_) | Transport::Visiting(_) => {
+                hold::advance(control, &self.names.slot, upto)
+                    .await
+                    .map(drop)
+            }
         }
     }
+}
+
+/// Starts to read a window through SQL.
+async fn open_window<'a>(
+    session: &Session,
+    control: &Session,
+    request: &WindowRequest,
+) -> Result<SlotMessages<'a>, Fault> {
+    let messages = SlotMessages::open_checked(session, control, request).await?;
+    // A new layer may have moved the slot. The next attempt starts at that layer.
+    messages.ok_or_else(|| Fault::unavailable("the replication slot has moved past the follower"))
 }
 
 /// Makes the slot a failover slot, if the server has them. The chain then survives the promotion of

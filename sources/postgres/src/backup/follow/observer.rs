@@ -113,6 +113,11 @@ impl Observer {
         &self.description
     }
 
+    /// Prepares for a round in another session.
+    pub(super) fn forget_session(&mut self) {
+        self.partitions = PartitionWatch::default();
+    }
+
     /// Records the tables with unusable changes.
     pub(super) fn set_unusable(&mut self, tables: &BTreeMap<Oid, WalPosition>) {
         self.is_new |= replace(&mut self.description.unusable, tables.clone());

@@ -5,9 +5,10 @@ use holdfast_env::Env;
 use holdfast_types::{Fault, TableName, Target, TargetIndex};
 use std::collections::BTreeSet;
 
-use super::report::{DatabaseReport, Finding, Severity, about_database};
+use super::report::{DatabaseReport, Finding, Owner, Severity, about_database};
 use super::{Request, plugin, relation};
 use crate::log::hold::{PREFIX, try_publishing};
+use crate::schema::large_objects::can_read_pages;
 use crate::schema::sequences;
 use crate::schema::system_catalog;
 use crate::schema::system_catalog::Database;
@@ -29,6 +30,7 @@ pub(super) async fn check_database(
         plugin: Plugin::TestDecoding,
         findings: Vec::new(),
         relations: Vec::new(),
+        foreign_owners: Vec::new(),
     };
     let about = about_database(&database.name);
     let name = quote(&database.name);
@@ -87,8 +89,7 @@ async fn inside(
     match request.continued.get(&database.oid) {
         Some(plugin) => report.plugin = *plugin,
         None => {
-            let choosing =
-                plugin::choose(&session, request.publication.as_ref(), database.may_create);
+            let choosing = plugin::choose(&session, request, database.may_create);
             let (plugin, finding) = choosing.await?;
             report.plugin = plugin;
             report.findings.extend(finding);
@@ -114,7 +115,6 @@ async fn inside(
         )
         .await?;
     let (objects, foreign): (i64, i64) = (row.get(0), row.get(1));
-    let superuser = session.info().superuser;
     if objects > 0 {
         report.findings.push(Finding::new(
             Severity::Note,
@@ -124,17 +124,14 @@ async fn inside(
             ),
         ));
     }
-    if foreign > 0 && !superuser {
+    if foreign > 0 && !can_read_pages(&session).await? {
         report.findings.push(
             Finding::new(
                 Severity::Warning,
                 "large objects",
                 format!("{foreign} belong to other roles, and may not be readable"),
             )
-            .with_remedy(format!(
-                "ALTER ROLE {} SET lo_compat_privileges = on; -- as a superuser",
-                quote(&dsn.user)
-            )),
+            .with_remedy(format!("GRANT pg_read_all_data TO {};", quote(&dsn.user))),
         );
     }
     report.findings.extend(publications(&session).await?);
@@ -148,6 +145,9 @@ async fn inside(
             .push(relation::check_relation(&session, report.plugin, facts));
     }
     sequences(&session, &request.target, report).await?;
+    if request.finds_owners {
+        report.foreign_owners = find_foreign_owners(&session).await?;
+    }
     session.execute("COMMIT").await?;
     if is_new && is_published && database.may_create && !session.info().in_recovery {
         report
@@ -155,6 +155,27 @@ async fn inside(
             .extend(event_triggers(&session, &database.name).await?);
     }
     Ok(session)
+}
+
+/// Returns the owners of the database and its objects whose rights the role lacks.
+async fn find_foreign_owners(session: &Session) -> Result<Vec<Owner>, Fault> {
+    const OWNERS: &str = "WITH object(catalog, oid, owner) AS (
+            SELECT tableoid, oid, relowner FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'S', 'f') AND relpersistence <> 't'
+            UNION ALL SELECT tableoid, oid, nspowner FROM pg_catalog.pg_namespace WHERE nspname !~ '^pg_'
+            UNION ALL SELECT tableoid, oid, proowner FROM pg_catalog.pg_proc
+            UNION ALL SELECT tableoid, oid, typowner FROM pg_catalog.pg_type WHERE typtype IN ('d', 'e', 'r'))
+        SELECT r.rolname::text, r.rolsuper FROM pg_catalog.pg_roles r
+        WHERE NOT pg_catalog.pg_has_role(r.oid, 'USAGE') AND r.rolname !~ '^pg_' AND r.oid IN (
+            SELECT datdba FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()
+            UNION SELECT o.owner FROM object o WHERE o.oid >= 16384 AND NOT EXISTS (
+                SELECT FROM pg_catalog.pg_depend d WHERE d.classid = o.catalog AND d.objid = o.oid AND d.deptype = 'e'))
+        ORDER BY 1";
+    let rows = session.query(OWNERS, &[]).await?;
+    let owners = rows.iter().map(|row| Owner {
+        name: row.get(0),
+        is_superuser: row.get(1),
+    });
+    Ok(owners.collect())
 }
 
 /// Checks that no event trigger prevents a publication.
@@ -221,7 +242,7 @@ async fn locks(
             capacity.locks
         ),
     );
-    Ok(Some(finding.with_remedy(capacity.raise_statement(tables))))
+    Ok(Some(finding.with_remedy(capacity.raising_remedy(tables))))
 }
 
 /// Reports the unreadable sequences that are covered themselves or serve a covered table.

@@ -6,6 +6,7 @@ use holdfast_types::Fault;
 use std::fmt;
 use std::time::Duration;
 
+use super::Request;
 use super::report::{Finding, Severity};
 use crate::log::changes::has_origins;
 use crate::log::hold::PREFIX;
@@ -61,27 +62,50 @@ impl fmt::Display for PublicationReason {
     }
 }
 
-/// Tries a temporary slot of `test_decoding`. Any other failure is left to the other checks.
-pub(crate) async fn find_refusal(env: &Env, dsn: &Dsn) -> Option<PublicationReason> {
+/// Tries a temporary slot of a plugin, and returns the server's message if it refuses that plugin. Any
+/// other failure is left to the other checks.
+pub(crate) async fn find_refusal(env: &Env, dsn: &Dsn, plugin: Plugin) -> Option<String> {
     let mut session = ReplicationSession::connect(env, dsn).await.ok()?;
     let name = format!("{PREFIX}trial_{}", session.pid());
-    let trial = session.create_slot(&name, Plugin::TestDecoding, true, TRIAL_DEADLINE);
-    match trial.await {
+    match session
+        .create_slot(&name, plugin, true, TRIAL_DEADLINE)
+        .await
+    {
         // The following check counts the free slots.
         Ok(_) => session.drop_slot(&name).await.ok().and(None),
-        Err(fault) => {
-            Plugin::is_refused(&fault).then_some(PublicationReason::Refused(fault.message))
-        }
+        Err(fault) => (Plugin::refused_by(&fault) == Some(plugin)).then_some(fault.message),
     }
+}
+
+/// Returns the finding for a server that allows neither plugin.
+pub(super) fn check_allowed(request: &Request) -> Option<Finding> {
+    let Some(PublicationReason::Refused(message)) = &request.publication else {
+        return None;
+    };
+    let what = format!("the server allows neither test_decoding nor pgoutput: {message}");
+    let finding = Finding::new(Severity::NoLog, "output_plugin_libraries", what);
+    let remedy =
+        "add test_decoding and pgoutput to output_plugin_libraries, and reload the configuration";
+    request
+        .is_pgoutput_refused
+        .then(|| finding.with_remedy(remedy))
 }
 
 /// Returns the plugin for a new chain of the session's database, and what the user should know.
 /// `session` must be outside a transaction.
 pub(super) async fn choose(
     session: &Session,
-    required: Option<&PublicationReason>,
+    request: &Request,
     may_publish: bool,
 ) -> Result<(Plugin, Option<Finding>), Fault> {
+    if request.is_pgoutput_refused {
+        let what = "the server does not allow pgoutput, so none is used";
+        let finding = Finding::new(Severity::Warning, "publication", what)
+            .with_remedy("add pgoutput to output_plugin_libraries");
+        let is_wanted = request.publication == Some(PublicationReason::Requested);
+        return Ok((Plugin::TestDecoding, is_wanted.then_some(finding)));
+    }
+    let required = request.publication.as_ref();
     let reason = match required {
         Some(reason) => reason.clone(),
         None if has_origins(session).await? => PublicationReason::Replicated,

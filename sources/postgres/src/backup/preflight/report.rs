@@ -122,6 +122,16 @@ pub struct DatabaseReport {
     pub findings: Vec<Finding>,
     /// The reports for the database's relations.
     pub relations: Vec<RelationReport>,
+    /// The owners whose rights the role lacks, if they were asked for.
+    #[serde(skip)]
+    pub(crate) foreign_owners: Vec<Owner>,
+}
+
+/// A role that owns a database or an object in it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Owner {
+    pub(crate) name: String,
+    pub(crate) is_superuser: bool,
 }
 
 impl DatabaseReport {

@@ -5,11 +5,11 @@ use holdfast_types::Fault;
 use tokio_postgres::Row;
 
 use super::Request;
-use super::provider::Provider;
 use super::report::{Finding, Severity};
 use crate::log::hold::PREFIX;
 use crate::server::dsn::Dsn;
 use crate::server::identifier::literal;
+use crate::server::provider::{Provider, Takes};
 use crate::server::replication::{ReplicationSession, SystemIdentity};
 use crate::server::session::{CLIENTS, NEWEST, Session};
 
@@ -67,7 +67,7 @@ pub(super) async fn check_server(
     log_level(&row, provider, &mut findings);
     replication_right(&row, provider, &info.user, &mut findings);
     room(&row, provider, databases, &mut findings);
-    limits(&row, &mut findings);
+    limits(&row, provider, &mut findings);
     findings.extend(transactions(session).await?);
     match idle_slots(session).await {
         // Aurora refuses the WAL functions unless its `wal_level` is logical.
@@ -182,7 +182,18 @@ pub(super) async fn connections(
     Ok((free < needed).then(|| Finding::new(Severity::Warning, "connections", message)))
 }
 
-fn limits(row: &Row, findings: &mut Vec<Finding>) {
+/// Returns the remedy that gives slots a limit which they rarely reach.
+pub(crate) fn limit_slots(provider: Provider) -> String {
+    // The forms of providers take a number of MB, without a unit.
+    let value = if provider == Provider::Own {
+        "16GB"
+    } else {
+        "16384"
+    };
+    provider.set("max_slot_wal_keep_size", value, Takes::Reload)
+}
+
+fn limits(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
     let keep: i64 = row.get(6);
     match keep {
         0..SMALL_KEEP_MB => findings.push(
@@ -191,7 +202,7 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
                 "max_slot_wal_keep_size",
                 format!("the server invalidates a slot that is {keep} MB behind, so a chain can break easily"),
             )
-            .with_remedy("ALTER SYSTEM SET max_slot_wal_keep_size = '16GB'; SELECT pg_reload_conf();"),
+            .with_remedy(limit_slots(provider)),
         ),
         i64::MIN..0 => findings.push(Finding::new(
             Severity::Note,
@@ -208,7 +219,7 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
                 "idle_replication_slot_timeout",
                 format!("the server invalidates a slot that is idle for {idle} (in the setting's unit): backups must run more often than that"),
             )
-            .with_remedy("ALTER SYSTEM SET idle_replication_slot_timeout = 0; SELECT pg_reload_conf();"),
+            .with_remedy(provider.set("idle_replication_slot_timeout", "0", Takes::Reload)),
         );
     }
     let threshold: i64 = row.get(8);
@@ -219,9 +230,7 @@ fn limits(row: &Row, findings: &mut Vec<Finding>) {
                 "old_snapshot_threshold",
                 "long reads can fail with \"snapshot too old\"",
             )
-            .with_remedy(
-                "ALTER SYSTEM SET old_snapshot_threshold = -1; -- then restart the server",
-            ),
+            .with_remedy(provider.raise("old_snapshot_threshold", -1)),
         );
     }
 }

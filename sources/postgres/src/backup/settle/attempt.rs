@@ -18,6 +18,7 @@ use crate::layer::catalog::{Content, DatabaseCatalog};
 use crate::log::changes::wait_until_flushed;
 use crate::log::hold::{HoldWait, WaitReporter};
 use crate::log::snapshot::{HeldSnapshot, clock};
+use crate::server::plugin::Plugin;
 
 /// Settles a database. Returns `None` if more relations must be copied, which needs another attempt
 /// under a newer snapshot. An error may ask for one too.
@@ -327,7 +328,17 @@ async fn take_snapshot(settling: &SettleContext<'_>) -> Result<HeldSnapshot, Fau
         steps.begin("taking the final snapshot", 0, 0);
         let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
         let show = |waiting: &HoldWait| reporter.report(waiting);
-        HeldSnapshot::exact_showing(env, dsn, settling.member.limits.hold_deadline, &show).await?
+        let deadline = settling.member.limits.hold_deadline;
+        match HeldSnapshot::exact_showing(env, dsn, deadline, &show).await {
+            Err(fault) if settling.plan.log.is_none() && Plugin::refused_by(&fault).is_some() => {
+                notes.add(format!(
+                    "snapshot mode is used, because output_plugin_libraries allows no plugin: {}",
+                    fault.message
+                ));
+                HeldSnapshot::plain(env, dsn).await?
+            }
+            taken => taken?,
+        }
     } else {
         HeldSnapshot::plain(env, dsn).await?
     };

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// The hint for a role that does not exist.
 pub(crate) const MISSING_ROLE: &str =
-    "create the role (a restore of the whole source includes its roles), or use skip_missing_roles";
+    "create the role, restore the database as a role with CREATEROLE, or use skip_missing_roles";
 
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

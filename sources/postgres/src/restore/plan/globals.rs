@@ -16,7 +16,7 @@ const CONTEXT: &str = "cannot create roles";
 const THERE: &str = "it already exists, and is left unchanged";
 
 /// The hint for a role that cannot be created.
-const MAKE_FIRST: &str = "create the role first, restore as a superuser, or restore databases by name: roles are restored only with a whole source";
+const MAKE_FIRST: &str = "create the role first, restore as a superuser, or restore databases by name: they only need their own roles";
 
 /// Plans the statements that create the roles, memberships and tablespaces that a server lacks.
 /// Roles and memberships are tried in a transaction that is rolled back. This reveals what the

@@ -139,7 +139,7 @@ fn roles(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Finding> {
 }
 
 /// Returns the roles that a definition names: grantees, and the roles of a policy or user mapping.
-fn mentioned_roles(entry: &Entry) -> Vec<String> {
+pub(super) fn mentioned_roles(entry: &Entry) -> Vec<String> {
     let (before, stop): (&[&str], &[&str]) = match (entry.kind(), entry.label.as_str()) {
         (Kind::Rights, _) => return roles_of_rights(&entry.definition),
         (_, "POLICY") => (&["TO"], &["USING", "CHECK"]),

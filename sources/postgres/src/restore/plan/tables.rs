@@ -216,7 +216,7 @@ impl TableRestore {
         let how = format!(
             "all {count} tables are locked at once at the end, but the server guarantees only {} locks; if that is not enough, {}",
             capacity.locks,
-            capacity.raise_statement(count)
+            capacity.raising_remedy(count)
         );
         Ok(Some(Finding::changed(object, how)))
     }

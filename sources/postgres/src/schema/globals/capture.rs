@@ -84,7 +84,7 @@ impl Globals {
     /// # Errors
     /// A query fails.
     pub async fn capture(session: &Session) -> Result<Self, Fault> {
-        let passwords = query_rows(
+        let is_granted = query_rows(
             session,
             "cannot read privileges",
             "SELECT has_table_privilege('pg_catalog.pg_authid', 'SELECT')",
@@ -92,8 +92,17 @@ impl Globals {
         .await?
         .first()
         .is_some_and(|row| row.flag(0));
+        // A managed service may refuse the table, whatever the privileges say.
+        let mut with_passwords = None;
+        if is_granted {
+            with_passwords = session.attempt(roles(session, true)).await?.ok();
+        }
+        let passwords = with_passwords.is_some();
         Ok(Self {
-            roles: roles(session, passwords).await?,
+            roles: match with_passwords {
+                Some(roles) => roles,
+                None => roles(session, false).await?,
+            },
             memberships: memberships(session).await?,
             tablespaces: tablespaces(session).await?,
             passwords,

@@ -152,6 +152,9 @@ pub fn loss(name: &str, value: &str) -> Option<&'static str> {
         "service" | "servicefile" | "passfile" => {
             "only the command-line client reads these files, on its own machine"
         }
+        "gssencmode" if value == "require" => {
+            "GSSAPI encryption is not available; use TLS, with sslmode"
+        }
         "require_auth" => "the server's authentication method is not checked",
         "requirepeer" => "the owner of the server's socket is not checked",
         "sslcrl" | "sslcrldir" => "certificate revocation is not checked",
@@ -214,6 +217,8 @@ mod tests {
             ("sslcrl", "", false),
             ("ssl_min_protocol_version", "TLSv1.2", false),
             ("ssl_min_protocol_version", "tlsv1.3", true),
+            ("gssencmode", "require", true),
+            ("gssencmode", "prefer", false),
             ("service", "shop", true),
             ("keepalives", "1", false),
             ("target_session_attrs", "read-write", false),

@@ -68,6 +68,13 @@ fn find_lasting(state: &SqlState, message: &str) -> Option<(ErrorCode, Option<&'
             ErrorCode::HistoryGone,
             "take a full backup: it starts a new chain",
         ),
+        "08P01" if message.starts_with("no such database") => {
+            (ErrorCode::NotFound, "add the database to the pooler's list")
+        }
+        "42501" if message.contains("output plugin") => (
+            ErrorCode::FailedPrecondition,
+            "add it to output_plugin_libraries",
+        ),
         _ => return None,
     };
     Some((code, Some(hint)))

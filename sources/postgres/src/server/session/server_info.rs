@@ -46,6 +46,8 @@ pub struct ServerInfo {
     pub deadlock_timeout: Duration,
     /// A digest of the settings and rights with which the session started.
     pub login_digest: i64,
+    /// `application_name`, after the server has shortened it and replaced what is not ASCII.
+    pub application_name: String,
 }
 
 impl ServerInfo {
@@ -68,7 +70,7 @@ pub(super) async fn read_server_info(session: &Session) -> Result<ServerInfo, Fa
                     pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('is_superuser')::pg_catalog.bool,
                     pg_catalog.current_setting('block_size')::pg_catalog.int8,
                     pg_catalog.date_part('epoch', pg_catalog.current_setting('deadlock_timeout')::pg_catalog.interval),
-                    {LOGIN_DIGEST}"),
+                    {LOGIN_DIGEST}, pg_catalog.current_setting('application_name')"),
             &[],
         )
         .await?;
@@ -84,6 +86,7 @@ pub(super) async fn read_server_info(session: &Session) -> Result<ServerInfo, Fa
         page_bytes: u64::try_from(row.get::<_, i64>(8)).unwrap_or(0),
         deadlock_timeout: Duration::try_from_secs_f64(row.get(9)).unwrap_or_default(),
         login_digest: row.get(10),
+        application_name: row.get(11),
     };
     if info.major() < OLDEST {
         return Err(Fault::unsupported(format!(

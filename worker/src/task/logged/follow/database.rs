@@ -241,7 +241,11 @@ impl<'a> DatabaseFollower<'a> {
             let round = (context.read(&self.doing, LOGGED_DEADLINE, collecting)).await?;
             let is_recent = |at| began.saturating_sub(at) < member.period / QUIET_SEGMENTS;
             let has_point = points.is_some_and(|points| points.adopt(&round));
-            let may_wait = round.is_quiet && !round.is_behind && !has_point && self.has_compared;
+            let may_wait = round.is_quiet
+                && !round.is_costly
+                && !round.is_behind
+                && !has_point
+                && self.has_compared;
             if !(may_wait && written_at.is_some_and(is_recent)) {
                 if fail_point::is_active("releases-log-early") {
                     follower.confirm(round.end).await?;
@@ -255,7 +259,11 @@ impl<'a> DatabaseFollower<'a> {
                 self.backoff = FIRST_BACKOFF;
             }
             if !round.is_behind {
-                let rounds = if is_stalled { SPOOLED_ROUNDS } else { ROUNDS };
+                let rounds = match (is_stalled, round.is_costly && round.is_quiet) {
+                    (true, _) => SPOOLED_ROUNDS,
+                    (false, true) => QUIET_SEGMENTS,
+                    (false, false) => ROUNDS,
+                };
                 let left = || (began + member.period / rounds).saturating_sub(clock.monotonic());
                 let rested = context
                     .stop

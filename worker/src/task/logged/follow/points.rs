@@ -34,6 +34,8 @@ struct PointState {
     waiting: Option<(CompletePoint, u64)>,
     /// Why the last attempt failed, or the next one has to wait.
     hindrance: Option<String>,
+    /// Whether points are made without a request.
+    is_wanted: bool,
 }
 
 /// The complete points of one database, on their way from their maker into segments.
@@ -54,6 +56,7 @@ impl Points {
             stored,
             waiting: None,
             hindrance: None,
+            is_wanted: false,
         });
         Self { state }
     }
@@ -64,6 +67,10 @@ impl Points {
 
     /// Makes the waiting point the newest one, if a round has reached it. Returns whether it has.
     pub(super) fn adopt(&self, round: &LogRound) -> bool {
+        let is_wanted = !round.is_costly || !round.gaps.is_empty();
+        self.state.send_if_modified(|state| {
+            std::mem::replace(&mut state.is_wanted, is_wanted) != is_wanted
+        });
         let is_spoilt =
             |(point, _): &mut (CompletePoint, u64)| Some(point.time) <= round.spoilt_until;
         self.state
@@ -98,6 +105,26 @@ impl Points {
         state.hindrance.clone().filter(|_| is_overdue)
     }
 
+    /// Waits until a round wants points, or somebody asks for one.
+    async fn wait_until_wanted(
+        &self,
+        requests: &mut watch::Receiver<u64>,
+        maker: &mut dyn PointMaker,
+    ) {
+        let mut state = self.state.subscribe();
+        if state.borrow().is_wanted {
+            return;
+        }
+        maker.disconnect();
+        let fulfilled = state.borrow().stored.request;
+        // The senders live as long as the caller.
+        tokio::select! {
+            biased;
+            _ = state.wait_for(|state| state.is_wanted) => {}
+            _ = requests.wait_for(|request| *request > fulfilled) => {}
+        }
+    }
+
     /// Makes points for ever. A failure only delays the next one.
     pub(super) async fn run(
         &self,
@@ -109,6 +136,7 @@ impl Points {
         let clock = &member.context.shared.env.clock;
         let (mut requests, mut state) = (member.requests.subscribe(), self.state.subscribe());
         loop {
+            self.wait_until_wanted(&mut requests, maker.as_mut()).await;
             let began = clock.monotonic();
             let (request, base) = (*requests.borrow_and_update(), Arc::clone(&layers.borrow()));
             let attempt = maker.make(&base.reader, &mut sink).await;

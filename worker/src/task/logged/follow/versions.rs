@@ -166,6 +166,7 @@ impl LogFollower for VersionFollower {
             needs_layer: !gaps.is_empty() || self.collected > CACHED_VERSION_BYTES,
             gaps,
             dropped: Vec::new(),
+            is_costly: false,
             lacks_database: false,
             large_changes: Vec::new(),
         })

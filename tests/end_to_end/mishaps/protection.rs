@@ -1,0 +1,135 @@
+//! What is protected stays protected, or somebody is told.
+
+use holdfast_postgres_testing::Options;
+use holdfast_test_ports::free_port;
+use holdfast_tests::{Process, eventually};
+
+use super::scene::{Scene, assert_ends};
+
+const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)";
+
+/// Follows what an address names in the collection `c`.
+fn follow(scene: &Scene, address: &str) -> Process {
+    let into = scene.directory.path("c");
+    let state = scene.directory.path("follower");
+    let line = format!("backup {address} INTO {into} --recovery-point 2s --state-dir {state}");
+    Process::start(
+        "follower",
+        scene.directory.root(),
+        line.split(' ').map(String::from).collect(),
+    )
+}
+
+#[tokio::test]
+async fn the_plan_is_for_the_whole_life_of_the_schedule() {
+    let options = Options::default().set("max_replication_slots", "2");
+    let scene = Scene::with(options, "CREATE ROLE app; CREATE TABLE orders (id int PRIMARY KEY);
+        ALTER TABLE orders OWNER TO app; CREATE ROLE backup LOGIN REPLICATION CREATEDB IN ROLE pg_read_all_data");
+    let line = format!(
+        "holdfast protect postgres://backup@127.0.0.1:{}/shop INTO ./c --dry-run --data-dir one --listen 127.0.0.1:{}",
+        scene.server.port(),
+        free_port()
+    );
+    assert_ends(&scene.types(&line), 4, "max_replication_slots = 3;");
+    let plan = scene.types(&format!("{line} --recovery-point none"));
+    assert_ends(&plan, 0, "GRANT \"app\" TO \"backup\";");
+    assert_ends(&plan, 0, "ALTER SYSTEM SET max_slot_wal_keep_size");
+}
+
+#[tokio::test]
+async fn more_databases_than_seats_are_followed_exactly() {
+    let scene = Scene::with(Options::default().set("max_connections", "44"), ORDERS);
+    let names = ["shop", "a", "b", "c", "d"];
+    for name in &names[1..] {
+        scene
+            .server
+            .psql("postgres", &format!("CREATE DATABASE {name} TEMPLATE shop"));
+    }
+    let _follower = follow(
+        &scene,
+        &format!("postgres://postgres@127.0.0.1:{}", scene.server.port()),
+    );
+    // The database `postgres` is followed too.
+    let followed = names.len() + 1;
+    scene.wait_for_logs(followed).await;
+    for name in names {
+        scene.server.psql(
+            name,
+            "INSERT INTO orders VALUES (2); DELETE FROM orders WHERE id = 1",
+        );
+    }
+    scene.wait_for_logs(followed).await;
+    let written = scene.sql("SELECT pg_current_wal_flush_lsn()");
+    let standing = "SELECT count(DISTINCT datname) FROM pg_stat_activity WHERE backend_type = 'walsender' AND state = 'active'
+        AND query LIKE 'START_REPLICATION%'";
+    assert!(scene.sql(standing).parse::<u32>().expect("a count") <= 2);
+    let behind = format!(
+        "SELECT count(*) FROM pg_replication_slots WHERE confirmed_flush_lsn < '{written}'"
+    );
+    eventually("every slot advances", || async {
+        (scene.sql(&behind) == "0").then_some(())
+    })
+    .await;
+    scene.types("holdfast point create written ./c").assert_ok();
+    for name in names {
+        let line = format!(
+            "holdfast restore ./c --database {name} --to $SERVER/back_{name} --as-of latest"
+        );
+        scene.types(&line).assert_ok();
+        assert_eq!(
+            scene.server.psql(&format!("back_{name}"), "TABLE orders"),
+            "2"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_table_that_cannot_be_read_is_told_until_it_is_backed_up_again() {
+    let scene = Scene::new(&format!(
+        "{ORDERS}; CREATE ROLE backup LOGIN REPLICATION IN ROLE pg_read_all_data"
+    ));
+    let follower = follow(
+        &scene,
+        &format!("postgres://backup@127.0.0.1:{}/shop", scene.server.port()),
+    );
+    scene.wait_for_log().await;
+    scene.sql("ALTER TABLE orders ENABLE ROW LEVEL SECURITY");
+    let loss = "public.orders in database shop is not protected";
+    assert_ends(&scene.types("holdfast point create lost ./c"), 8, loss);
+    eventually("the follower tells", || async {
+        follower.log().contains("BYPASSRLS").then_some(())
+    })
+    .await;
+    scene.sql("ALTER ROLE backup BYPASSRLS");
+    eventually("the table is back", || async {
+        let line = "holdfast query ./c --as-of latest --server $SERVER --format csv 'TABLE orders'";
+        (scene.types(line).stdout == "id\n1\n").then_some(())
+    })
+    .await;
+    scene.types("holdfast point create found ./c").assert_ok();
+}
+
+#[tokio::test]
+async fn a_database_brings_its_roles_to_a_server_that_lacks_them() {
+    let scene = Scene::new(&format!(
+        "{ORDERS}; CREATE ROLE owner; CREATE ROLE app LOGIN IN ROLE owner; CREATE ROLE reader; CREATE ROLE stranger;
+         ALTER TABLE orders OWNER TO owner; GRANT SELECT ON orders TO reader"
+    ));
+    scene
+        .types("holdfast backup $SERVER/shop INTO ./c")
+        .assert_ok();
+    for sql in [
+        "DROP DATABASE shop WITH (FORCE)",
+        "DROP ROLE owner, app, reader, stranger",
+    ] {
+        scene.server.psql("postgres", sql);
+    }
+    assert_ends(
+        &scene.types("holdfast restore FROM ./c --to $SERVER"),
+        0,
+        "the server lacks it",
+    );
+    let readers = "SELECT string_agg(rolname, ' ' ORDER BY rolname) FROM pg_roles
+        WHERE oid >= 16384 AND (has_table_privilege(oid, 'orders', 'SELECT') OR rolname = 'stranger')";
+    assert_eq!(scene.sql(readers), "app owner reader");
+}
