@@ -4,6 +4,7 @@ mod browser;
 mod continuous;
 mod fixture;
 mod guards;
+mod history;
 mod notifications;
 mod pages;
 mod sessions;

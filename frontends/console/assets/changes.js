@@ -1,14 +1,6 @@
-// Helps the pages about changes: it loads a chart late, waits for slow answers, and carries typed keys
-// from step to step.
+// Helps the pages about changes: it waits for slow answers, and carries typed keys from step to step.
 
 const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
-
-for (const region of document.querySelectorAll("[data-load]")) {
-  fetch(region.dataset.load)
-    .then(parse)
-    .then((page) => region.replaceChildren(...page.getElementById(region.id).childNodes))
-    .catch(() => region.replaceChildren());
-}
 
 const keys = document.getElementById("change-keys");
 const hasKeys = () => [...keys.querySelectorAll("[type=password]")].some((field) => field.value);

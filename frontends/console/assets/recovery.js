@@ -4,6 +4,8 @@
 const SNAP_PIXELS = 6;
 const TYPING_MS = 350;
 const POLL_MS = 700;
+// The changes are read again if the timeline has moved by more than this share of its width.
+const MAX_SHIFT = 0.002;
 
 const form = document.getElementById("restore");
 const byId = (id) => document.getElementById(id);
@@ -97,7 +99,38 @@ async function loadContents(more) {
   filter();
   remember();
   loadPlan();
+  loadActivity();
   if (byId("objects").hasAttribute("data-unchecked")) checkServers(signal);
+}
+
+// The period of the chart of changes. `null`: it has none.
+let charted = null;
+
+// Draws the changes of the timeline's period above it, so that one axis serves both.
+async function loadActivity() {
+  const region = byId("activity");
+  const { from, to } = byId("timeline").dataset;
+  if (!region || !from) return;
+  const isNear = (time, other) => Math.abs(time - other) <= MAX_SHIFT * (to - from);
+  if (charted && isNear(from, charted.from) && isNear(to, charted.to)) return;
+  charted = { from, to };
+  const signal = cancel("activity");
+  const query = new URLSearchParams({ since: inFull(from), until: inFull(to) });
+  region.setAttribute("aria-busy", "true");
+  try {
+    for (;;) {
+      const page = await load(`${region.dataset.load}?${query}`, { signal });
+      const waiting = page.querySelector("[data-continuation]");
+      region.replaceChildren(...page.getElementById("activity").childNodes);
+      if (!waiting) break;
+      query.set("continuation", waiting.dataset.continuation);
+    }
+  } catch (error) {
+    if (signal.aborted) return;
+    charted = null;
+    report("activity", error);
+  }
+  region.removeAttribute("aria-busy");
 }
 
 // Asks which objects the servers no longer have. The list is usable without the answer.
@@ -260,6 +293,12 @@ function inWords(time) {
   return new Date(time / 1000).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium", timeZone });
 }
 
+// Writes a time as the server reads it, to the microsecond.
+function inFull(time) {
+  const fraction = String(time % 1e6).padStart(6, "0");
+  return new Date(Math.floor(time / 1e6) * 1000).toISOString().replace(".000", `.${fraction}`);
+}
+
 function percent(slider, time) {
   const { from, length } = scaleOf(slider);
   return `${Math.min(Math.max((100 * (time - from)) / length, 0), 100)}%`;
@@ -277,8 +316,7 @@ function moveCursor(slider, time) {
   slider.setAttribute("aria-valuenow", time);
   slider.setAttribute("aria-valuetext", inWords(time));
   showLabel(slider, time);
-  const fraction = String(time % 1e6).padStart(6, "0");
-  field("at").value = new Date(Math.floor(time / 1e6) * 1000).toISOString().replace(".000", `.${fraction}`);
+  field("at").value = inFull(time);
   field("track").value = slider.closest(".track").dataset.track;
 }
 

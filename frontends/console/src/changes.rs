@@ -16,8 +16,8 @@ use holdfast_types::Fault;
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
 use crate::reply::{self, Reply};
+use crate::source;
 use crate::ui::{self, Tone};
 
 pub(crate) fn routes() -> Router {
@@ -32,23 +32,22 @@ fn path_of(source: &str, page: &str) -> String {
     format!("/sources/{}/{page}", ui::segment(source))
 }
 
-/// The card on a source's page. The script fills it, because a worker must read the changes first.
+/// The region above a source's timeline. The script fills it with the changes of the timeline's
+/// period, because a worker must read them first.
 pub(crate) fn render_activity(source: &str) -> Markup {
     html! {
-        section.card {
-            div.step-title {
-                h2 { "Changes in the last day" }
-                a.button href=(path_of(source, "changes")) { "Find an accident" }
-            }
-            div.needs-script id="activity" data-load=(path_of(source, "activity")) { p.pad.muted { "Reading the changes…" } }
-        }
+        div.chart id="activity" data-load=(path_of(source, "activity")) { p.muted { "Reading the changes…" } }
     }
 }
 
+/// The link from a source's timeline to its transactions.
+pub(crate) fn render_link(source: &str) -> Markup {
+    html! { a.button.small href=(path_of(source, "changes")) { "Find an accident" } }
+}
+
 async fn show_activity(cx: Context, Path(name): Path<String>) -> Reply {
-    let chart = list::render_chart(&cx, &name).await;
-    let chart =
-        chart.unwrap_or_else(|fault| html! { p.pad.muted { (ui::sentence(&fault.message)) } });
+    let chart = list::render_activity(&cx, &name).await;
+    let chart = chart.unwrap_or_else(|fault| html! { p.muted { (ui::sentence(&fault.message)) } });
     Ok(reply::html(html! { div id="activity" { (chart) } }))
 }
 
@@ -84,7 +83,11 @@ fn frame(cx: &Context, source: &str, content: Result<Markup, Fault>) -> Response
             }
         }
     };
-    let mut response = cx.page(Section::Restore, &format!("Changes of {source}"), page);
+    let mut response = cx.page(
+        source::choose_section(cx),
+        &format!("Changes of {source}"),
+        page,
+    );
     if let Some(status) = status {
         *response.status_mut() = status;
     }

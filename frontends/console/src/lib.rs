@@ -10,10 +10,11 @@
 //! | `guard` | refuses foreign hosts, other sites and unencrypted connections |
 //! | `session` | cookies, form tokens, logging in and out |
 //! | `routes` | builds the `Context` of the request, and calls the page |
-//! | `layout`, `ui` | the frame of a page, and the components that pages share |
+//! | `layout`, `ui`, `chart` | the frame of a page, and the components that pages share |
 
 mod assets;
 mod changes;
+mod chart;
 mod context;
 mod guard;
 mod layout;

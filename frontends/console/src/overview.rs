@@ -1,7 +1,10 @@
-//! The first page: whether every source is protected, and what runs now.
+//! The first page: whether every source is protected, its history, and what runs now.
+
+mod history_card;
 
 use axum::Router;
 use axum::routing::get;
+use futures::future::join_all;
 use holdfast_client::{Health, SourceState, SourceStatus, v1};
 use holdfast_types::{JobState, Millis, Role};
 use maud::{Markup, html};
@@ -10,11 +13,15 @@ use crate::context::Context;
 use crate::layout::Section;
 use crate::pages::jobs;
 use crate::reply::Reply;
-use crate::source::{acknowledgements, status};
+use crate::source::history::History;
+use crate::source::storage::{CollectedLogs, list_remembered_jobs};
+use crate::source::{self, acknowledgements, status};
 use crate::ui::{self, Tone};
 
 /// The running jobs that are shown. The list of jobs has the others.
 const MAX_JOBS: usize = 20;
+/// The sources whose history is drawn. The size of any other links to its charts.
+const MAX_HISTORIES: usize = 8;
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/", get(show))
@@ -25,22 +32,60 @@ async fn show(cx: Context) -> Reply {
     let found = health.by_source(cx.now);
     let is_complete = health.status.leader != 0 && health.unanswered.is_empty();
     let (rows, pager) = ui::paged(&cx, &found.sources);
+    // The state of the sources matters more than their history, so a failure only leaves that out.
+    let past_jobs = if is_complete {
+        list_remembered_jobs(&cx).await.ok()
+    } else {
+        None
+    };
+    let histories = match &past_jobs {
+        Some(jobs) => render_histories(&cx, &health, rows, jobs).await,
+        None => html! {},
+    };
     let content = html! {
         (ui::heading("Overview", summary(&found.sources, is_complete), html! {
             @if cx.is_admin() && !rows.is_empty() { a.button href="/setup" { "Protect a server" } }
         }))
-        @for problem in &found.cluster { (status::callout(&cx, "", problem)) }
+        @for problem in &found.cluster { (status::callout(&cx, problem)) }
         @if !rows.is_empty() {
-            section.card.sources { h2 { "Sources" } (sources(&cx, rows)) (pager) }
+            section.card.sources { h2 { "Sources" } (sources(&cx, &health, rows, past_jobs.as_deref())) (pager) }
         } @else if is_complete {
             (ui::card("Sources", no_sources(&cx)))
         }
+        (histories)
         (acknowledgements::render_list(&cx, &health))
         @if let Some(jobs) = &health.jobs {
             (ui::card("Running now", running(&cx, jobs, &found.sources)))
         }
     };
     Ok(cx.page(Section::Overview, "Overview", ui::live("overview", content)))
+}
+
+/// Draws the history of the first sources that have a backup.
+async fn render_histories(
+    cx: &Context,
+    health: &Health,
+    sources: &[SourceStatus],
+    jobs: &[v1::Job],
+) -> Markup {
+    let backed_up = sources.iter().filter(|it| it.protected_until.is_some());
+    let cards = backed_up.take(MAX_HISTORIES).map(|status| async move {
+        let source = source::find(&health.sources, &status.name).ok()?;
+        let history = History::load(cx, health, source, jobs).await.ok()??;
+        Some(history_card::render(cx, &source.name, &history))
+    });
+    let cards = join_all(Vec::from_iter(cards)).await;
+    let cards = Vec::from_iter(cards.into_iter().flatten());
+    html! { @if !cards.is_empty() { div.columns.pairs id="histories" { @for card in cards { (card) } } } }
+}
+
+/// Shows the size of a source's backups and log, which is unknown without `jobs`.
+fn render_size(cx: &Context, source: &v1::Source, jobs: Option<&[v1::Job]>) -> Markup {
+    let Some(jobs) = jobs.filter(|_| !source.protection.is_empty()) else {
+        return ui::nothing();
+    };
+    let size = CollectedLogs::of(&source.name, jobs, cx.now).add_to(source);
+    html! { a href={ "/sources/" (ui::segment(&source.name)) "/trends" } { (ui::size(size.total())) } }
 }
 
 /// The state of all sources in one line.
@@ -65,26 +110,36 @@ fn summary(sources: &[SourceStatus], is_complete: bool) -> Markup {
     ui::status(status::tone(worst.state), &text)
 }
 
-fn sources(cx: &Context, sources: &[SourceStatus]) -> Markup {
+fn sources(
+    cx: &Context,
+    health: &Health,
+    sources: &[SourceStatus],
+    jobs: Option<&[v1::Job]>,
+) -> Markup {
     let columns = [
         "Source",
         "State",
         "Protected until|wide-only",
         "Would be lost|wide-only",
+        "Stored|wide-only",
         "Restore test|wide-only",
+        "Compared with server|wide-only",
         "Next backup|wide-only",
         "Actions|unseen",
     ];
     let rows = html! {
         @for source in sources {
             @let name = source.name.as_str();
+            @let listed = source::find(&health.sources, name).ok();
             @let advice = status::advice(cx, source);
             tr.has-advice[advice.is_some()] id={ "source-" (name) } {
                 td.name { (ui::source_link(name)) (status::render_parts(source)) }
                 td.nowrap { (status::state(source)) small.narrow-only { "would lose " (status::exposure(source)) } }
                 td.nowrap.wide-only { (cx.time(source.protected_until)) }
                 td.nowrap.wide-only { (status::exposure(source)) }
+                td.nowrap.wide-only { @if let Some(listed) = listed { (render_size(cx, listed, jobs)) } }
                 td.nowrap.wide-only { (status::restore_test(cx, source)) }
+                td.nowrap.wide-only { @if let Some(listed) = listed { (status::comparison(cx, listed)) } }
                 td.nowrap.wide-only { (cx.due(source.next_run)) }
                 td.num {
                     @if source.protected_until.is_some() && cx.may(Role::Restorer, name) {
@@ -94,7 +149,7 @@ fn sources(cx: &Context, sources: &[SourceStatus]) -> Markup {
                 }
             }
             @if let Some(advice) = advice {
-                tr.advice id={ "advice-" (name) } { td colspan="7" { (advice) } }
+                tr.advice id={ "advice-" (name) } { td colspan=(columns.len()) { (advice) } }
             }
         }
     };

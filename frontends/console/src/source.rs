@@ -1,9 +1,12 @@
 //! The pages of one source: its state, above the form that restores it, its servers or its trends.
 
 pub(crate) mod acknowledgements;
+pub(crate) mod history;
+mod remedy;
 pub(crate) mod servers;
 pub(crate) mod status;
-mod trends;
+pub(crate) mod storage;
+pub(crate) mod trends;
 
 use axum::Router;
 use axum::extract::Path;
@@ -44,10 +47,9 @@ pub(crate) fn find<'a>(sources: &'a [v1::Source], name: &str) -> Result<&'a v1::
 async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     let health = fetch_health(&cx).await?;
     let source = find(&health.sources, &name)?;
-    let content = html! {
-        @if shows_changes(&cx, source, &health) { (changes::render_activity(&name)) }
-        (restore::render_form(&cx, source, &health.sources))
-    };
+    let activity =
+        html! { @if shows_changes(&cx, source, &health) { (changes::render_activity(&name)) } };
+    let content = restore::render_form(&cx, source, &health.sources, &activity);
     Ok(render_page(&cx, (&health, source), "Restore", content))
 }
 
@@ -72,7 +74,7 @@ fn render_page(
         @if let Some(own) = found.sources.iter().find(|source| source.name == name) {
             (ui::heading(name, subtitle(source, own), actions(cx, health, name)))
             (figures(cx, source, own))
-            @for problem in own.problems.iter().chain(&found.cluster) { (status::callout(cx, name, problem)) }
+            @for problem in own.problems.iter().chain(&found.cluster) { (status::callout(cx, problem)) }
         }
     };
     let path = |below: &str| format!("/sources/{}{below}", ui::segment(name));
@@ -81,16 +83,20 @@ fn render_page(
         ("Servers", path("/servers")),
         ("Trends", path("/trends")),
     ];
-    let section = if tab == "Restore" && cx.may_somewhere(Role::Restorer) {
-        Section::Restore
-    } else {
-        Section::Overview
-    };
     cx.page(
-        section,
+        choose_section(cx),
         name,
         html! { (ui::live("source", top)) (ui::tabs("Source", tab, &tabs)) (content) },
     )
+}
+
+/// Returns the entry of the navigation that all pages of a source belong to.
+pub(crate) fn choose_section(cx: &Context) -> Section {
+    if cx.may_somewhere(Role::Restorer) {
+        Section::Restore
+    } else {
+        Section::Overview
+    }
 }
 
 /// Whether a source's backups keep transactions that the caller may list.
@@ -147,11 +153,11 @@ fn figures(cx: &Context, source: &v1::Source, own: &SourceStatus) -> Markup {
         ("Protected until", cx.time(own.protected_until)),
         ("Would be lost now", status::exposure(own)),
         ("Restore test", status::restore_test(cx, own)),
+        ("Compared with the server", status::comparison(cx, source)),
         ("Next backup", cx.due(own.next_run)),
     ]);
     html! {
-        div.card.figures data-newest=(newest.join(" ")) { (facts) }
-        (comparisons(cx, source))
+        div.card.figures data-newest=(newest.join(" ")) { (facts) (comparisons(cx, source)) }
     }
 }
 
@@ -163,10 +169,10 @@ fn comparisons(cx: &Context, source: &v1::Source) -> Markup {
         Err(_) => html! { "not yet" },
     };
     html! {
-        @if let Some(oldest) = all.iter().map(|it| it.equal_at.as_str()).min_by_key(|it| it.parse::<holdfast_types::Timestamp>().ok()) {
-            details {
-                summary { "Found equal to the server: " (show(oldest)) }
-                ul {
+        @if !all.is_empty() {
+            details.more {
+                summary { "When each database was found equal to the server" }
+                ul.lines.pad {
                     @for compared in &all {
                         li {
                             (compared.database)

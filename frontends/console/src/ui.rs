@@ -16,7 +16,7 @@ pub(crate) use forms::{
 };
 pub(crate) use links::{href, job_link, segment, source_link};
 pub(crate) use lists::{Filter, filters, matches, paged};
-pub(crate) use messages::{collection_name, details, gist, has_id, message, without_ids};
+pub(crate) use messages::{collection_name, details, gist, message, without_ids};
 pub(crate) use values::{
     Tone, count, distance, duration, meter, nothing, sentence, size, status, text,
 };

@@ -23,7 +23,7 @@ async fn protected(node: &Node, time: u64) {
 }
 
 /// Commits a statement, and waits until it is in the collection.
-async fn commit(node: &Node, server: &Server, sql: &str) {
+pub(crate) async fn commit(node: &Node, server: &Server, sql: &str) {
     server.psql("shop", sql);
     protected(node, now(server)).await;
 }

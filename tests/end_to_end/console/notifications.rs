@@ -59,3 +59,24 @@ async fn a_channel_is_added_tested_and_dropped() {
     visitor.act("/notifications/drop?name=ops", &[]).await;
     assert!(visitor.read("/notifications").await.contains("No channels"));
 }
+
+#[tokio::test]
+async fn a_heartbeat_is_offered_added_and_shown() {
+    let node = Node::open().await;
+    let mut visitor = node.visitor("http");
+    let html = visitor.read("/notifications").await;
+    assert!(between(&html, "name=\"kind\"", "</select>").contains("value=\"heartbeat\""));
+
+    // The source has no backup, so only the test requests the address.
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let url = format!("http://{address}/canary");
+    let fields = [("name", "pulse"), ("kind", "heartbeat"), ("url", &url)];
+    visitor.act("/notifications/add", &fields).await;
+    let testing = visitor.act("/notifications/test?name=pulse", &[]);
+    tokio::join!(testing, receive(&listener, 200));
+    let html = visitor.read("/notifications").await;
+    let line = between(&html, "id=\"channel-pulse\"", "</tr>");
+    assert!(line.contains("Each minute, while protected"), "{line}");
+    assert!(!html.contains("canary"));
+}

@@ -1,24 +1,42 @@
 //! Draws the changes over time as stacked bars, so that an accident is a spike.
 
 use holdfast_client::v1::ChangeBucket;
+use holdfast_types::{Millis, Timestamp};
 use maud::{Markup, html};
 
+use crate::chart::{Bar, BarChart, Period, Segment, Unit, render_key};
 use crate::context::Context;
 use crate::ui;
 
-/// The width of a bucket, the height of the tallest bar, and the room for marks above it.
-const WIDTH: usize = 10;
-const HEIGHT: u64 = 100;
-const MARKS: u64 = 12;
+/// A chart has one bar for each second, within these limits.
+const LEAST_BARS: u64 = 10;
+const MOST_BARS: u64 = 90;
 
 /// The class of each kind's bar, from the bottom up, and its word.
 const KINDS: [(&str, &str); 3] = [("ok", "inserted"), ("busy", "updated"), ("bad", "deleted")];
+
+/// Returns the number of bars for a period.
+pub(super) fn count_bars(period: Period) -> u32 {
+    (period.length().0 / 1000).clamp(LEAST_BARS, MOST_BARS) as u32
+}
 
 fn counts(bucket: &ChangeBucket) -> [u64; 3] {
     [bucket.inserted, bucket.updated, bucket.deleted]
 }
 
-fn describe(cx: &Context, bucket: &ChangeBucket) -> String {
+fn is_marked(bucket: &ChangeBucket) -> bool {
+    bucket.truncations > 0 || bucket.schema_changes > 0
+}
+
+/// Returns a later start for a chart whose first half is empty.
+pub(super) fn find_later_start(buckets: &[ChangeBucket]) -> Option<Timestamp> {
+    let has_changes = |it: &ChangeBucket| is_marked(it) || counts(it) != [0; 3];
+    let first = buckets.iter().position(has_changes)?;
+    let start = buckets[first].since.parse().ok();
+    start.filter(|_| first >= buckets.len() / 2)
+}
+
+fn describe(cx: &Context, bucket: &ChangeBucket, start: Timestamp) -> String {
     let rows = counts(bucket).into_iter().zip(KINDS.map(|(_, word)| word));
     let all = rows.chain([
         (bucket.truncations, "truncated"),
@@ -27,66 +45,46 @@ fn describe(cx: &Context, bucket: &ChangeBucket) -> String {
     let parts = all
         .filter(|(count, _)| *count > 0)
         .map(|(count, word)| format!("{} {word}", ui::count(count)));
-    let time = bucket
-        .since
-        .parse()
-        .map(|time| cx.zone.format(time, "%-d %b, %H:%M:%S"))
-        .unwrap_or_default();
+    let time = cx.zone.format(start, "%-d %b, %H:%M:%S");
     format!("{time}: {}", Vec::from_iter(parts).join(", "))
 }
 
-/// Returns the top and the height of each bar. Even a single row is visible.
-fn stack(bucket: &ChangeBucket, most: u64) -> [(u64, u64); 3] {
-    let mut top = MARKS + HEIGHT + 6;
-    counts(bucket).map(|count| {
-        let height = if count == 0 {
-            0
-        } else {
-            (count * HEIGHT / most).max(2)
-        };
-        top -= height;
-        (top, height)
-    })
-}
-
-/// `link` gives the address of a bucket's transactions.
+/// Draws the legend and the bars, without the time axis. `link` gives the address of a bucket's
+/// transactions.
 pub(super) fn render(
     cx: &Context,
+    period: Period,
     buckets: &[ChangeBucket],
     link: impl Fn(&ChangeBucket) -> String,
 ) -> Markup {
-    let rows = |bucket: &ChangeBucket| counts(bucket).iter().sum::<u64>();
-    let marks = |bucket: &ChangeBucket| bucket.truncations + bucket.schema_changes;
-    let (most, height) = (
-        buckets.iter().map(rows).max().unwrap_or_default(),
-        MARKS + HEIGHT + 6,
-    );
+    let bars = buckets.iter().filter_map(|bucket| {
+        let from = bucket.since.parse().ok()?;
+        let to = bucket.until.parse().ok()?;
+        let kinds = KINDS.into_iter().zip(counts(bucket));
+        Some(Bar {
+            period: Period { from, to },
+            segments: Vec::from_iter(kinds.map(|((class, _), value)| Segment { class, value })),
+            title: describe(cx, bucket, from),
+            link: Some(link(bucket)),
+            is_marked: is_marked(bucket),
+        })
+    });
+    let chart = BarChart {
+        label: "Changes over time",
+        unit: Unit::Count,
+        period,
+        bars: bars.collect(),
+    };
+    let step = Millis(period.length().0 / buckets.len().max(1) as u64);
     html! {
-        div.activity {
-            svg viewBox={ "0 0 " (buckets.len() * WIDTH) " " (height) } preserveAspectRatio="none" role="group" aria-label="Changes over time" {
-                @for (number, bucket) in buckets.iter().enumerate().filter(|(_, it)| rows(it) + marks(it) > 0) {
-                    @let (x, text) = (number * WIDTH, describe(cx, bucket));
-                    a href=(link(bucket)) aria-label=(text) data-step {
-                        title { (text) }
-                        rect.slot x=(x) width=(WIDTH) height=(height) {}
-                        @for ((top, height), (class, _)) in stack(bucket, most.max(1)).into_iter().zip(KINDS) {
-                            rect class=(class) x=(x + 1) y=(top) width=(WIDTH - 2) height=(height) {}
-                        }
-                        @if marks(bucket) > 0 { rect.warn x=(x + 1) y="2" width=(WIDTH - 2) height="5" {} }
-                    }
-                }
-            }
-            div.ends.muted {
-                @for time in [buckets.first().map(|it| &it.since), buckets.last().map(|it| &it.until)].into_iter().flatten() { (cx.time(time)) }
-            }
-            div.ends {
-                div.actions {
-                    @for (class, word) in KINDS { span class={ "key " (class) } { (ui::sentence(word)) } }
-                    span.key.warn { "Truncation or schema change" }
-                }
-                span.muted { "Tallest bar: " (ui::count(most)) " rows" }
+        div.chart-title {
+            span { strong { "Changed rows" } " per " (Unit::Milliseconds.format(step.0)) }
+            div.keys-of-chart {
+                @for (class, word) in KINDS { (render_key(class, &ui::sentence(word))) }
+                (render_key("warn", "Truncation or schema change"))
             }
         }
+        (chart.render(cx))
     }
 }
 
@@ -95,15 +93,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spike_fills_the_chart_and_hides_no_single_row() {
-        let spike = ChangeBucket {
-            inserted: 1,
-            updated: 1,
-            deleted: 1_000_000,
-            ..ChangeBucket::default()
+    fn a_chart_starts_later_only_if_its_first_half_is_empty() {
+        let at = |minute: u64| Timestamp::from_millis(minute * 60_000);
+        let start_with = |changed: &[u64]| {
+            let buckets = (0..10).map(|minute| ChangeBucket {
+                since: at(minute).to_string(),
+                deleted: changed.contains(&minute).into(),
+                ..ChangeBucket::default()
+            });
+            find_later_start(&Vec::from_iter(buckets))
         };
-        let [inserted, updated, deleted] = stack(&spike, 1_000_002);
-        assert_eq!((inserted.1, updated.1, deleted.1), (2, 2, 99));
-        assert!(deleted.0 >= MARKS);
+        assert_eq!(start_with(&[8, 9]), Some(at(8)));
+        assert_eq!(start_with(&[2, 9]), None);
+        assert_eq!(start_with(&[]), None);
     }
 }

@@ -7,12 +7,15 @@ use maud::{Markup, html};
 
 use super::scope::SourceChanges;
 use super::{chart, path_of, render_notes, render_waiting};
+use crate::chart::Period;
 use crate::context::Context;
 use crate::restore::without_secrets;
 use crate::ui::{self, Tone};
 
-const BUCKETS: u32 = 60;
 const TRANSACTIONS: u32 = 20;
+
+/// How often a chart is read again, to begin closer to its first change.
+const MAX_FITS: usize = 2;
 
 /// The tables that a line of the list names.
 const MAX_TABLES: usize = 6;
@@ -26,53 +29,94 @@ const FILTERS: [&str; 6] = ["from", "table", "kind", "column", "where", "order"]
 /// A period, and what a worker has answered about it.
 struct Listing {
     changes: SourceChanges,
-    period: [String; 2],
+    period: Period,
     answer: v1::ListChangesResponse,
+}
+
+/// Returns the period that the address names. The default is the last day.
+fn read_period(cx: &Context) -> Period {
+    let time = |name| cx.param(name).parse::<Timestamp>().ok();
+    let hours = cx.param("hours").parse().unwrap_or(24_u64);
+    let to = time("until").unwrap_or(cx.now);
+    let from = time("since").unwrap_or(to.minus(Millis(hours.saturating_mul(3_600_000))));
+    Period { from, to }
+}
+
+/// Lists the transactions of a period that pass the filters of the address.
+async fn list_changes(
+    cx: &Context,
+    scope: &v1::ChangeScope,
+    period: Period,
+    limit: u32,
+) -> Result<v1::ListChangesResponse, Fault> {
+    let given = |name| Vec::from_iter(cx.flag(name).then(|| cx.param(name).to_owned()));
+    let request = v1::ListChangesRequest {
+        scope: Some(v1::ChangeScope {
+            tables: given("table"),
+            since: period.from.to_string(),
+            until: period.to.to_string(),
+            ..scope.clone()
+        }),
+        kinds: given("kind"),
+        min_rows: 0,
+        largest: !cx.flag("order"),
+        limit,
+        buckets: chart::count_bars(period),
+        columns: given("column"),
+        condition: cx.raw_param("where").to_owned(),
+        source: String::new(),
+    };
+    cx.api.list_changes(request).await
 }
 
 impl Listing {
     async fn ask(cx: &Context, source: &str, limit: u32) -> Result<Self, Fault> {
         let changes = SourceChanges::find(cx, source).await?;
-        let time = |name| cx.param(name).parse::<Timestamp>().ok();
-        let hours = cx.param("hours").parse().unwrap_or(24_u64);
-        let until = time("until").unwrap_or(cx.now);
-        let since = time("since").unwrap_or(until.minus(Millis(hours.saturating_mul(3_600_000))));
-        let given = |name| Vec::from_iter(cx.flag(name).then(|| cx.param(name).to_owned()));
-        let period = [since, until].map(|it| it.to_string());
-        let request = v1::ListChangesRequest {
-            scope: Some(v1::ChangeScope {
-                tables: given("table"),
-                since: period[0].clone(),
-                until: period[1].clone(),
-                ..changes.scope.clone()
-            }),
-            kinds: given("kind"),
-            min_rows: 0,
-            largest: !cx.flag("order"),
-            limit,
-            buckets: BUCKETS,
-            columns: given("column"),
-            condition: cx.raw_param("where").to_owned(),
-            source: String::new(),
-        };
+        let period = read_period(cx);
+        let answer = list_changes(cx, &changes.scope, period, limit).await?;
         Ok(Self {
             changes,
             period,
-            answer: cx.api.list_changes(request).await?,
+            answer,
         })
     }
 
-    fn render_chart(&self, cx: &Context, source: &str) -> Markup {
+    /// Draws the chart with its own axis. Unless the address names a start, the chart begins near
+    /// the first change.
+    async fn render_chart(&self, cx: &Context, source: &str) -> Markup {
         if self.answer.kept_until.is_empty() {
             return ui::empty(
                 "No changes of this time were kept",
                 html! { "They need a recovery point, or backups with revision history." },
             );
         }
-        chart::render(cx, &self.answer.buckets, |it| {
-            link(cx, source, &[("since", &it.since), ("until", &it.until)])
-        })
+        let mut period = self.period;
+        let mut buckets = self.answer.buckets.clone();
+        for _ in 0..MAX_FITS {
+            let Some(from) = chart::find_later_start(&buckets).filter(|_| !cx.flag("since")) else {
+                break;
+            };
+            let shorter = Period { from, ..period };
+            match list_changes(cx, &self.changes.scope, shorter, 1).await {
+                Ok(answer) if answer.continuation.is_empty() => buckets = answer.buckets,
+                _ => break,
+            }
+            period = shorter;
+        }
+        html! {
+            div.chart {
+                (render_bars(cx, source, period, &buckets))
+                (period.render_axis(cx))
+                p.muted { "From " (cx.time(period.from)) " to " (cx.time(period.to)) }
+            }
+        }
     }
+}
+
+fn render_bars(cx: &Context, source: &str, period: Period, buckets: &[v1::ChangeBucket]) -> Markup {
+    chart::render(cx, period, buckets, |it| {
+        link(cx, source, &[("since", &it.since), ("until", &it.until)])
+    })
 }
 
 /// Returns the address of the list, with the present filters.
@@ -83,17 +127,24 @@ fn link(cx: &Context, source: &str, fields: &[(&str, &str)]) -> String {
     )
 }
 
-pub(super) async fn render_chart(cx: &Context, source: &str) -> Result<Markup, Fault> {
-    let listing = Listing::ask(cx, source, 1).await?;
-    if !listing.answer.continuation.is_empty() {
-        return Err(Fault::unavailable("reading the changes takes long"));
-    }
-    Ok(listing.render_chart(cx, source))
+/// Draws the bars above a source's timeline, whose axis they use.
+pub(super) async fn render_activity(cx: &Context, source: &str) -> Result<Markup, Fault> {
+    let Listing { period, answer, .. } = Listing::ask(cx, source, 1).await?;
+    Ok(html! {
+        @if !answer.continuation.is_empty() {
+            p.muted data-continuation=(answer.continuation) { "Reading the changes…" }
+        } @else if answer.kept_until.is_empty() {
+            p.muted { "No changes of this time were kept." }
+        } @else {
+            (render_bars(cx, source, period, &answer.buckets))
+        }
+    })
 }
 
 pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> {
     let listing = Listing::ask(cx, source, TRANSACTIONS).await?;
-    let ([since, until], answer) = (&listing.period, &listing.answer);
+    let [since, until] = &[listing.period.from, listing.period.to].map(|it| it.to_string());
+    let answer = &listing.answer;
     if !answer.continuation.is_empty() {
         return Ok(render_waiting(&link(
             cx,
@@ -112,13 +163,14 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
     };
     let kinds = ChangeKind::ALL.map(|kind| (kind.as_str(), kind.as_str()));
     let rows = html! { @for transaction in &answer.transactions { (render_row(cx, source, transaction)) } };
+    let chart = listing.render_chart(cx, source).await;
     Ok(html! {
         nav.tabs aria-label="Period" {
             @for (hours, label) in RANGES {
                 a href=(link(cx, source, &[("hours", &hours.to_string())])) data-step aria-current=[(hours == current).then_some("page")] { (label) }
             }
         }
-        (ui::card("Click a bar to look closer", listing.render_chart(cx, source)))
+        (ui::card("Click a bar to look closer", chart))
         form.filters method="get" action=(path_of(source, "changes")) data-step {
             @for name in ["since", "until", "hours"].into_iter().filter(|it| cx.flag(it)) { input type="hidden" name=(name) value=(cx.param(name)); }
             input type="search" name="table" value=(cx.param("table")) placeholder="Table, such as orders" aria-label="Table";
@@ -143,7 +195,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
 /// Offers the undos that are of no single line of the list.
 fn render_wider_undos(cx: &Context, source: &str, listing: &Listing) -> Markup {
     let undo = path_of(source, "undo");
-    let [since, until] = &listing.period;
+    let [since, until] = &[listing.period.from, listing.period.to].map(|it| it.to_string());
     let mut fields = Vec::from(FILTERS.map(|name| (name, cx.param(name))));
     let is_filtered = ["kind", "column", "where"].iter().any(|it| cx.flag(it));
     // The collection may not have reached the end of the period.

@@ -71,7 +71,8 @@ fn request(cx: &Context) -> v1::PutChannelRequest {
 }
 
 fn add(cx: &Context, sources: &[v1::Source]) -> Markup {
-    let kinds = ChannelKind::ALL.map(|kind| (kind.as_str(), kind.as_str()));
+    let kinds = ChannelKind::ALL.into_iter().chain([ChannelKind::Heartbeat]);
+    let kinds = kinds.map(|kind| (kind.as_str(), kind.as_str()));
     let sources = sources
         .iter()
         .map(|source| (source.name.as_str(), source.name.as_str()));
@@ -89,13 +90,19 @@ fn add(cx: &Context, sources: &[v1::Source]) -> Markup {
                 (ui::field("Name", "", html! { input name="name" autocomplete="off" required; }))
                 (ui::field("Kind", "", ui::select("kind", "", kinds)))
             }
+            p.heartbeat.muted {
+                "A heartbeat gets no messages. The cluster requests its address once a minute, and only "
+                "while the sources are protected. Your monitor raises the alarm when the requests stop."
+            }
             (ui::field("Address", "https://…, or for mail smtp://USER@HOST:587", html! {
                 input name="url" autocomplete="off" spellcheck="false" required;
             }))
             div.fields {
-                (ui::field("Secret", "A webhook's whsec_… or the mail password.", html! {
-                    input type="password" name="secret" autocomplete="new-password";
-                }))
+                div.channel-secret {
+                    (ui::field("Secret", "A webhook's whsec_… or the mail password.", html! {
+                        input type="password" name="secret" autocomplete="new-password";
+                    }))
+                }
                 (ui::field("Notify of", "", ui::select("source", "", sources)))
             }
             div.fields.mail {
@@ -127,8 +134,11 @@ fn channels(cx: &Context, channels: &[v1::NotificationChannel]) -> Markup {
                     @else { (ui::source_link(&channel.source)) }
                 }
                 td { (delivery(cx, channel)) }
-                td.num.wide-only { (cx.relative(&channel.last_delivery)) }
-                td { div.actions { (actions(cx, &channel.name)) } }
+                td.num.wide-only {
+                    @if is_heartbeat(channel) { span.muted { "not recorded" } }
+                    @else { (cx.relative(&channel.last_delivery)) }
+                }
+                td { div.actions { (actions(cx, channel)) } }
             }
         }
     };
@@ -142,11 +152,17 @@ fn channels(cx: &Context, channels: &[v1::NotificationChannel]) -> Markup {
     ui::table("Channels", &columns, rows)
 }
 
+fn is_heartbeat(channel: &v1::NotificationChannel) -> bool {
+    channel.kind == ChannelKind::Heartbeat.as_str()
+}
+
 fn delivery(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
     html! {
         @if !channel.failing_since.is_empty() {
             (ui::status(Tone::Bad, "Failing"))
             small { "since " (cx.time(&channel.failing_since)) ": " (channel.last_error) }
+        } @else if is_heartbeat(channel) {
+            (ui::status(Tone::Neutral, "Each minute, while protected"))
         } @else if channel.last_delivery.is_empty() {
             (ui::status(Tone::Neutral, "None yet"))
         } @else {
@@ -157,7 +173,8 @@ fn delivery(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
     }
 }
 
-fn actions(cx: &Context, name: &str) -> Markup {
+fn actions(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
+    let name = channel.name.as_str();
     let action = |verb: &str, effect| {
         let action = Action {
             label: &ui::sentence(verb),
@@ -175,8 +192,13 @@ fn actions(cx: &Context, name: &str) -> Markup {
         action.render(cx)
     };
     html! {
-        (action("test", "The cluster sends a test message, and waits for the receiver."))
-        (action("drop", "It gets no further messages, not even those that are waiting."))
+        @if is_heartbeat(channel) {
+            (action("test", "The cluster requests the address once, and waits for the monitor."))
+            (action("drop", "The requests stop, so the monitor raises its alarm."))
+        } @else {
+            (action("test", "The cluster sends a test message, and waits for the receiver."))
+            (action("drop", "It gets no further messages, not even those that are waiting."))
+        }
     }
 }
 

@@ -74,6 +74,15 @@ impl SourceBackups {
         })
     }
 
+    /// Returns the address by which jobs name a track's collection.
+    pub(super) fn find_address<'a>(&'a self, track: &'a Track) -> &'a str {
+        let mut known = self.source.collections.iter();
+        match known.find(|collection| collection.stores == track.stores) {
+            Some(collection) => &collection.address,
+            None => track.stores.first().map_or("", |it| without_secrets(it)),
+        }
+    }
+
     /// Returns whether the cluster knows that a track has a collected log.
     pub(super) fn is_followed(&self, track: &Track) -> bool {
         let store = track.stores.first().map(|it| without_secrets(it));

@@ -11,15 +11,22 @@ use super::form::hidden;
 use super::object_list::{self, ServerCheck};
 use super::objects::Object;
 use super::resolution::{ChainSet, Resolution, Selection};
-use super::timeline::{self, Period};
+use super::timeline;
 use super::tracks::Track;
 use crate::context::Context;
 use crate::reply::{self, Reply};
+use crate::source::storage::{CollectedLogs, list_remembered_jobs};
 use crate::ui::{self, Tone};
 
+/// The value of the field `at` that stands for the end of the newest backup.
+pub(super) const LAST_BACKUP: &str = "last-backup";
+
 pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
-    let (backups, failed) =
-        tokio::join!(SourceBackups::load(&cx, &name), failed_backups(&cx, &name));
+    let (backups, failed, jobs) = tokio::join!(
+        SourceBackups::load(&cx, &name),
+        failed_backups(&cx, &name),
+        list_remembered_jobs(&cx)
+    );
     let backups = backups?;
     let Some(track) = backups.selected(&cx) else {
         return Ok(reply::html(nothing_listed(&cx, &backups)));
@@ -38,6 +45,7 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
             let unread = track.chains.len() - chains.read.len();
             let details = html! {
                 (plan_fields(&cx, &backups, track, found))
+                p.resolved { "Restores the state of " strong { (cx.time(found.instant().wall)) } }
                 (explanation(&cx, &name, track, time, found, &check.missing))
                 @if let Some(shown) = chains.find(&found.chain) { (warnings(&name, shown)) }
             };
@@ -64,7 +72,10 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     let track = &tracks[selected];
     let first = backups.tracks.iter().map(Track::start).min();
     let times = [first.unwrap_or(cx.now), cursor, cx.now];
-    let period = Period::choose(cx.param("range"), cx.param("until").parse().ok(), times);
+    let period = timeline::choose_period(cx.param("range"), cx.param("until").parse().ok(), times);
+    let logs = CollectedLogs::of(&name, &jobs.unwrap_or_default(), cx.now);
+    let address = backups.find_address(track);
+    let log_bytes = |chain: &str| logs.count_chain(address, chain);
     let typed = requested.map(|time| cx.zone.format(time, "%Y-%m-%d %H:%M:%S"));
     Ok(reply::html(html! {
         (timeline::draw(&cx, &tracks, track, cursor, period))
@@ -75,7 +86,7 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
             (details)
             @for fault in &backups.errors { (ui::fault(fault)) }
         }
-        (timeline::table(&cx, track, &failed))
+        (timeline::table(&cx, track, &failed, log_bytes))
         (objects)
     }))
 }
@@ -92,12 +103,15 @@ async fn failed_backups(cx: &Context, source: &str) -> Vec<v1::Job> {
     jobs
 }
 
-/// Returns the time that the form or a link asks for. `None` stands for the newest backup.
+/// Returns the time that the form or a link asks for. `None` stands for the latest state.
 fn requested_time(cx: &Context, track: &Track) -> Result<Option<Timestamp>, Fault> {
     let text = cx.param("at");
     if text.is_empty() {
         let linked = (track.chains.iter()).find(|chain| chain.listed.subdir == cx.param("subdir"));
         return Ok(linked.map(|chain| chain.end));
+    }
+    if text == LAST_BACKUP {
+        return Ok(Some(track.end()));
     }
     let time = match cx.zone.last_shown(text, cx.now)? {
         Some(time) => time,
@@ -121,7 +135,8 @@ fn selection<'a>(
         // The listed end of another cluster's encrypted chain is a little too early.
         is_end: time == track.end() || time > track.end() && track.target.is_none(),
         object,
-        seeks_last_moment: is_gone && requested.is_none(),
+        seeks_latest: requested.is_none(),
+        is_gone,
         member: cx.param("member"),
     }
 }

@@ -4,10 +4,11 @@ use holdfast_client::v1;
 use holdfast_types::{Role, SourceKind};
 use maud::{Markup, html};
 
+use super::contents::LAST_BACKUP;
 use super::request::SWITCHES;
 use super::timeline::RANGES;
 use crate::context::Context;
-use crate::ui;
+use crate::{changes, ui};
 
 /// The instants that take one click.
 const QUICK_TIMES: [&str; 3] = ["1 minute ago", "10 minutes ago", "1 hour ago"];
@@ -22,8 +23,14 @@ pub(super) fn hidden(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
-/// The form that restores `source`. `sources` are all that the caller sees.
-pub(crate) fn render_form(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
+/// The form that restores `source`. `sources` are all that the caller sees. `activity` is the region
+/// for its changes, or empty.
+pub(crate) fn render_form(
+    cx: &Context,
+    source: &v1::Source,
+    sources: &[v1::Source],
+    activity: &Markup,
+) -> Markup {
     let name = source.name.as_str();
     if !cx.may(Role::Restorer, name) && !cx.may(Role::Operator, name) {
         let advice = html! { "Ask an admin for the role restorer or operator on " (name) "." };
@@ -46,7 +53,7 @@ pub(crate) fn render_form(cx: &Context, source: &v1::Source, sources: &[v1::Sour
         form.stack.needs-script id="restore" method="post" autocomplete="off"
             action={ "/sources/" (ui::segment(name)) } data-keep {
             (cx.csrf())
-            (when(cx, source, stores))
+            (when(cx, source, stores, activity))
             div.restore-steps id="steps" {
                 (what(cx, source))
                 (how(cx, source, sources))
@@ -55,12 +62,13 @@ pub(crate) fn render_form(cx: &Context, source: &v1::Source, sources: &[v1::Sour
     }
 }
 
-fn when(cx: &Context, source: &v1::Source, stores: &str) -> Markup {
+fn when(cx: &Context, source: &v1::Source, stores: &str, activity: &Markup) -> Markup {
     let has_log = source.protection.iter().any(|part| part.log.is_some());
     html! {
         section.card {
             div.step-title {
                 h2 { span.step aria-hidden="true" { "1" } "Choose a time" }
+                @if !activity.0.is_empty() { (changes::render_link(&source.name)) }
                 div.segments role="radiogroup" aria-label="Period shown" {
                     @for (value, label, _) in RANGES {
                         label {
@@ -71,12 +79,13 @@ fn when(cx: &Context, source: &v1::Source, stores: &str) -> Markup {
                     }
                 }
             }
+            (activity)
             div id="timeline" { p.pad.muted { "Reading the backups…" } }
             div.times id="times" {
                 input type="text" id="time" spellcheck="false" placeholder="14:30, or 5 minutes ago"
                     aria-label="Time to restore";
-                button.button type="button" data-at="" { "End of the last backup" }
-                @if has_log { button.button type="button" data-at="now" { "As late as possible" } }
+                button.button type="button" data-at="" { "Latest state" }
+                @if has_log { button.button type="button" data-at=(LAST_BACKUP) { "End of the last backup" } }
                 @for time in QUICK_TIMES { button.button type="button" data-at=(time) { (time) } }
             }
             div role="status" {

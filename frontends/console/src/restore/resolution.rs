@@ -44,8 +44,10 @@ pub(super) struct Selection<'a> {
     /// Whether `time` stands for the end of the chain, which may be a little later.
     pub(super) is_end: bool,
     pub(super) object: Option<Object>,
-    /// Whether to go beyond `time` to the object's last moment, because it is gone.
-    pub(super) seeks_last_moment: bool,
+    /// Whether to go beyond `time` to the end of the collected log.
+    pub(super) seeks_latest: bool,
+    /// Whether the server or the newest backup lacks the object.
+    pub(super) is_gone: bool,
     pub(super) member: &'a str,
 }
 
@@ -152,21 +154,27 @@ impl ChainSet {
         let nearest = absent.and_then(|object| self.history.nearest_with(object, at));
         let (chain, at) = nearest.map_or((chain, at), |layer| (layer.chain.as_str(), layer.end));
 
-        let wanted = or_last(selection.seeks_last_moment);
+        let wanted = or_last(selection.seeks_latest);
         let periods = LogPeriod::all_of(self.find(chain)?, selection.member);
         let period = periods.iter().rfind(|period| period.after <= at.wall);
         let period = period.filter(|it| at.wall < wanted.min(it.until()));
         let (reach, gap) = period.map_or((at.wall, None), |it| it.reach(object));
         let logged = Some(reach.min(wanted)).filter(|time| *time > at.wall);
         // The follower may not have seen the drop yet.
-        let is_unseen = selection.seeks_last_moment && logged.is_some();
+        let is_unseen = selection.seeks_latest && selection.is_gone && logged.is_some();
         let gap = gap.or(is_unseen.then_some("it is gone from the server"));
+        // Complete points can carry an object with a gap to the end of the log.
+        let is_at_end = selection.seeks_latest
+            && !selection.is_gone
+            && period.is_some_and(|it| reach >= it.until());
         Some(Resolution {
             chain: chain.to_owned(),
             at,
             logged,
             follows_object: nearest.is_some() && logged.is_none(),
-            gap: gap.filter(|_| reach < wanted).map(str::to_owned),
+            gap: gap
+                .filter(|_| reach < wanted && !is_at_end)
+                .map(str::to_owned),
         })
     }
 }
@@ -208,7 +216,8 @@ mod tests {
             time: at(time.unwrap_or(30)),
             is_end: time.is_none(),
             object: Some(Object::Table(format!("shop.{table}"))),
-            seeks_last_moment: time.is_none(),
+            seeks_latest: time.is_none(),
+            is_gone: time.is_none(),
             member: "",
         };
         let found = chains.resolve(&selection).expect("an instant");
@@ -238,6 +247,28 @@ mod tests {
         ] {
             let expected = ("a".to_owned(), second, has_gap);
             assert_eq!(resolve(&chains, table, time), expected, "{table} {time:?}");
+        }
+    }
+
+    #[test]
+    fn the_latest_state_is_the_end_of_the_log() {
+        let mut chains = ChainSet {
+            candidates: vec!["a".to_owned()],
+            ..ChainSet::default()
+        };
+        chains.add(chain("a", &[(30, "s.t")], window("shop", 30, 50, &[])), "");
+        for object in [None, Object::parse("table:shop.s.t")] {
+            let selection = Selection {
+                time: at(30),
+                is_end: true,
+                object,
+                seeks_latest: true,
+                is_gone: false,
+                member: "",
+            };
+            let found = chains.resolve(&selection).expect("an instant");
+            assert_eq!(found.instant().wall, at(50));
+            assert_eq!(found.gap, None);
         }
     }
 

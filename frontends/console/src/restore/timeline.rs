@@ -1,12 +1,13 @@
 //! Draws the tracks of a source over time, and lists their chains and gaps.
 
-use holdfast_client::{Zone, v1};
-use holdfast_types::{AsOf, Millis, Timestamp};
+use holdfast_client::v1;
+use holdfast_types::{Millis, Timestamp};
 use maud::{Markup, html};
 
 use super::backups::{track_key, without_secrets};
 use super::log::ObjectGap;
 use super::tracks::{Gap, GapReason, Track, TrackChain};
+use crate::chart::Period;
 use crate::context::Context;
 use crate::ui;
 
@@ -22,13 +23,6 @@ pub(super) const RANGES: [(&str, &str, u64); 5] = [
     ("7d", "7 d", 7 * DAY),
     ("", "All", 0),
 ];
-/// The distances between the labels of the axis, in seconds.
-#[rustfmt::skip]
-const STEPS: [u64; 19] = [
-    2, 5, 10, 30, MINUTE, 2 * MINUTE, 5 * MINUTE, 10 * MINUTE, 30 * MINUTE, HOUR, 2 * HOUR, 4 * HOUR,
-    12 * HOUR, DAY, 2 * DAY, 7 * DAY, 30 * DAY, 90 * DAY, 365 * DAY,
-];
-const MAX_LABELS: u64 = 9;
 /// Marks that are closer than this percentage of the width are drawn as one.
 const RESOLUTION: f64 = 0.4;
 /// The percentage of the width that the caption of a chain needs.
@@ -38,94 +32,46 @@ const PARTIAL: &str = "partial";
 /// The chains and gaps that the table lists.
 const MAX_ROWS: usize = 100;
 
-/// The period that the timeline shows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Period {
-    pub(super) from: Timestamp,
-    pub(super) to: Timestamp,
+/// Chooses a period of the named range that contains `at`. It ends now if possible, or else at
+/// `previous`, so that the picture stays still while the reader picks.
+pub(super) fn choose_period(
+    range: &str,
+    previous: Option<Timestamp>,
+    [first, at, now]: [Timestamp; 3],
+) -> Period {
+    // The log can grow while the page is read, and has the clock of its server.
+    let at = at.min(now);
+    let named = RANGES.iter().find(|(value, ..)| *value == range);
+    let length = match named.map_or(0, |(.., seconds)| *seconds) {
+        0 => Millis(now.since(first).0.max(10_000) / 50 * 51),
+        seconds => Millis(seconds * 1000),
+    };
+    let fits = |to: &Timestamp| to.minus(length) <= at && at <= *to;
+    let to = [now].into_iter().chain(previous).find(fits);
+    let to = to.unwrap_or(at.plus(Millis(length.0 / 2)));
+    let from = to.minus(length);
+    Period { from, to }
 }
 
-impl Period {
-    /// Chooses a period of the named range that contains `at`. It ends now if possible, or else at
-    /// `previous`, so that the picture stays still while the reader picks.
-    pub(super) fn choose(
-        range: &str,
-        previous: Option<Timestamp>,
-        [first, at, now]: [Timestamp; 3],
-    ) -> Self {
-        let named = RANGES.iter().find(|(value, ..)| *value == range);
-        let length = match named.map_or(0, |(.., seconds)| *seconds) {
-            0 => Millis(now.since(first).0.max(10_000) / 50 * 51),
-            seconds => Millis(seconds * 1000),
-        };
-        let fits = |to: &Timestamp| to.minus(length) <= at && at <= *to;
-        let to = [now].into_iter().chain(previous).find(fits);
-        let to = to.unwrap_or(at.plus(Millis(length.0 / 2)));
-        let from = to.minus(length);
-        Self { from, to }
-    }
+/// Keeps the times in a period that can be told apart. The last one always stays.
+fn thin(period: Period, mut times: Vec<Timestamp>) -> Vec<Timestamp> {
+    times.retain(|time| period.contains(*time));
+    times.sort_by(|a, b| b.cmp(a));
+    times.dedup_by(|next, kept| period.percent(*kept) - period.percent(*next) < RESOLUTION);
+    times.reverse();
+    times
+}
 
-    /// The position of a time, as a percentage of the width.
-    fn percent(self, time: Timestamp) -> f64 {
-        let from = self.from.as_micros();
-        let offset = time.clamp(self.from, self.to).as_micros() - from;
-        offset as f64 * 100.0 / (self.to.as_micros() - from).max(1) as f64
-    }
-
-    fn x(self, time: Timestamp) -> String {
-        format!("{:.2}%", self.percent(time))
-    }
-
-    fn contains(self, time: Timestamp) -> bool {
-        (self.from..=self.to).contains(&time)
-    }
-
-    /// Keeps the times in the period that can be told apart. The last one always stays.
-    fn thin(self, mut times: Vec<Timestamp>) -> Vec<Timestamp> {
-        times.retain(|time| self.contains(*time));
-        times.sort_by(|a, b| b.cmp(a));
-        times.dedup_by(|next, kept| self.percent(*kept) - self.percent(*next) < RESOLUTION);
-        times.reverse();
-        times
-    }
-
-    /// A bar from one time to another, if any of it is in the period.
-    fn render_bar(self, class: &str, from: Timestamp, to: Timestamp, title: &str) -> Markup {
-        let width = self.percent(to) - self.percent(from);
-        let height = if class == PARTIAL { 7 } else { 26 };
-        html! {
-            @if width > 0.0 {
-                rect class=(class) x=(self.x(from)) y="10" width=(format!("{width:.2}%")) height=(height) {
-                    title { (title) }
-                }
+/// A bar from one time to another, if any of it is in the period.
+fn render_bar(period: Period, class: &str, from: Timestamp, to: Timestamp, title: &str) -> Markup {
+    let width = period.percent(to) - period.percent(from);
+    let height = if class == PARTIAL { 7 } else { 26 };
+    html! {
+        @if width > 0.0 {
+            rect class=(class) x=(period.x(from)) y="10" width=(format!("{width:.2}%")) height=(height) {
+                title { (title) }
             }
         }
-    }
-
-    /// Returns round times in the reader's zone, with their labels.
-    fn labels(self, zone: &Zone) -> Vec<(Timestamp, String)> {
-        let seconds = self.to.since(self.from).0 / 1000;
-        let step = STEPS.into_iter().find(|step| seconds / step < MAX_LABELS);
-        let step = step.unwrap_or(seconds / MAX_LABELS);
-        let offset = |time| i64::from(zone.utc_offset(Some(AsOf::Time(time)), time));
-        let moved = |second: u64, by: i64| second.saturating_add_signed(by);
-        let time = |second: u64| Timestamp::from_millis(second * 1000);
-        let first = moved(self.from.as_millis() / 1000, offset(self.from)) / step;
-        let locals = (first..first + MAX_LABELS + 2).map(|number| number * step);
-        let times = locals.map(|local| {
-            // The offset may change within the period.
-            let guess = time(moved(local, -offset(self.from)));
-            let pattern = match local {
-                _ if step >= 90 * DAY => "%b %Y",
-                _ if local.is_multiple_of(DAY) => "%-d %b",
-                _ if step < MINUTE => "%H:%M:%S",
-                _ => "%H:%M",
-            };
-            let at = time(moved(local, -offset(guess)));
-            (at, zone.format(at, pattern))
-        });
-        let has_room = |(at, _): &(Timestamp, String)| (4.0..93.0).contains(&self.percent(*at));
-        times.filter(has_room).collect()
     }
 }
 
@@ -137,7 +83,6 @@ pub(super) fn draw(
     cursor: Timestamp,
     period: Period,
 ) -> Markup {
-    let labels = period.labels(&cx.zone);
     html! {
         div.timeline id="timeline" data-from=(period.from.as_micros()) data-to=(period.to.as_micros())
             data-time-zone=(cx.zone_name) {
@@ -146,12 +91,9 @@ pub(super) fn draw(
                     patternTransform="rotate(45)" { line x1="1" x2="1" y1="0" y2="6" {} }
             }
             @for track in tracks {
-                (row(cx, track, std::ptr::eq(track, selected).then_some(cursor), period, &labels))
+                (row(cx, track, std::ptr::eq(track, selected).then_some(cursor), period))
             }
-            svg.axis aria-hidden="true" {
-                @for (time, label) in &labels { text x=(period.x(*time)) y="12" { (label) } }
-                @if period.to == cx.now { text.now x="100%" y="12" { "now" } }
-            }
+            (period.render_axis(cx))
             ul.legend aria-hidden="true" {
                 li.history { "Any instant" }
                 li.full { "Full backup" }
@@ -194,18 +136,15 @@ fn partial_periods(gaps: Vec<ObjectGap>) -> Vec<(Timestamp, Timestamp, String)> 
     titled.collect()
 }
 
-fn row(
-    cx: &Context,
-    track: &Track,
-    cursor: Option<Timestamp>,
-    period: Period,
-    labels: &[(Timestamp, String)],
-) -> Markup {
+fn row(cx: &Context, track: &Track, cursor: Option<Timestamp>, period: Period) -> Markup {
     let key = track_key(track);
     let store = track.stores.first().map_or("", |it| without_secrets(it));
     let windows = track.chains.iter().flat_map(|chain| &chain.windows);
-    let ends = period.thin(windows.map(|window| window.until.wall).collect());
-    let fulls = period.thin(track.chains.iter().map(|chain| chain.start).collect());
+    let ends = thin(period, windows.map(|window| window.until.wall).collect());
+    let fulls = thin(
+        period,
+        track.chains.iter().map(|chain| chain.start).collect(),
+    );
     let mut history = track.history();
     history.retain(|(from, to)| *from < period.to && period.from < *to);
     // The script snaps to these, in microseconds.
@@ -237,19 +176,17 @@ fn row(
                 aria-valuetext=(cx.zone.format(value, "%-d %B %Y, %H:%M:%S"))
                 data-ends=(points.join(" ")) data-history=(spans.join(" ")) {
                 svg aria-hidden="true" {
-                    @for (time, _) in labels {
-                        line.grid x1=(period.x(*time)) x2=(period.x(*time)) y1="0" y2="100%" {}
-                    }
+                    (period.render_grid(&cx.zone))
                     @for gap in &gaps {
-                        (period.render_bar(class_of(gap.reason), gap.from, gap.to, gap.reason.text()))
+                        (render_bar(period, class_of(gap.reason), gap.from, gap.to, gap.reason.text()))
                     }
                     @for (from, to) in &history {
-                        (period.render_bar("history", *from, *to, "Any instant can be restored"))
+                        (render_bar(period, "history", *from, *to, "Any instant can be restored"))
                     }
                     @for (from, to, title) in partial_periods(track.object_gaps()) {
-                        (period.render_bar(PARTIAL, from, to, &title))
+                        (render_bar(period, PARTIAL, from, to, &title))
                     }
-                    (period.render_bar(open_class, end, cx.now, open_title))
+                    (render_bar(period, open_class, end, cx.now, open_title))
                     @for time in &ends {
                         line.layer x1=(period.x(*time)) x2=(period.x(*time)) y1="22" y2="36" {}
                     }
@@ -297,13 +234,21 @@ fn expiry(cx: &Context, chain: &v1::Chain) -> String {
     }
 }
 
-/// Lists the chains and gaps of a track, newest first. `failed` has the failed backup jobs.
-pub(super) fn table(cx: &Context, track: &Track, failed: &[v1::Job]) -> Markup {
+/// Lists the chains and gaps of a track, newest first. `failed` has the failed backup jobs, and
+/// `log_bytes` gives the size of a chain's log by its directory.
+pub(super) fn table(
+    cx: &Context,
+    track: &Track,
+    failed: &[v1::Job],
+    log_bytes: impl Fn(&str) -> u64,
+) -> Markup {
     let (gaps, partial) = (track.gaps(), track.object_gaps());
-    let chains = track
-        .chains
-        .iter()
-        .map(|chain| (chain.start, chain_row(cx, chain)));
+    let chains = track.chains.iter().map(|chain| {
+        (
+            chain.start,
+            chain_row(cx, chain, log_bytes(&chain.listed.subdir)),
+        )
+    });
     let of_gaps = gaps.iter().map(|gap| (gap.from, gap_row(cx, gap, failed)));
     let mut rows: Vec<(Timestamp, Markup)> = chains.chain(of_gaps).collect();
     rows.extend(partial.iter().map(|gap| (gap.from, partial_row(cx, gap))));
@@ -331,7 +276,7 @@ pub(super) fn table(cx: &Context, track: &Track, failed: &[v1::Job]) -> Markup {
     }
 }
 
-fn chain_row(cx: &Context, chain: &TrackChain) -> Markup {
+fn chain_row(cx: &Context, chain: &TrackChain, log_bytes: u64) -> Markup {
     html! {
         tr {
             td.nowrap { "Chain " span.mono.muted { (chain.listed.subdir) } }
@@ -340,6 +285,7 @@ fn chain_row(cx: &Context, chain: &TrackChain) -> Markup {
             td.nowrap {
                 @match chain.windows.len() { 1 => { "1 backup" } count => { (count) " backups" } }
                 @if let Some(bytes) = chain.bytes() { ", " (ui::size(bytes)) }
+                @if log_bytes > 0 { ", and " (ui::size(log_bytes)) " of log" }
                 ". " (expiry(cx, &chain.listed))
             }
         }
@@ -394,21 +340,14 @@ mod tests {
     fn the_period_ends_now_unless_the_instant_is_further_back() {
         let (first, now) = (at("20T00:00"), at("25T12:00"));
         let choose =
-            |range, previous, instant| Period::choose(range, previous, [first, instant, now]);
+            |range, previous, instant| choose_period(range, previous, [first, instant, now]);
         let all = choose("", None, first);
         assert!(all.from < first && all.to == now);
         assert_eq!(choose("1h", None, at("25T11:30")).to, now);
+        assert_eq!(choose("", None, at("25T12:01")), all);
         let around = choose("1h", None, at("22T08:00"));
         assert_eq!((around.from, around.to), (at("22T07:30"), at("22T08:30")));
         assert_eq!(choose("1h", Some(around.to), at("22T07:40")), around);
-    }
-
-    #[test]
-    fn labels_are_round_in_the_readers_zone_when_the_clocks_change() {
-        let (from, to) = (at("22T12:00"), at("28T12:00"));
-        let labels = Period { from, to }.labels(&Zone::named("Europe/Berlin").expect("a zone"));
-        assert_eq!(labels[0], (at("22T22:00"), "23 Oct".to_owned()));
-        assert_eq!(labels[4], (at("26T23:00"), "27 Oct".to_owned()));
     }
 
     #[test]
@@ -417,7 +356,7 @@ mod tests {
         let times: Vec<_> = (0..8000)
             .map(|it| from.plus(Millis(it * 300_000)))
             .collect();
-        let marks = Period { from, to }.thin(times.clone());
+        let marks = thin(Period { from, to }, times.clone());
         assert!((200..=250).contains(&marks.len()), "{}", marks.len());
         assert_eq!(marks.last(), times.last());
     }

@@ -1,86 +1,155 @@
-//! Charts of a source's daily figures.
+//! The charts of a source's history. They all cover the same period.
 
 use axum::extract::Path;
-use holdfast_client::v1::{self, TrendDay};
-use holdfast_types::{Millis, Timestamp};
+use holdfast_types::Timestamp;
 use maud::{Markup, html};
 
+use super::history::{History, Interval, RunKind, period_of};
+use super::storage::list_remembered_jobs;
 use super::{fetch_health, find, render_page};
+use crate::chart::{Bar, BarChart, Period, Segment, Unit, render_key};
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::ui;
 
-const DAY_MS: u64 = 24 * 3600 * 1000;
-/// A young source is shown on this many days, so that its bars are not too wide.
-const LEAST_DAYS: u64 = 28;
-/// The width of a day, and the height of the tallest bar.
-const WIDTH: u64 = 10;
-const HEIGHT: u64 = 100;
-
-/// A chart's title, its figure, and how to write that.
-type Chart = (&'static str, fn(&TrendDay) -> u64, fn(u64) -> String);
-
-fn format_duration(millis: u64) -> String {
-    ui::duration(Millis(millis))
-}
-
-const CHARTS: [Chart; 5] = [
-    ("Stored backups", |day| day.stored_bytes, ui::size),
-    ("Most time at risk", |day| day.lag_ms, format_duration),
-    ("Longest full backup", |day| day.full_ms, format_duration),
-    (
-        "Longest incremental",
-        |day| day.incremental_ms,
-        format_duration,
-    ),
-    ("Restore test", |day| day.restore_test_ms, format_duration),
+/// The charts of durations, each with its title.
+const DURATIONS: [(RunKind, &str); 3] = [
+    (RunKind::Full, "Longest full backup"),
+    (RunKind::Incremental, "Longest incremental"),
+    (RunKind::RestoreTest, "Longest restore test"),
 ];
 
 pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
-    let health = fetch_health(&cx).await?;
+    let (health, jobs) = tokio::try_join!(fetch_health(&cx), list_remembered_jobs(&cx))?;
     let source = find(&health.sources, &name)?;
-    let days = cx
-        .api
-        .list_trends(v1::ListTrendsRequest {
-            source: name.clone(),
-        })
-        .await?
-        .days;
-    let content = html! {
-        div.columns { @for chart in CHARTS { (ui::card(chart.0, draw(chart, &days, cx.now))) } }
-        p.muted { "Each bar is a day in UTC. The cluster keeps 13 weeks. Stored backups do not include the collected log." }
+    let content = match History::load(&cx, &health, source, &jobs).await? {
+        Some(history) => render_charts(&cx, &history),
+        None => {
+            let advice = html! { "The charts appear after the first backup." };
+            ui::card("Trends", ui::empty("Nothing yet", advice))
+        }
     };
+    let content = ui::live("trends", content);
     Ok(render_page(&cx, (&health, source), "Trends", content))
 }
 
-fn draw((title, figure, format): Chart, days: &[TrendDay], now: Timestamp) -> Markup {
-    let bars = days.iter().filter_map(|day| {
-        Some((
-            day.day.parse::<Timestamp>().ok()?.as_millis() / DAY_MS,
-            figure(day),
-        ))
-    });
-    let bars = Vec::from_iter(bars.filter(|(_, value)| *value > 0));
-    let (Some((oldest, _)), Some((newest, last)), Some(most)) = (
-        bars.first(),
-        bars.last(),
-        bars.iter().map(|(_, value)| *value).max(),
-    ) else {
-        return ui::empty("Nothing yet", html! { "The first one will appear here." });
-    };
-    let today = (now.as_millis() / DAY_MS).max(*newest);
-    let first = (today + 1).saturating_sub(LEAST_DAYS).min(*oldest);
-    let date = |day: u64| Timestamp::from_millis(day * DAY_MS).format("%-d %b");
+fn render_charts(cx: &Context, history: &History) -> Markup {
     html! {
-        div.activity.busy {
-            div.ends { strong.latest { (format(*last)) } span.muted { "Tallest bar: " (format(most)) } }
-            svg viewBox={ "0 0 " ((today + 1 - first) * WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label={ (title) " by day" } {
-                @for (day, value) in &bars {
-                    @let height = (value.saturating_mul(HEIGHT) / most).max(2);
-                    rect x=((day - first) * WIDTH + 1) y=(HEIGHT - height) width=(WIDTH - 2) height=(height) { title { (date(*day)) ": " (format(*value)) } }
-                }
+        section.card {
+            h2 { "Stored" }
+            div.chart { (render_stored(cx, history)) (history.period.render_axis(cx)) }
+        }
+        div.columns.pairs {
+            (render_lags(cx, history))
+            @for (kind, title) in DURATIONS {
+                (render_durations(cx, title, history.period, list_runs(cx, history, kind)))
             }
-            div.ends.muted { span { (date(first)) } span { "today" } }
+        }
+        p.muted {
+            @if history.is_daily { "Each bar is a day in UTC. " }
+            "The cluster keeps 13 weeks. The past size of the log is an estimate."
         }
     }
+}
+
+/// Names the time of a bar.
+pub(crate) fn name_interval(cx: &Context, history: &History, interval: &Interval) -> String {
+    if history.is_daily {
+        name_day(interval.period.from)
+    } else {
+        cx.zone.format(interval.period.to, "%-d %b, %H:%M:%S")
+    }
+}
+
+fn name_day(start: Timestamp) -> String {
+    start.format("%-d %b")
+}
+
+/// Draws the stored bytes with their legend, and without the time axis.
+pub(crate) fn render_stored(cx: &Context, history: &History) -> Markup {
+    let bars = history.intervals.iter().map(|interval| {
+        let size = interval.stored;
+        let segments = [("backups", size.backups), ("log", size.log)];
+        let segments = segments.map(|(class, value)| Segment { class, value });
+        let time = name_interval(cx, history, interval);
+        let title = format!("{time}: {}", ui::size(size.total()));
+        Bar::new(interval.period, segments.into(), title)
+    });
+    let chart = BarChart {
+        label: "Stored bytes over time",
+        unit: Unit::Bytes,
+        period: history.period,
+        bars: bars.collect(),
+    };
+    let size = history.stored;
+    html! {
+        div.chart-title {
+            span { strong.latest { (ui::size(size.total())) } " stored" }
+            div.keys-of-chart {
+                (render_key("backups", &format!("Backups: {}", ui::size(size.backups))))
+                @if let Some(start) = history.logs.start() {
+                    @let since = cx.zone.format(start, "%-d %b");
+                    (render_key("log", &format!("Log since {since}: {}", ui::size(size.log))))
+                }
+            }
+        }
+        (chart.render(cx))
+    }
+}
+
+fn make_duration_bar(period: Period, time: &str, millis: u64) -> Bar {
+    let segment = Segment {
+        class: "busy",
+        value: millis,
+    };
+    let title = format!("{time}: {}", Unit::Milliseconds.format(millis));
+    Bar::new(period, vec![segment], title)
+}
+
+fn render_lags(cx: &Context, history: &History) -> Markup {
+    const TITLE: &str = "Most time at risk in a day";
+    // The cluster keeps one figure for each day, and a single one makes no chart.
+    if let [day] = history.days.as_slice() {
+        let advice = html! { "The chart appears on the second day." };
+        return ui::card(
+            TITLE,
+            ui::empty(&Unit::Milliseconds.format(day.lag_ms), advice),
+        );
+    }
+    let days = history.days.iter().filter(|day| day.lag_ms > 0);
+    let bars = days.map(|day| {
+        let period = period_of(day);
+        make_duration_bar(period, &name_day(period.from), day.lag_ms)
+    });
+    render_durations(cx, TITLE, history.period, bars.collect())
+}
+
+fn list_runs(cx: &Context, history: &History, kind: RunKind) -> Vec<Bar> {
+    let intervals = history.intervals.iter();
+    let bars = intervals.filter(|it| it.longest(kind) > 0).map(|interval| {
+        let time = name_interval(cx, history, interval);
+        make_duration_bar(interval.period, &time, interval.longest(kind))
+    });
+    bars.collect()
+}
+
+fn render_durations(cx: &Context, title: &str, period: Period, bars: Vec<Bar>) -> Markup {
+    let Some(last) = bars.last().and_then(|bar| bar.segments.first().copied()) else {
+        let advice = html! { "The first one will appear here." };
+        return ui::card(title, ui::empty("Nothing yet", advice));
+    };
+    let chart = BarChart {
+        label: title,
+        unit: Unit::Milliseconds,
+        period,
+        bars,
+    };
+    let content = html! {
+        div.chart {
+            div.chart-title { span { strong.latest { (chart.unit.format(last.value)) } " most recently" } }
+            (chart.render(cx))
+            (period.render_axis(cx))
+        }
+    };
+    ui::card(title, content)
 }

@@ -12,7 +12,7 @@ const SHORT: usize = 130;
 const LEAST: usize = 24;
 
 /// Whether a text has such an id.
-pub(crate) fn has_id(text: &str) -> bool {
+fn has_id(text: &str) -> bool {
     text.split(|it: char| !it.is_ascii_digit())
         .any(|digits| digits.len() >= ID_DIGITS)
 }

@@ -43,7 +43,7 @@ export async function morning({ page }) {
   const states = await page.locator(".sources tbody tr:not(.advice) td:nth-child(-n + 2)").allInnerTexts();
   assert.deepEqual(states, ["archive", "No backup", "bank", "Not scheduled", "shop", "Protected"]);
   assert.deepEqual(await page.locator(".status.ok").allInnerTexts(), ["Protected", "Passed"]);
-  assert.match(await page.locator("#advice-archive").innerText(), /holdfast schedule create archive/);
+  assert.match(await page.locator("#advice-archive").innerText(), /Create a schedule|the first one is running: open the job/i);
   assert.match(await page.locator("#source-shop").innerText(), /last \d+ (s|min)|last <1 s/);
 
   // The first page learns the reader's zone, which is five and a half hours ahead of UTC.
@@ -75,4 +75,30 @@ export async function everyPage({ page, checkLooks }) {
   }
   assert(errors.length === 0, errors.join("\n"));
   return [...paths.keys()];
+}
+
+// The source's log has one large insertion. Its bar stands above its time on the timeline, in every period.
+export async function oneAxis({ page, checkLooks }) {
+  const settled = () => page.waitForFunction(() => !document.querySelector("[aria-busy]"));
+  const bar = page.getByRole("link", { name: /20,000 inserted/ });
+  await page.goto("/");
+  await page.getByText(/Times in Asia/).waitFor();
+  await page.getByRole("heading", { name: "History of shop" }).waitFor();
+  await checkLooks();
+
+  await page.goto("/sources/shop");
+  for (const range of ["All", "10 min"]) {
+    await page.getByRole("radio", { name: range }).check();
+    await bar.waitFor();
+    await settled();
+    assert.equal(await page.locator(".axis").count(), 1);
+    const { from, to } = await page.locator("#timeline").evaluate((it) => ({ ...it.dataset }));
+    const query = new URL(await bar.getAttribute("href"), page.url()).searchParams;
+    const middle = (Date.parse(query.get("since")) + Date.parse(query.get("until"))) * 500;
+    const slider = await page.getByRole("slider").boundingBox();
+    const box = await bar.boundingBox();
+    const error = box.x + box.width / 2 - (slider.x + (slider.width * (middle - from)) / (to - from));
+    assert(Math.abs(error) < 4, `${range}: the bar is ${error} pixels from its time`);
+  }
+  await checkLooks();
 }

@@ -1,0 +1,192 @@
+//! Words the cluster's remedies for a page. They are written for a terminal, and name commands.
+
+use holdfast_types::{HintAction, HintCommand, HintPart, Timestamp, split_hint};
+use maud::{Markup, html};
+
+use crate::ui;
+
+/// A link that takes the place of a command in a sentence.
+struct PageLink<'a> {
+    /// What the reader does there: `open`.
+    verb: &'static str,
+    /// The verb's object: `the job`.
+    object: &'static str,
+    path: String,
+    /// The words of the sentence that follow the command in its clause.
+    rest: &'a str,
+}
+
+impl<'a> PageLink<'a> {
+    /// Returns the link to the page that does what a command does, if there is one.
+    fn replacing(command: HintCommand<'a>) -> Option<Self> {
+        let link = |verb, object, path| Self {
+            verb,
+            object,
+            path,
+            rest: "",
+        };
+        let arguments = command.arguments;
+        let (first, rest) = arguments.split_once(' ').unwrap_or((arguments, ""));
+        let job = || Some(format!("/jobs/{}", command.id()?));
+        let schedule = || Some(format!("/schedules/{}", command.id()?));
+        let source_page = |name, page| format!("/sources/{}/{page}", ui::segment(name));
+        Some(match (command.action, first) {
+            (Some(HintAction::OpenJob), "show") => link("open", "the job", job()?),
+            (Some(HintAction::OpenJob), "resume") => link("resume", "the job", job()?),
+            (Some(HintAction::OpenJob), "cancel") => link("cancel", "the job", job()?),
+            (Some(HintAction::OpenSchedule), "show") => link("open", "the schedule", schedule()?),
+            (Some(HintAction::OpenSchedule), "run") => link("run", "the schedule", schedule()?),
+            (Some(HintAction::OpenSchedule), "prove") => {
+                link("start", "the schedule's restore test", schedule()?)
+            }
+            (Some(HintAction::ResumeSchedule), _) => link("resume", "the schedule", schedule()?),
+            (Some(HintAction::ListJobs), _) if arguments.contains("--schedule") => {
+                let path = format!("/jobs?schedule={}", command.id()?);
+                link("see", "the schedule's runs", path)
+            }
+            (Some(HintAction::CreateSchedule), source) => {
+                let path = ui::href("/schedules/new", &[("source", source)]);
+                link("create", "a schedule", path)
+            }
+            (Some(HintAction::ShowCluster), "") => {
+                link("see", "the workers and coordinators", "/workers".to_owned())
+            }
+            (Some(HintAction::CheckSource), source) if is_name(source) && !rest.contains("--") => {
+                let path = source_page(source, "servers");
+                Self {
+                    rest,
+                    ..link("open", "the check of its servers", path)
+                }
+            }
+            (None, "changes") => {
+                let source = rest.split(' ').next().filter(|it| is_name(it))?;
+                link("look at", "the changes", source_page(source, "changes"))
+            }
+            _ => return None,
+        })
+    }
+
+    /// `before` is the text of the remedy up to the command.
+    fn render(&self, before: &str) -> Markup {
+        let has_verb = before.to_lowercase().ends_with("see ") || !self.rest.is_empty();
+        let mut label = self.object.to_owned();
+        if !has_verb {
+            label = format!("{} {label}", self.verb);
+        }
+        if before.is_empty() {
+            label = ui::sentence(&label);
+        }
+        html! { a href=(self.path) { (label) } @if !self.rest.is_empty() { " " (self.rest) } }
+    }
+}
+
+/// Whether a word of a command is a name, and neither an option nor a placeholder such as `NAME`.
+fn is_name(word: &str) -> bool {
+    !word.starts_with('-') && word != word.to_uppercase()
+}
+
+/// Shows a remedy as a sentence. A command becomes a link if a page does the same, and else code
+/// that can be copied.
+pub(super) fn render(text: &str, show_time: impl Fn(Timestamp) -> Markup) -> Markup {
+    let text = ui::sentence(text);
+    let mut before = String::new();
+    let mut parts = Vec::new();
+    for part in split_hint(&text) {
+        parts.push(match part {
+            HintPart::Command(command) => match PageLink::replacing(command) {
+                Some(link) => link.render(&before),
+                None => render_command(command),
+            },
+            _ => match part.written().parse() {
+                Ok(time) => show_time(time),
+                Err(_) => html! { (part.written().trim_matches('`')) },
+            },
+        });
+        before.push_str(part.written());
+    }
+    html! { span.remedy { @for part in parts { (part) } } }
+}
+
+fn render_command(command: HintCommand<'_>) -> Markup {
+    html! {
+        span.command {
+            code { (command.written.trim_matches('`')) }
+            button.button.needs-script type="button" data-copy { "Copy" }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns a remedy with its links as `[path|label]`.
+    fn show(text: &str) -> String {
+        let html = render(text, |_| html! { "noon" }).into_string();
+        let inner = html.trim_start_matches("<span class=\"remedy\">");
+        (inner.trim_end_matches("</span>"))
+            .replace("<a href=\"", "[")
+            .replace("\">", "|")
+            .replace("</a>", "]")
+    }
+
+    #[test]
+    fn a_command_that_a_page_can_do_becomes_a_link_in_its_sentence() {
+        for (remedy, expected) in [
+            (
+                "a backup closes the gap; see holdfast job show 1885898773042827264",
+                "A backup closes the gap; see [/jobs/1885898773042827264|the job]",
+            ),
+            (
+                "holdfast job show 8; then take a full backup",
+                "[/jobs/8|Open the job]; then take a full backup",
+            ),
+            (
+                "holdfast job resume 9, or holdfast job cancel 9",
+                "[/jobs/9|Resume the job], or [/jobs/9|cancel the job]",
+            ),
+            (
+                "holdfast job list --all --schedule 7",
+                "[/jobs?schedule=7|See the schedule's runs]",
+            ),
+            (
+                "it is due at 2026-12-27T00:00:00Z; to take it now: holdfast schedule run 7",
+                "It is due at noon; to take it now: [/schedules/7|run the schedule]",
+            ),
+            (
+                "holdfast schedule create a INTO URI",
+                "[/schedules/new?source=a|Create a schedule]",
+            ),
+            (
+                "drop it; holdfast source check a shows how",
+                "Drop it; [/sources/a/servers|the check of its servers] shows how",
+            ),
+            (
+                "holdfast changes a --transaction 7",
+                "[/sources/a/changes|Look at the changes]",
+            ),
+            (
+                "see `holdfast status`",
+                "See [/workers|the workers and coordinators]",
+            ),
+        ] {
+            assert_eq!(show(remedy), expected);
+        }
+    }
+
+    #[test]
+    fn any_other_command_is_code_and_text_stays_text() {
+        for command in [
+            "holdfast hold drop 5",
+            "holdfast status --security",
+            "holdfast source check NAME",
+        ] {
+            let shown = show(&format!("ask <again>, or run `{command}`"));
+            assert!(shown.starts_with("Ask &lt;again&gt;, or run "), "{shown}");
+            assert!(
+                shown.contains(&format!("<code>{command}</code>")),
+                "{shown}"
+            );
+        }
+    }
+}
