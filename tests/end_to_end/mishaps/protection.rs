@@ -133,3 +133,24 @@ async fn a_database_brings_its_roles_to_a_server_that_lacks_them() {
         WHERE oid >= 16384 AND (has_table_privilege(oid, 'orders', 'SELECT') OR rolname = 'stranger')";
     assert_eq!(scene.sql(readers), "app owner reader");
 }
+
+#[tokio::test]
+async fn the_settings_of_a_database_keep_its_encoding() {
+    let scene = Scene::new(ORDERS);
+    let create = "CREATE DATABASE baltic TEMPLATE template0 ENCODING 'LATIN4' LOCALE 'C'";
+    scene.server.psql("postgres", create);
+    scene.server.psql(
+        "baltic",
+        "SET client_encoding = 'UTF8'; ALTER DATABASE baltic SET search_path = U&'sk\\0101pis';
+         COMMENT ON DATABASE baltic IS U&'R\\012Bga'",
+    );
+    scene
+        .types("holdfast backup $SERVER/baltic INTO ./c && holdfast restore ./c --to $SERVER/back")
+        .assert_ok();
+    let texts = "SELECT convert_to(current_setting('search_path') || shobj_description(oid, 'pg_database'), 'UTF8')
+        FROM pg_database WHERE datname = current_database()";
+    assert_eq!(
+        scene.server.psql("back", texts),
+        scene.server.psql("baltic", texts)
+    );
+}

@@ -138,11 +138,8 @@ impl DatabaseRestore {
         let target = &self.work_db.target;
         let mut session = target.maintenance().await?;
         if self.is_in_place() {
-            let roles = roles(&session).await?;
-            let settings = self
-                .facts
-                .settings_statements(&self.name, &roles, rights, owners);
-            self.set_all(&session, &settings, progress).await?;
+            self.set_properties(&session, &self.name, rights, owners, progress)
+                .await?;
             return self.release_claim().await;
         }
         if session.info().database == self.name {
@@ -158,11 +155,8 @@ impl DatabaseRestore {
             return Err(self.gone());
         }
         let name = self.free_name(&session).await?;
-        let roles = roles(&session).await?;
-        let settings = self
-            .facts
-            .settings_statements(self.hidden(), &roles, rights, owners);
-        self.set_all(&session, &settings, progress).await?;
+        self.set_properties(&session, self.hidden(), rights, owners, progress)
+            .await?;
         if name != self.name {
             let remedy = format!("ALTER DATABASE {} RENAME TO …", quote(name));
             progress.problem(&self.explain_name(name), Some(&remedy))?;
@@ -174,6 +168,31 @@ impl DatabaseRestore {
             ));
         }
         self.drop_replaced(&session, progress).await
+    }
+
+    /// Gives the database that has this name at present its owner, settings and privileges.
+    async fn set_properties(
+        &self,
+        session: &Session,
+        name: &str,
+        rights: bool,
+        owners: bool,
+        progress: &dyn RestoreProgress,
+    ) -> Result<(), Fault> {
+        let roles = roles(session).await?;
+        let statements = self.facts.settings_statements(name, &roles, rights, owners);
+        let texts = self.facts.inside_statements(name, &roles);
+        let (inside, outside): (Vec<_>, Vec<_>) =
+            (statements.into_iter()).partition(|it| name.is_ascii() && texts.contains(&it.sql));
+        if !inside.is_empty() {
+            match self.work_db.target.local_session(name).await {
+                Ok(own) => self.set_all(&own, &inside, progress).await?,
+                // An earlier attempt has set everything, and so has closed the database.
+                Err(_) if is_closed(session, name).await? => {}
+                Err(fault) => return Err(fault),
+            }
+        }
+        self.set_all(session, &outside, progress).await
     }
 
     /// Runs the database's statements in one transaction. If the server permanently rejects one,
@@ -310,6 +329,16 @@ impl crate::restore::Target {
         let drop = format!("DROP DATABASE IF EXISTS {} WITH (FORCE)", quote(name));
         run(session, context, &drop).await
     }
+}
+
+/// Returns whether a database accepts no connections.
+async fn is_closed(session: &Session, name: &str) -> Result<bool, Fault> {
+    let sql = format!(
+        "SELECT 1 FROM pg_catalog.pg_database WHERE datname = {} AND (NOT datallowconn OR datconnlimit = 0)",
+        literal(name)
+    );
+    let rows = query_rows(session, "cannot read the database's settings", &sql).await?;
+    Ok(!rows.is_empty())
 }
 
 /// Terminates the sessions in a database that the role may terminate. This saves time, because a

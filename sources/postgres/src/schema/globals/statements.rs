@@ -266,8 +266,19 @@ impl DatabaseFacts {
         sql
     }
 
-    /// Builds the statements that restore the database's remaining properties. They can run in any
-    /// database of the server. Roles that do not exist are skipped.
+    /// Returns those of [`Self::settings_statements`] that must run inside the database. The server
+    /// stores their text in the encoding of the session's database, and never converts it.
+    pub(crate) fn inside_statements(&self, name: &str, roles: &BTreeSet<String>) -> Vec<String> {
+        let mut facts = self.clone();
+        facts.settings.retain(|(role, setting)| {
+            !setting.value.is_ascii() && role.as_ref().is_none_or(|name| name.is_ascii())
+        });
+        facts.comment.take_if(|comment| comment.is_ascii());
+        facts.text_statements(name, roles)
+    }
+
+    /// Builds the statements that restore the database's remaining properties. Roles that do not
+    /// exist are skipped.
     pub(crate) fn settings_statements(
         &self,
         name: &str,
@@ -284,6 +295,31 @@ impl DatabaseFacts {
                 quote(&self.owner)
             ));
         }
+        list.extend(self.text_statements(name, roles));
+        match &self.grants {
+            Some(given) if rights => {
+                let owner = owner_known.then_some(self.owner.as_str());
+                let mut known = of_roles(given, roles);
+                // If the original owner does not become the owner, it does not get its owner
+                // privileges.
+                known.retain(|it| owner_known || it.grantee.as_ref() != Some(&self.owner));
+                list.extend(grants(&format!("DATABASE {quoted}"), owner, &known));
+            }
+            _ => list.push(format!(
+                "GRANT CONNECT, TEMPORARY ON DATABASE {quoted} TO PUBLIC"
+            )),
+        }
+        list.push(format!(
+            "ALTER DATABASE {quoted} WITH CONNECTION LIMIT {} IS_TEMPLATE {} ALLOW_CONNECTIONS {}",
+            self.connection_limit, self.is_template, self.allow_connections
+        ));
+        named(&format!("database {}", self.name.escape_debug()), list)
+    }
+
+    /// Builds the statements for the database's settings and comment.
+    fn text_statements(&self, name: &str, roles: &BTreeSet<String>) -> Vec<String> {
+        let quoted = quote(name);
+        let mut list = Vec::new();
         for (role, setting) in &self.settings {
             match role {
                 None => list.push(format!(
@@ -298,19 +334,6 @@ impl DatabaseFacts {
                 Some(_) => {}
             }
         }
-        match &self.grants {
-            Some(given) if rights => {
-                let owner = owner_known.then_some(self.owner.as_str());
-                let mut known = of_roles(given, roles);
-                // If the original owner does not become the owner, it does not get its owner
-                // privileges.
-                known.retain(|it| owner_known || it.grantee.as_ref() != Some(&self.owner));
-                list.extend(grants(&format!("DATABASE {quoted}"), owner, &known));
-            }
-            _ => list.push(format!(
-                "GRANT CONNECT, TEMPORARY ON DATABASE {quoted} TO PUBLIC"
-            )),
-        }
         // A comment with bytes that are not valid characters can only be set from inside the
         // database.
         if let Some(comment) = self.comment.as_ref().filter(|it| !text::has_bytes(it)) {
@@ -319,11 +342,7 @@ impl DatabaseFacts {
                 literal(comment)
             ));
         }
-        list.push(format!(
-            "ALTER DATABASE {quoted} WITH CONNECTION LIMIT {} IS_TEMPLATE {} ALLOW_CONNECTIONS {}",
-            self.connection_limit, self.is_template, self.allow_connections
-        ));
-        named(&format!("database {}", self.name.escape_debug()), list)
+        list
     }
 }
 
