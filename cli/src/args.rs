@@ -58,7 +58,7 @@ pub use node::{
 };
 pub use notify::{ChannelArgs, NotifyCommand};
 pub use point::{CreatePointArgs, PointCommand};
-pub use protect::ProtectArgs;
+pub use protect::{ProtectArgs, UnprotectArgs};
 pub use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
 pub use store::StoreArgs;
 pub use times::RestoreTime;
@@ -118,8 +118,11 @@ pub struct Globals {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Protect a server for good: schedule, encryption, tests, console
-    #[command(after_help = help::PROTECT)]
+    #[command(override_usage = help::PROTECT_USAGE, after_help = help::PROTECT)]
     Protect(Box<ProtectArgs>),
+    /// End a protection, and keep its backups
+    #[command(after_help = help::UNPROTECT)]
+    Unprotect(UnprotectArgs),
     /// Back up a PostgreSQL server, or a registered source
     #[command(after_help = help::BACKUP)]
     Backup(BackupArgs),

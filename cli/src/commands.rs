@@ -35,6 +35,7 @@ mod sql;
 mod start;
 mod table_names;
 mod undo;
+mod unprotect;
 mod user;
 mod verify;
 
@@ -71,6 +72,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::User(command) => user::run(context, command).await,
         Command::Hold(command) => hold::run(context, command).await,
         Command::Protect(arguments) => Box::pin(protect::run(context, *arguments)).await,
+        Command::Unprotect(arguments) => Box::pin(unprotect::run(context, arguments)).await,
         Command::Backup(arguments) => backup::run(context, arguments).await,
         Command::Restore(arguments) => restore::run(context, arguments).await,
         Command::Changes(arguments) => Box::pin(changes::run(context, *arguments)).await,
@@ -109,7 +111,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
 }
 
 /// Returns a collection's URI for display, without anything that might be secret.
-fn place_of(uri: &str) -> String {
+pub(crate) fn place_of(uri: &str) -> String {
     match uri.parse::<Reference>() {
         Ok(Reference::Store(uri)) => uri.to_string(),
         Ok(Reference::External(_)) | Err(_) => {

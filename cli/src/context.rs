@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::args::{CollectionArg, CredentialArgs, DEFAULT_COORDINATOR};
 use crate::credentials::Connector;
 use crate::output::Output;
+use crate::profile::Profile;
 use crate::server_identity::is_this_machine;
 
 /// The timeout for connecting to a coordinator on this machine.
@@ -104,13 +105,27 @@ impl Context {
 
     /// Asks a question at the terminal. Without one, the answer is no.
     pub async fn confirm(&self, question: String) -> bool {
+        let answer = self.ask(format!("{question} [y/N]")).await;
+        answer.is_some_and(|it| ["y", "yes"].contains(&it.to_lowercase().as_str()))
+    }
+
+    /// Asks for a line at the terminal. Returns `None` without one, or if the line is empty.
+    pub async fn ask(&self, question: String) -> Option<String> {
+        if !self.output.can_ask() {
+            return None;
+        }
         let asking = move || {
             let mut line = String::new();
-            let _ = write!(stderr().lock(), "{question} [y/N] ");
-            stdin().lock().read_line(&mut line).is_ok()
-                && ["y", "yes"].contains(&line.trim().to_lowercase().as_str())
+            let _ = write!(stderr().lock(), "{question} ");
+            stdin().lock().read_line(&mut line).ok()?;
+            Some(line.trim().to_owned()).filter(|it| !it.is_empty())
         };
-        self.output.can_ask() && self.env.blocking(asking).await
+        self.env.blocking(asking).await
+    }
+
+    /// Returns the profile, if the command uses it.
+    pub(crate) fn profile(&self) -> Option<&Profile> {
+        self.connector.as_ref().ok()?.profile.as_ref()
     }
 
     /// Creates a client for the cluster.

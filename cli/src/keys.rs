@@ -1,9 +1,11 @@
 //! Converts key arguments on the command line to the keys of a request.
 
-use holdfast_client::v1;
+use holdfast_client::{ControlApi, v1};
 use holdfast_types::Fault;
+use std::num::NonZeroU64;
 
 use crate::args::{KeyArgs, NewKeyArgs, RawAddress};
+use crate::commands::place_of;
 use crate::context::Context;
 use crate::text_file::{self, read_passphrase};
 
@@ -25,6 +27,75 @@ pub(crate) async fn read_keys(
     };
     let kms = read_uris(context, &arguments.kms, arguments.kms_file.as_deref()).await?;
     Ok(keys(passphrase, kms, kdf))
+}
+
+/// Returns the keys of the schedule that a command names, or else the keys that it was given.
+pub(crate) async fn read_given_keys(
+    context: &Context,
+    arguments: &KeyArgs,
+    schedule: Option<NonZeroU64>,
+) -> Result<Option<v1::EncryptionKeys>, Fault> {
+    match schedule {
+        Some(schedule) => Ok(Some(v1::EncryptionKeys {
+            schedule: schedule.get(),
+            ..v1::EncryptionKeys::default()
+        })),
+        None => read_keys(context, arguments, None, false).await,
+    }
+}
+
+/// Returns the keys with which a command reads a collection: the given ones, or else those of the
+/// schedule that writes there, if the caller may use them.
+pub(crate) async fn choose_keys(
+    api: &dyn ControlApi,
+    given: Option<v1::EncryptionKeys>,
+    collection: &str,
+) -> Option<v1::EncryptionKeys> {
+    if given.is_some() {
+        return given;
+    }
+    // After an error here, the command's own request reports it, or asks for a key.
+    let mut schedules = api.list_schedules().await.ok()?.schedules;
+    schedules.retain(|schedule| schedule.keys.is_some());
+    if schedules.is_empty() {
+        return None;
+    }
+    let roles = api.who_am_i().await.ok()?.roles;
+    schedules.retain(|schedule| {
+        let mut admin = roles.iter().filter(|grant| grant.role == "admin");
+        admin.any(|grant| grant.source.is_empty() || grant.source == schedule.source)
+    });
+    let connections = api
+        .list_connections("")
+        .await
+        .unwrap_or_default()
+        .connections;
+    let place = resolve_place(collection, &connections);
+    let writes_there = |schedule: &&v1::Schedule| {
+        let copy = schedule.copy.as_ref().and_then(|copy| copy.stores.first());
+        let mut stores = copy.into_iter().chain([&schedule.into]);
+        stores.any(|store| resolve_place(store, &connections) == place)
+    };
+    let schedule = schedules.iter().find(writes_there)?;
+    Some(v1::EncryptionKeys {
+        schedule: schedule.id,
+        if_needed: true,
+        ..v1::EncryptionKeys::default()
+    })
+}
+
+/// Returns the place of a store, also if it is named by a connection.
+fn resolve_place(uri: &str, connections: &[v1::Connection]) -> String {
+    let resolved = uri.strip_prefix("external://").and_then(|rest| {
+        let (name, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let connection = connections.iter().find(|it| it.name == name)?;
+        Some(format!(
+            "{}/{path}",
+            place_of(&connection.uri).trim_end_matches('/')
+        ))
+    });
+    let place = resolved.unwrap_or_else(|| place_of(uri));
+    place.trim_end_matches('/').to_owned()
 }
 
 /// Returns the keys that a command adds.
@@ -54,7 +125,7 @@ fn keys(
         passphrase: passphrase.unwrap_or_default(),
         kms,
         kdf: kdf.unwrap_or_default().to_owned(),
-        schedule: 0,
+        ..v1::EncryptionKeys::default()
     })
 }
 

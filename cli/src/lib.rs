@@ -17,6 +17,7 @@ mod keys;
 pub mod local_cluster;
 pub mod one_shot;
 pub mod output;
+mod own_cluster;
 mod password;
 mod profile;
 pub mod programs;
@@ -88,6 +89,7 @@ fn run_command(run: impl AsyncFnOnce(&Context, Command) -> Result<Exit, Fault>) 
         match run(&context, cli.command).await {
             Ok(exit) => exit,
             Err(fault) => {
+                let fault = own_cluster::explain_silence(&context, fault).await;
                 output.error(&fault);
                 Exit::of(&fault)
             }

@@ -146,6 +146,7 @@ impl LocalCluster {
         directory: StateDirectory,
         options: LocalOptions,
     ) -> Result<Self, Fault> {
+        directory.check_space(env).await?;
         let nodes = Box::pin(Nodes::start(env, &directory, options.clone())).await?;
         let cluster = Self {
             api: Arc::clone(&nodes.coordinator.api),

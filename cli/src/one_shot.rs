@@ -55,12 +55,13 @@ impl OneShot {
         context: &Context,
         member: MemberName,
         server: ServerAddress,
+        pg_tools: Option<String>,
     ) -> Result<Self, Fault> {
         let arguments = OneShotArgs {
             password: None,
             state_dir: None,
             streams: 1,
-            pg_tools: None,
+            pg_tools,
         };
         let own = Self::start_anew(context, &arguments).await?;
         match own.register(LOCAL_SOURCE, member, server).await {

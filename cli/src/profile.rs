@@ -21,10 +21,19 @@ pub(crate) struct Profile {
     pub(crate) token: Secret,
     /// The cluster's certificate authority in PEM format. Only loopback works without one.
     pub(crate) authority: Option<String>,
+    /// The cluster's directory, if `holdfast protect` started it on this machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) directory: Option<String>,
 }
 
 fn expose<S: Serializer>(secret: &Secret, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(secret.expose())
+}
+
+/// Returns the directory of this user's configuration files.
+pub(crate) fn config_home() -> Option<String> {
+    let absolute = |name: &str| std::env::var(name).ok().filter(|it| it.starts_with('/'));
+    absolute("XDG_CONFIG_HOME").or_else(|| absolute("HOME").map(|home| format!("{home}/.config")))
 }
 
 impl Profile {
@@ -33,10 +42,7 @@ impl Profile {
         if let Ok(path) = std::env::var("HOLDFAST_PROFILE") {
             return (!path.is_empty()).then_some(path);
         }
-        let absolute = |name: &str| std::env::var(name).ok().filter(|it| it.starts_with('/'));
-        let directory = absolute("XDG_CONFIG_HOME")
-            .or_else(|| absolute("HOME").map(|home| format!("{home}/.config")))?;
-        Some(format!("{directory}/holdfast/profile.json"))
+        Some(format!("{}/holdfast/profile.json", config_home()?))
     }
 
     /// Reads the file. One that this user cannot see counts as absent: HOME may be somebody else's.

@@ -39,7 +39,7 @@ const SINGLE_NODE_ELECTION_TIMEOUT: Duration = Duration::from_millis(40);
 const STATUS_AGAIN: Duration = Duration::from_millis(200);
 /// The free bytes below which such a node accepts no new work. It needs few, because its log is
 /// short.
-pub const RESERVE_ALONE: u64 = 64 << 20;
+pub const RESERVE_ALONE: u64 = 8 << 20;
 /// The bytes of log entries after which such a node takes a snapshot. Every command of a chain
 /// starts by replaying the entries since the last one.
 const SNAPSHOT_BYTES_ALONE: u64 = 1 << 20;

@@ -32,6 +32,9 @@ const DEFAULT_PORT: &str = "5432";
 /// The settings that identify the server and the role.
 const LOGIN_KEYWORDS: [&str; 4] = ["host", "hostaddr", "port", "user"];
 
+/// The settings that name a file which workers read.
+const FILE_KEYWORDS: [&str; 4] = ["sslrootcert", "sslcert", "sslkey", "password_file"];
+
 /// The origin of a setting that was not typed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
@@ -104,6 +107,26 @@ impl ServerAddress {
             database: Some(database.to_owned()),
             ..self.clone()
         }
+    }
+
+    /// Returns the address with absolute paths, for a process in another directory.
+    pub fn with_absolute_paths(&self) -> Self {
+        // The address is a URL that has been parsed before.
+        let typed = connection_string::parse(&self.address).unwrap_or_default();
+        let mut settings = typed.clone();
+        for (name, value) in &mut settings {
+            if FILE_KEYWORDS.contains(&name.as_str())
+                && std::path::Path::new(value).is_file()
+                && let Ok(path) = std::path::absolute(&*value)
+            {
+                *value = path.to_string_lossy().into_owned();
+            }
+        }
+        let mut absolute = self.clone();
+        if settings != typed {
+            absolute.address = connection_string::url(&settings);
+        }
+        absolute
     }
 
     /// Returns the connection settings of the PostgreSQL server.

@@ -4,12 +4,12 @@ use holdfast_collection::CollectionStore;
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{Ledger, ScheduleRecord};
 use holdfast_proto::v1;
-use holdfast_types::{Fault, ScheduleId};
+use holdfast_types::{Fault, LayerPath, ScheduleId};
 
 use crate::core::Core;
 use crate::encryption::{OpenChain, open_chain, read_ring};
 use crate::location::Collection;
-use crate::retention::lineage_of_schedule;
+use crate::retention::{find_taken_up, lineage_of_schedule};
 use crate::schedule::{former_rings, open_keys};
 use crate::submit::open_by_any;
 
@@ -19,6 +19,8 @@ pub(crate) enum ReadKeys {
     Given(KeyRing),
     /// The keys that this schedule stores. The access rule has checked the caller's right to them.
     Schedule(ScheduleId),
+    /// The same, but no keys for a chain that is not encrypted.
+    ScheduleIfNeeded(ScheduleId),
 }
 
 impl ReadKeys {
@@ -32,7 +34,12 @@ impl ReadKeys {
             let message = "a schedule's keys cannot be combined with a passphrase or KMS key";
             return Err(Fault::invalid(message).hint("give one of them"));
         }
-        Ok(Self::Schedule(ScheduleId(given.schedule)))
+        let schedule = ScheduleId(given.schedule);
+        Ok(if given.if_needed {
+            Self::ScheduleIfNeeded(schedule)
+        } else {
+            Self::Schedule(schedule)
+        })
     }
 
     /// Opens the chain of `full`. `store` is the open `collection`.
@@ -46,6 +53,13 @@ impl ReadKeys {
         let id = match self {
             Self::Given(ring) => return open_chain(core, store, full, ring).await,
             Self::Schedule(id) => *id,
+            Self::ScheduleIfNeeded(id) => {
+                let what = format!("looking for the keys of {full} in {collection}");
+                if core.bounded(what, store.key_info(full)).await?.is_none() {
+                    return open_chain(core, store, full, &KeyRing::default()).await;
+                }
+                *id
+            }
         };
         let (schedule, partner) = core.replica.read(|ledger| pair(ledger, id))?;
         let template = &schedule.template;
@@ -65,27 +79,28 @@ impl ReadKeys {
             )));
         }
         // Another source may use the same key. Its backups must stay closed to this source's admin.
+        let lineage = (core.replica).read(|ledger| lineage_of_schedule(ledger, &schedule));
+        let listing = format!("listing {collection}");
         let is_own = if is_copy {
-            let recorded = core
-                .bounded(format!("listing {collection}"), store.recorded_lineages())
-                .await?;
-            recorded.get(full)
-                == Some(
-                    &core
-                        .replica
-                        .read(|ledger| lineage_of_schedule(ledger, &schedule)),
-                )
+            let recorded = core.bounded(&listing, store.recorded_lineages()).await?;
+            recorded.get(full) == Some(&lineage)
         } else {
             core.replica.read(|ledger| {
                 let layers = ledger.catalogue().chain(&template.collection, full);
                 !layers.is_empty() && layers.iter().all(|layer| layer.source == template.source)
             })
         };
-        if !is_own {
-            return Err(refused(format!(
+        let not_own = || {
+            refused(format!(
                 "{full} is not a backup that this cluster took of source {}",
                 template.source
-            )));
+            ))
+        };
+        if !is_own {
+            let taken_up = core.bounded(&listing, find_taken_up(core, store)).await?;
+            if taken_up.get(full) != Some(&lineage) {
+                return Err(not_own());
+            }
         }
         let current = read_ring(open_keys(core, template.keys.as_ref())?)?;
         // Only the incremental schedule of a pair has former keys.
@@ -94,6 +109,14 @@ impl ReadKeys {
             former.extend(former_rings(core, &partner)?);
         }
         let (open, _) = Box::pin(open_by_any(core, store, full, &current, &former)).await?;
+        // Anybody who can write to the store can add a record, but not a manifest with these keys.
+        if !is_own {
+            let path = LayerPath::full(full);
+            let layer = core.bounded(&listing, open.store.load_layer(&path)).await?;
+            if layer.manifest.source != template.source {
+                return Err(not_own());
+            }
+        }
         Ok(open)
     }
 }

@@ -12,6 +12,7 @@ mod pins;
 mod proof;
 mod rule;
 mod schedules;
+mod succession;
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_client::Zone;
@@ -34,6 +35,7 @@ pub(crate) use self::pins::pin;
 use self::proof::{Prover, keep_unreplaced};
 use self::rule::Rule;
 pub(crate) use self::schedules::{ExpiryOutcome, due_expiries, expire_copy, lineage_of_schedule};
+pub(crate) use self::succession::{find_taken_up, read_retention, record_retention, take_up};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::{open_chain, read_ring};
 use crate::location::Collection;
@@ -93,6 +95,7 @@ pub(crate) async fn expire(
         is_dry: request.dry_run,
         key,
         ring: read_ring(request.encryption)?,
+        schedule_ring: KeyRing::default(),
     };
     let (chains, submitted) = carry_out(core, &order, now).await?;
     let submitted = submitted.unwrap_or_default();
@@ -118,6 +121,8 @@ struct ExpiryRequest<'a> {
     key: Option<RequestKey>,
     /// The keys for encrypted chains. Those that the ledger has no record of need one.
     ring: KeyRing,
+    /// The keys of the schedule whose rule this is, for the chains that it has taken up.
+    schedule_ring: KeyRing,
 }
 
 /// Decides on every chain, and starts the job that removes the expired ones, if there are any.
@@ -269,6 +274,7 @@ async fn inspect_chains(
     let marked = store.expired().await?;
     let summaries = store.summaries().await?;
     let (pins, recorded) = (&store.pins().await?, &store.recorded_lineages().await?);
+    let taken_up = &find_taken_up(core, store).await?;
     let followers = find_followers(core, store).await?;
     let used = |full: &str| {
         let by_ledger = known.used.get(full).map(ToString::to_string);
@@ -298,7 +304,12 @@ async fn inspect_chains(
         let used = used(&chain.full);
         async move {
             let full = chain.full.as_str();
-            let head = lineage(core, store, known, full, &order.ring).await?;
+            let new_lineage = taken_up.get(full).copied();
+            let ring = match new_lineage {
+                Some(_) if order.ring.is_empty() => &order.schedule_ring,
+                _ => &order.ring,
+            };
+            let head = lineage(core, store, known, full, ring).await?;
             let locked_until = match lock_days {
                 0 => None,
                 days => (store.completed_at(full).await?)
@@ -306,7 +317,9 @@ async fn inspect_chains(
                     .filter(|until| *until > now),
             };
             let log_until = store.log_until(full).await?;
-            let foreign = foreign_claim(known, store.unfinished(full).await?);
+            // The cluster that wrote a chain that was taken up is lost, and with it its jobs.
+            let foreign = foreign_claim(known, store.unfinished(full).await?)
+                .filter(|_| new_lineage.is_none());
             Ok::<_, Fault>(StoredChain {
                 facts: ChainFacts {
                     end: chain.end.wall,
@@ -314,7 +327,7 @@ async fn inspect_chains(
                     periods: Periods::of(chain.start.wall, &order.zone),
                     pin: pins.get(full).cloned(),
                     can_shed: order.rule.calendar.sheds && store.can_shed(full).await?,
-                    lineage: head.lineage.or(recorded.get(full).copied()),
+                    lineage: (new_lineage.or(head.lineage)).or(recorded.get(full).copied()),
                     is_restorable: head.is_restorable,
                     is_marked: false,
                     used,

@@ -105,6 +105,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ProcessKeys", &[]),
     ("RefusedPath", &[]),
     ("RestoredObject", &[]),
+    ("Retention", &[]),
     ("RestoreTest", &[(ID_OR_NULL, "running"), (NULL, "into_source next_run overdue_since")]),
     ("RestoreTestResult", &[(ID_OR_NULL, "job"), (NULL, "collection chain backup_end")]),
     ("RoleGrant", &[(NULL, "source")]),

@@ -132,6 +132,7 @@ impl<'a> Audit<'a> {
             list_files: false,
             as_of: String::new(),
             log_windows: false,
+            retention: false,
         };
         let shown = surely(|| self.script.client.show_backup(request.clone())).await?;
         if let Some(problem) = shown.problems.first() {

@@ -1,6 +1,6 @@
 //! Notifications, from a real cluster to real receivers.
 
-mod receivers;
+pub(crate) mod receivers;
 mod transport;
 
 use holdfast_client::{ControlApi, v1};

@@ -1,5 +1,8 @@
 //! The cluster of one process that `holdfast protect` starts.
 
+mod application;
+mod life;
+
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_store_testing::Seaweed;
 use holdfast_test_ports::free_port;

@@ -374,7 +374,7 @@ until says postgres "SELECT count(*) FROM pg_replication_slots WHERE active" 0; 
 "#,
     ),
     (
-        "Then [start a new cluster]",
+        "Otherwise [start a new cluster]",
         r#"says postgres "SELECT count(*) FROM pg_replication_slots" 0"#,
     ),
 ];

@@ -8,6 +8,7 @@ use super::Cli;
 pub(super) const LEFT_OUT: &str = "Exclusions";
 pub(super) const NAMES: &str = "New names";
 pub(super) const ENCRYPTION: &str = "Encryption";
+pub(super) const ALARMS: &str = "Alarms";
 pub(super) const COPYING: &str = "A second collection";
 pub(super) const NEW_CLUSTER: &str = "If a new cluster is started";
 pub(super) const HERE: &str = "Without a cluster";
@@ -19,17 +20,26 @@ const GROUPS: [(&str, &[&str]); 2] = [
     (
         "Commands",
         &[
-            "protect", "backup", "restore", "changes", "undo", "query", "open", "export", "copy",
-            "backups", "verify", "point", "keys",
+            "protect",
+            "unprotect",
+            "backup",
+            "restore",
+            "changes",
+            "undo",
+            "query",
+            "open",
+            "export",
+            "copy",
+            "backups",
+            "verify",
+            "point",
+            "keys",
         ],
     ),
     (
         "With a cluster",
         &[
             "start",
-            "config",
-            "init",
-            "cert",
             "status",
             "health",
             "notify",
@@ -57,7 +67,7 @@ const ACCESS: [&str; 9] = [
 ];
 
 /// The commands for the processes of a cluster. They share a line too.
-const PROCESSES: [&str; 3] = ["member", "worker", "setting"];
+const PROCESSES: [&str; 6] = ["config", "init", "cert", "member", "worker", "setting"];
 /// So do those that few need.
 const OTHER: [&str; 7] = [
     "demo",
@@ -71,6 +81,8 @@ const OTHER: [&str; 7] = [
 
 const START: &str = "\
 Start with:
+  holdfast protect postgres://postgres@localhost/shop INTO /backups/shop
+Or take one backup, and restore it:
   holdfast backup postgres://postgres@localhost/shop INTO /backups/shop
   holdfast restore /backups/shop --to postgres://postgres@localhost/shop_copy";
 
@@ -78,12 +90,26 @@ pub(super) const EXIT_CODES: &str = "\
 Exit codes: 0 done; 1 the job or command failed; 2 bad usage; 3 not found; 4 not possible in the current state, or against the rules; \
 5 unreachable, or the outcome is unknown; 6 corrupted data; 7 storage full; 8 the job succeeded, but something is missing, or `health` found something; 9 not logged in, or not allowed; 130 interrupted while waiting (the job continues).";
 
+pub(super) const PROTECT_USAGE: &str = "\
+holdfast protect [OPTIONS] postgres://ROLE@HOST/DATABASE INTO COLLECTION
+       holdfast protect [--service] [--data-dir <DIR>]";
+
 pub(super) const PROTECT: &str = "\
-This uses your cluster, or else starts one of a single process. Running it again changes nothing.
+This uses your cluster, or else starts one of a single process. Running it again changes only
+what its options name. Without a server, it only starts that process again.
 
 Examples:
   holdfast protect postgres://backup@db1/shop INTO 's3://bucket/shop?AUTH=implicit'
-  holdfast protect postgres://postgres@localhost INTO /backups/all --dry-run";
+  holdfast protect postgres://postgres@localhost INTO /backups/all --dry-run
+  holdfast protect --service";
+
+pub(super) const UNPROTECT: &str = "\
+This removes the source with its schedules, jobs, slots and channels. If it was the last source of
+a cluster that `protect` started, that process and its service go too.
+
+Examples:
+  holdfast unprotect shop --dry-run
+  holdfast unprotect shop";
 
 pub(super) const BACKUP: &str = "\
 Examples:
@@ -319,7 +345,7 @@ mod tests {
         let texts = [
             START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
             ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT, PROTECT, CHANGES, UNDO, QUERY, OPEN, EXPORT,
-            COPY,
+            COPY, UNPROTECT,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

@@ -1,44 +1,57 @@
-//! Arguments of `protect`.
+//! Arguments of `protect` and `unprotect`.
 
 use clap::{Args, ValueHint};
-use holdfast_client::setup;
 
-use super::help::{ENCRYPTION, NEW_CLUSTER};
+use super::help::{ALARMS, ENCRYPTION, NEW_CLUSTER};
 use super::{KeyArgs, RawAddress};
 
 /// Arguments of `protect`.
 #[derive(Debug, Args)]
 pub struct ProtectArgs {
-    /// The server, with a database if it is only one; and a directory or the URI of a store
-    #[arg(value_name = "postgres://ROLE@HOST/DATABASE INTO COLLECTION", required = true, num_args = 2..=3, value_hint = ValueHint::AnyPath)]
+    /// postgres://ROLE@HOST/DATABASE INTO COLLECTION. Without a database, all are protected. The
+    /// collection is a directory or the URI of a store
+    #[arg(value_name = "WORDS", num_args = 2..=3, value_hint = ValueHint::AnyPath)]
     pub words: Vec<RawAddress>,
     /// The name of the source and its schedule. Default: that of the database, or of the host
     #[arg(long)]
     pub name: Option<String>,
-    /// The most time whose changes may be lost; none takes only daily full backups
-    #[arg(long, value_name = "TIME|none", default_value = setup::RECOVERY_POINT)]
-    pub recovery_point: String,
-    /// How long everything stays restorable. Monthly fulls stay for half a year
-    #[arg(long, value_name = "AGE", default_value = setup::KEEP)]
-    pub keep: String,
-    /// When to test that the newest backup restores
-    #[arg(long, value_name = "WHEN|never", default_value = setup::RESTORE_TEST)]
-    pub prove: String,
+    /// The most time whose changes may be lost; none takes only daily full backups. Default: 10s
+    #[arg(long, value_name = "TIME|none")]
+    pub recovery_point: Option<String>,
+    /// How long everything stays restorable. Monthly fulls stay for half a year. Default: 14d, or
+    /// as the collection says
+    #[arg(long, value_name = "AGE")]
+    pub keep: Option<String>,
+    /// When to test that the newest backup restores. Default: @weekly
+    #[arg(long, value_name = "WHEN|never")]
+    pub prove: Option<String>,
     /// The registered source that gets the scratch databases of those tests
     #[arg(long, value_name = "SOURCE")]
     pub prove_into: Option<String>,
-    /// Accept a collection that already has backups
+    /// Accept a collection whose backups have other keys or contents, or are not encrypted
     #[arg(long)]
     pub ignore_existing_backups: bool,
     /// Only check, and show the plan
     #[arg(long)]
     pub dry_run: bool,
     /// Ask nothing
-    #[arg(long, short = 'y', conflicts_with = "dry_run")]
+    #[arg(long, short = 'y')]
     pub yes: bool,
     /// Do not wait for the first backup and its restore test
     #[arg(long)]
     pub detach: bool,
+    /// A URL that is called while everything is protected, for Healthchecks and its like
+    #[arg(long, value_name = "URL", env = "HOLDFAST_HEARTBEAT_URL", hide_env_values = true, help_heading = ALARMS)]
+    pub heartbeat: Option<RawAddress>,
+    /// The URL of a chat or webhook that hears of problems
+    #[arg(long, value_name = "URL", env = "HOLDFAST_NOTIFY_URL", hide_env_values = true, help_heading = ALARMS)]
+    pub notify: Option<RawAddress>,
+    /// Install it as a service of systemd, which starts at boot
+    #[arg(long, help_heading = NEW_CLUSTER)]
+    pub service: bool,
+    /// The directory of pg_dump and pg_restore. Default: they are searched for
+    #[arg(long, value_name = "DIR", env = "HOLDFAST_PG_TOOLS", help_heading = NEW_CLUSTER, value_hint = ValueHint::DirPath)]
+    pub pg_tools: Option<String>,
     /// The directory of its configuration and state. Default: ~/.local/state/holdfast/cluster
     #[arg(long, value_name = "DIR", help_heading = NEW_CLUSTER, value_hint = ValueHint::DirPath)]
     pub data_dir: Option<String>,
@@ -53,4 +66,23 @@ pub struct ProtectArgs {
     pub no_encryption: bool,
     #[command(flatten)]
     pub keys: KeyArgs,
+}
+
+/// Arguments of `unprotect`.
+#[derive(Debug, Args)]
+pub struct UnprotectArgs {
+    /// The source
+    pub name: String,
+    /// Only show what would be removed
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Ask nothing
+    #[arg(long, short = 'y')]
+    pub yes: bool,
+    /// Do not wait for a server that is lost. If it comes back, drop its slots yourself
+    #[arg(long)]
+    pub server_is_lost: bool,
+    /// The directory of the cluster that `protect` started, if that was given one
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub data_dir: Option<String>,
 }

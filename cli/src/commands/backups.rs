@@ -168,15 +168,15 @@ async fn run_on_collection(
             ..
         } => {
             let (collection, more_collections) = first_and_others(uris);
+            let given = keys::read_keys(context, &keys, None, false).await?;
             let request = v1::ShowBackupRequest {
+                encryption: keys::choose_keys(api.api(), given, &collection).await,
                 collection,
                 subdir,
                 check_files,
                 more_collections,
-                encryption: keys::read_keys(context, &keys, None, false).await?,
-                list_files: false,
-                as_of: String::new(),
                 log_windows: true,
+                ..v1::ShowBackupRequest::default()
             };
             let view = ShownChainView::from(api.api().show_backup(request).await?);
             context.output.result(&view, || view.text());

@@ -61,7 +61,7 @@ impl ScopeArgs {
         let database = server.database.clone();
         let opened = Box::pin(OpenServer::open(context, &mut server)).await?;
         Ok((
-            Box::pin(OneShot::start_with(context, member, opened.server)).await?,
+            Box::pin(OneShot::start_with(context, member, opened.server, None)).await?,
             stores,
             database,
         ))

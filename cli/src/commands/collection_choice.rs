@@ -64,27 +64,20 @@ impl CollectionChoice {
         api: &dyn ControlApi,
         mut stores: Vec<String>,
     ) -> Result<ChosenCollection, Fault> {
-        let mut schedule = self.schedule_keys.map_or(0, u64::from);
         let mut database = self.database.clone();
-        let typed_keys = keys::read_keys(context, &self.keys, None, false)
-            .await?
-            .filter(|_| schedule == 0);
+        let given = keys::read_given_keys(context, &self.keys, self.schedule_keys).await?;
         if let (Some(name), true) = (&self.what, stores.is_empty()) {
             let hint = format!("to read a directory without a cluster, write ./{name}");
             let found = find_named(context, api, name).await;
-            let (found, with_keys, is_source) =
+            let (found, is_source) =
                 found.map_err(|fault| context.add_cluster_hint(fault, &hint))?;
             stores = found;
-            schedule = if schedule == 0 { with_keys } else { schedule };
             database = database.or((!is_source).then(|| name.clone()));
         }
-        let of_schedule = (schedule != 0).then(|| v1::EncryptionKeys {
-            schedule,
-            ..v1::EncryptionKeys::default()
-        });
+        let stores = first_and_others(stores);
         Ok(ChosenCollection {
-            stores: first_and_others(stores),
-            keys: typed_keys.or(of_schedule),
+            keys: keys::choose_keys(api, given, &stores.0).await,
+            stores,
             database,
         })
     }

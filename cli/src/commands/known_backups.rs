@@ -80,8 +80,8 @@ fn choose_only(
     Ok(only.stores)
 }
 
-/// Finds the collection of a source, or else of a database. Returns its stores, the schedule that has
-/// its keys or 0, and whether the name is a source's.
+/// Finds the collection of a source, or else of a database. Returns its stores, and whether the
+/// name is a source's.
 ///
 /// # Errors
 /// As [`find_collection`].
@@ -89,7 +89,7 @@ pub(super) async fn find_named(
     context: &Context,
     api: &dyn ControlApi,
     name: &str,
-) -> Result<(Vec<String>, u64, bool), Fault> {
+) -> Result<(Vec<String>, bool), Fault> {
     let (mut schedules, mut sources) = (api.list_schedules().await?, api.list_sources().await?);
     let is_source = sources.sources.iter().any(|source| source.name == name);
     let mut target = v1::Target::default();
@@ -107,13 +107,6 @@ pub(super) async fn find_named(
     if schedules.schedules.iter().any(keeps_changes) {
         schedules.schedules.retain(keeps_changes);
     }
-    let with_keys = Vec::from_iter(
-        schedules
-            .schedules
-            .iter()
-            .filter(|it| it.keys.is_some())
-            .map(|it| (it.into.clone(), it.id)),
-    );
     let mut known = of_schedules(schedules, &target);
     if known.is_empty() {
         known = of_sources(sources, &target);
@@ -125,10 +118,7 @@ pub(super) async fn find_named(
         );
     }
     let stores = choose_only(context, known, Some("--from"))?;
-    let schedule = with_keys
-        .into_iter()
-        .find(|(into, _)| stores.first() == Some(into));
-    Ok((stores, schedule.map_or(0, |(_, id)| id), is_source))
+    Ok((stores, is_source))
 }
 
 fn describe_location(known: &BackupLocation) -> String {

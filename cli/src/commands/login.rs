@@ -67,6 +67,7 @@ pub(super) async fn login(context: &Context, arguments: LoginArgs) -> Result<Exi
         expires: created.token.unwrap_or_default().expires,
         token: Secret::new(created.secret),
         authority,
+        directory: None,
     };
     profile.write(env, &path).await?;
     for name in [

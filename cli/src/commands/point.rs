@@ -66,6 +66,8 @@ async fn create(context: &Context, arguments: CreatePointArgs) -> Result<v1::Nam
     let creating = async {
         (request.collection, request.more_collections) =
             first_and_others(api.uris(context, collection)?);
+        let given = request.encryption.take();
+        request.encryption = keys::choose_keys(api.api(), given, &request.collection).await;
         api.api().create_point(request).await
     };
     let points = creating.await;

@@ -81,13 +81,11 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
     } else {
         context.cluster_uris(&from)?
     };
-    let encryption = match arguments.schedule_keys {
-        Some(schedule) => Some(v1::EncryptionKeys {
-            schedule: schedule.get(),
-            ..v1::EncryptionKeys::default()
-        }),
-        None => keys::read_keys(context, &arguments.keys, None, false).await?,
-    };
+    let mut encryption =
+        keys::read_given_keys(context, &arguments.keys, arguments.schedule_keys).await?;
+    if let (Ok(api), Some(first)) = (context.client(), from.first().filter(|_| is_cluster)) {
+        encryption = keys::choose_keys(&api, encryption, first).await;
+    }
     let now = context.env.clock.now();
     let request = RestoreInvocation {
         utc_offset: Zone::of_machine().utc_offset(arguments.time(), now),
@@ -325,6 +323,7 @@ impl RestoreInvocation {
             list_files: false,
             as_of: wire_text(self.arguments.time()),
             log_windows: false,
+            retention: false,
         }
     }
 

@@ -213,6 +213,7 @@ fn create(
         on_execution_failure: arguments.on_execution_failure.to_string(),
         on_previous_running: arguments.on_previous_running.to_string(),
         ignore_existing_backups: arguments.ignore_existing_backups,
+        take_up_backups: false,
         encryption: None,
         keep: arguments.keep.unwrap_or_default(),
         keep_fulls: arguments.keep_fulls.unwrap_or_default(),

@@ -56,7 +56,7 @@ async fn verify(
 ) -> Result<Exit, Fault> {
     let detach = arguments.detach;
     let request = v1::SubmitVerifyRequest {
-        encryption,
+        encryption: keys::choose_keys(api.api(), encryption, &from.0).await,
         ..request(arguments, from)
     };
     let submitted = api.api().submit_verify(request).await?;

@@ -41,13 +41,36 @@ impl StateDirectory {
             name.truncate(NAME_DIGITS);
             format!("{}/holdfast/{name}", state_home())
         });
-        roles::make_directory(env, &directory).await?;
+        let made = roles::make_directory(env, &directory).await;
+        made.map_err(|fault| fault.hint("name a directory that can be written with --state-dir"))?;
         let (disk, at) = (Arc::clone(&env.disk), directory.clone());
         let process = env.blocking(move || take(disk.as_ref(), &at)).await?;
         Ok(Self::Kept {
             directory,
             _process: process,
         })
+    }
+
+    /// Fails if a temporary directory has too little space. A kept one waits for space instead.
+    pub(super) async fn check_space(&self, env: &Env) -> Result<(), Fault> {
+        let Self::Temporary(directory) = self else {
+            return Ok(());
+        };
+        let disk = Arc::clone(&env.disk);
+        let path = directory.path().to_string_lossy().into_owned();
+        match env.blocking(move || disk.available(&path)).await {
+            Ok(free) if free <= 2 * roles::RESERVE_ALONE => {
+                let place = std::env::temp_dir();
+                let message = format!(
+                    "{} has only {} free",
+                    place.display(),
+                    holdfast_types::ByteCount(free)
+                );
+                let fault = Fault::new(holdfast_types::ErrorCode::StorageFull, message);
+                Err(fault.hint("set TMPDIR to a directory with more space"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the path of `name` in this directory.

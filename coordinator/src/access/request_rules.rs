@@ -62,6 +62,7 @@ pub(super) fn of_new_schedule(it: &v1::CreateScheduleRequest) -> Rule {
     .with("label", &it.label)
     .with("keep", &it.keep)
     .with("keep_fulls", it.keep_fulls)
+    .with("take_up_backups", it.take_up_backups)
     .target(&it.target)
     .restore_test(Some(&it.restore_test), Some(&it.restore_test_into))
 }

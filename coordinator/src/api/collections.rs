@@ -19,7 +19,7 @@ use crate::collected_log::{reached_position, runs_after};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::location::Collection;
 use crate::read_keys::ReadKeys;
-use crate::retention::{Forecast, ListedChain, forecast};
+use crate::retention::{Forecast, ListedChain, find_taken_up, forecast, read_retention};
 use crate::submit::wire_target;
 
 /// Lists the chains of a collection, oldest first. Their layers and ends come from the index.
@@ -36,7 +36,9 @@ pub(super) async fn list(
             Err(fault) => return Err(fault),
         };
         let chains = store.summaries().await?;
-        let (pins, lineages) = (store.pins().await?, store.recorded_lineages().await?);
+        let pins = store.pins().await?;
+        let mut lineages = store.recorded_lineages().await?;
+        lineages.extend(find_taken_up(core, &store).await?);
         let listed: Vec<ListedChain<'_>> = (chains.iter())
             .map(|chain| ListedChain {
                 full: &chain.full,
@@ -302,7 +304,12 @@ pub(super) async fn show_chain(
         places.extend(open.map(|(start, end)| format!("[{}, {}]", Lsn::at(start), Lsn::at(end))));
         places
     };
+    let retention = match chain.layers().next().filter(|_| request.retention) {
+        Some(full) => (core.bounded(&what, read_retention(&store, &full.manifest))).await?,
+        None => None,
+    };
     Ok(v1::ShowBackupResponse {
+        retention,
         subdir: chosen.full,
         layers,
         restorable,

@@ -30,7 +30,7 @@ pub(crate) struct ListedChain<'a> {
     pub(crate) end: Timestamp,
     /// The reason for which it is pinned.
     pub(crate) pin: Option<&'a str>,
-    /// Its lineage, if a schedule has copied it here.
+    /// Its lineage, if a schedule has copied it here or has taken it up.
     pub(crate) lineage: Option<Digest>,
 }
 

@@ -10,10 +10,12 @@ use holdfast_types::{
 
 use super::decide::{Decision, KeepReason};
 use super::rule::Rule;
-use super::{ExpiryRequest, StoredChain, carry_out, lineage_of};
+use super::{ExpiryRequest, StoredChain, carry_out, lineage_of, record_retention};
 use crate::copies::CopiedSchedule;
 use crate::core::Core;
+use crate::encryption::read_ring;
 use crate::location::{Collection, written};
+use crate::schedule::open_keys;
 use crate::submit::earlier_job;
 
 /// How long to retry while an expired chain is still in use or the store is unreachable. Any chain
@@ -89,6 +91,10 @@ impl DueExpiry {
         if let Some(earlier) = earlier_job(core, Some(&key)) {
             return Ok(ExpiryCheck::Told(LastExpiry::Job(JobId(earlier.job))));
         }
+        // A successor needs the record. This expiry does not, and the next one tries again.
+        if let Err(fault) = record_retention(core, &self.record).await {
+            tracing::warn!(schedule = %self.schedule, %fault, "cannot record the retention");
+        }
         let keep = match self.keep {
             Ok(keep) => keep,
             Err(other) => return Ok(ExpiryCheck::Told(LastExpiry::Refused(kept_for_ever(other)))),
@@ -100,6 +106,7 @@ impl DueExpiry {
         let now = core.env.clock.now();
         let order = ExpiryRequest {
             key: Some(key),
+            schedule_ring: read_ring(open_keys(core, template.keys.as_ref())?)?,
             ..request_of(core, &self.record, &collection, Rule::of(keep, now))
         };
         let (chains, submitted) = carry_out(core, &order, now).await?;
@@ -163,6 +170,7 @@ fn request_of<'a>(
         is_dry: false,
         key: None,
         ring: KeyRing::default(),
+        schedule_ring: KeyRing::default(),
     }
 }
 

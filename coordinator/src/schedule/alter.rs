@@ -16,6 +16,7 @@ use super::view::views_of;
 use crate::access::call;
 use crate::core::Core;
 use crate::encryption::for_schedule;
+use crate::retention::record_retention;
 use crate::submit;
 
 /// Changes a schedule, including the settings that it shares with its pair.
@@ -145,6 +146,15 @@ pub(crate) async fn alter(
     for (index, (_, action)) in steps.into_iter().enumerate() {
         let made = core.replica.make(action).await;
         made.map_err(|fault| interrupted(fault, schedule, &parts, index))?;
+    }
+    // A schedule that keeps everything has no expiry, which would record that later.
+    if keep != KeepChange::default()
+        && let Some(record) = core
+            .replica
+            .read(|ledger| ledger.schedule(schedule).cloned())
+        && let Err(fault) = record_retention(core, &record).await
+    {
+        tracing::warn!(%schedule, %fault, "cannot record the retention");
     }
     let pair = core
         .replica

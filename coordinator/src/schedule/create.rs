@@ -14,6 +14,7 @@ use super::restore_test::RestoreTestOptions;
 use super::view::views_of;
 use crate::core::Core;
 use crate::replica::wrong_outcome;
+use crate::retention::take_up;
 use crate::submit;
 
 /// Parses a keyword, or returns the default for an empty text.
@@ -84,7 +85,8 @@ pub(crate) async fn create(
         Some(request.keep_fulls),
         request.keep_calendar,
     )?;
-    let ignores_existing = request.ignore_existing_backups;
+    let takes_up = request.take_up_backups;
+    let ignores_existing = request.ignore_existing_backups || takes_up;
     let label = match request.label.as_str() {
         "" => format!("BACKUP {}", now.as_millis() / 1000),
         label => label.to_owned(),
@@ -112,6 +114,10 @@ pub(crate) async fn create(
             schedules: planned(&label, &pace, first, test),
             existed: false,
         });
+    }
+    // The records mean nothing without the schedule, so they come first.
+    if takes_up {
+        Box::pin(take_up(core, &template)).await?;
     }
     let full = ScheduleId::from(core.ids.next(now));
     let incremental = pace

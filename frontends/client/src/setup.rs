@@ -1,9 +1,14 @@
 //! Protecting a new source as a careful administrator would. The command line and the console share it.
 
+mod alarms;
+mod existing;
+
 use holdfast_proto::{v1, wire_to_fault};
-use holdfast_types::check::{Lack, MemberCheck, Need};
+use holdfast_types::check::{DatabaseSize, Lack, MemberCheck, Need};
 use holdfast_types::{ByteCount, DEFAULT_POINT_BUDGET, ErrorCode, Fault};
 
+pub use self::alarms::Alarms;
+pub use self::existing::ExistingBackups;
 use crate::api::ControlApi;
 use crate::cron::Cron;
 use crate::retention::describe_retention;
@@ -30,6 +35,12 @@ pub struct Protection {
     pub recovery_point: Option<String>,
     /// The age up to which everything stays restorable.
     pub keep: String,
+    /// The number of fulls that stay, whatever their age.
+    pub keep_fulls: u32,
+    /// The fulls that stay by their dates.
+    pub keep_calendar: Option<v1::Calendar>,
+    /// Whether the schedule takes up the collection's chains of the same source and databases.
+    pub takes_up: bool,
     /// The cadence of restore tests.
     pub restore_test: Option<String>,
     /// Their scratch source, if that is not the source itself.
@@ -49,6 +60,8 @@ pub struct Review {
     pub costs: Vec<String>,
     /// What it works without, but should have: rights for restores, and limits that guard the servers.
     pub advice: Vec<Lack>,
+    /// The databases that it covers.
+    pub databases: Vec<DatabaseSize>,
 }
 
 impl Review {
@@ -72,6 +85,13 @@ impl Protection {
             databases: Vec::new(),
             recovery_point: Some(RECOVERY_POINT.to_owned()),
             keep: KEEP.to_owned(),
+            keep_fulls: 0,
+            keep_calendar: Some(v1::Calendar {
+                monthly: Some(KEEP_MONTHLY),
+                shed: Some(true),
+                ..v1::Calendar::default()
+            }),
+            takes_up: false,
             restore_test: Some(RESTORE_TEST.to_owned()),
             restore_test_into: None,
         }
@@ -102,11 +122,9 @@ impl Protection {
             full_backup: full.to_owned(),
             first_run: "now".to_owned(),
             keep: self.keep.clone(),
-            keep_calendar: Some(v1::Calendar {
-                monthly: Some(KEEP_MONTHLY),
-                shed: Some(true),
-                ..v1::Calendar::default()
-            }),
+            keep_fulls: self.keep_fulls,
+            keep_calendar: self.keep_calendar,
+            take_up_backups: self.takes_up,
             restore_test: self.restore_test.clone().unwrap_or_default(),
             restore_test_into: self.restore_test_into.clone().unwrap_or_default(),
             options: self.recovery_point.as_ref().map(|it| v1::JobOptions {
@@ -143,7 +161,7 @@ impl Protection {
             ("at risk", at_risk),
             (
                 "retention",
-                describe_retention(&self.keep, 0, self.request("").keep_calendar),
+                describe_retention(&self.keep, self.keep_fulls, self.keep_calendar),
             ),
             ("restore test", test),
         ]
@@ -162,12 +180,12 @@ impl Protection {
             }),
             ..v1::CheckSourceRequest::default()
         };
-        let (mut review, mut sizes) = (Review::default(), Vec::new());
+        let mut review = Review::default();
         for member in api.check_source(request).await?.members {
             let check = read_check(&member)?;
             review.servers.push(check.server);
             review.costs.extend(check.costs);
-            sizes.extend(
+            review.databases.extend(
                 check
                     .sizes
                     .into_iter()
@@ -196,10 +214,8 @@ impl Protection {
                 }
             }
         }
-        let (tables, size) = (
-            sizes.iter().map(|it| it.tables).sum::<u64>(),
-            ByteCount(sizes.iter().map(|it| it.bytes).sum()),
-        );
+        let tables: u64 = review.databases.iter().map(|it| it.tables).sum();
+        let size = ByteCount(review.databases.iter().map(|it| it.bytes).sum());
         review
             .costs
             .insert(0, format!("each full reads {size} in {tables} table(s)"));

@@ -8,6 +8,7 @@ mod store;
 
 use axum::Router;
 use axum::routing::get;
+use holdfast_client::setup::Protection;
 use holdfast_types::{ErrorCode, Fault};
 use maud::{Markup, html};
 
@@ -37,6 +38,24 @@ pub(crate) fn routes() -> Router {
 /// Returns the address of a step of a source.
 pub(crate) fn path(source: &str, step: &str) -> String {
     format!("/setup/{}/{step}", ui::segment(source))
+}
+
+/// The parameter that names a chosen database. Without it, all are chosen.
+const DATABASE: &str = "database";
+
+/// Returns the default protection of the databases that the request chooses.
+fn read_protection(cx: &Context, source: &str) -> Protection {
+    Protection {
+        databases: cx.params(DATABASE).into_iter().map(str::to_owned).collect(),
+        ..Protection::of(source)
+    }
+}
+
+/// Returns the address of a step, with the choices of the earlier ones.
+fn link(cx: &Context, source: &str, step: &str, more: &[(&str, &str)]) -> String {
+    let databases = cx.params(DATABASE).into_iter().map(|name| (DATABASE, name));
+    let parameters = Vec::from_iter(more.iter().copied().chain(databases));
+    ui::href(&path(source, step), &parameters)
 }
 
 /// Puts a step's content below the list of steps.

@@ -110,7 +110,7 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
         ResponseClass::NotOffered if action == "writing" => (
             ErrorCode::Unsupported,
             "the store does not support this operation",
-            "Holdfast needs conditional writes (If-None-Match), which some stores lack, such as Backblaze B2: use another store",
+            "Holdfast needs conditional writes (If-None-Match), which some stores lack, such as Backblaze B2, Garage and Hetzner's versioned buckets: use another store",
         ),
         ResponseClass::NotOffered => (
             ErrorCode::Unsupported,

@@ -35,6 +35,10 @@ const SHED: &str = "metadata/shed";
 pub(crate) const PINS: &str = "metadata/pins";
 /// The directory of the records that say what copied chains hold.
 pub(crate) const COPIES: &str = "metadata/copies";
+/// The directory of the records of chains that a schedule has taken up from another cluster.
+pub(crate) const TAKEN_UP: &str = "metadata/taken-up";
+/// The directory of the records of how long schedules keep their chains.
+pub(crate) const RETENTION: &str = "metadata/retention";
 /// The directory of the records of stores that have received a copy.
 pub(crate) const TARGETS: &str = "metadata/targets";
 /// The directory of the records of layers and segments that a copy could not get.

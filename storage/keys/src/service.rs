@@ -82,7 +82,11 @@ impl KeyService {
                 "the chain {} is encrypted, and no key was given",
                 info.full
             ))
-            .hint(format!("it can be opened with {}", openers(info))));
+            .hint(format!(
+                "it can be opened with {}; `holdfast protect` keeps its passphrase in \
+                 ~/holdfast-NAME.passphrase, and an admin of the cluster can use schedule_keys",
+                openers(info)
+            )));
         }
         let mut opened: Option<DataKey> = None;
         let mut failures: Vec<Fault> = Vec::new();

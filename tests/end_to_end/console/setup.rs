@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::console::browser::play;
 use crate::console::fixture::{Node, PASSWORD, between};
 use crate::console::pages::shows;
+use crate::notifications::receivers::Webhook;
 
 async fn empty_cluster() -> (Node, Server) {
     let (node, server) = (Node::empty().await, Server::start(Options::default()));
@@ -110,7 +111,7 @@ async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
     assert!(
         ann.read("/sources/shop/trends")
             .await
-            .contains("Tallest bar")
+            .contains("Stored bytes over time")
     );
     assert!(!ann.read(&schedule).await.contains(&passphrase));
 
@@ -150,6 +151,50 @@ async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
         shown.contains("7d, 6 monthly and 7 yearly") && shown.contains("Europe/Berlin"),
         "{shown}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chosen_databases_get_a_heartbeat_and_their_old_backups_are_taken_up() {
+    let (node, server) = empty_cluster().await;
+    let mut ann = node.log_in("ann").await;
+    let port = server.port().to_string();
+    let login = [("name", "shop"), ("host", "127.0.0.1"), ("port", &port)];
+    let into = node.collection("shop");
+    let store = [("store", "uri"), ("uri", &into)];
+    let monitor = Webhook::start(200);
+    let url = monitor.url();
+
+    let check = ann.act("/setup", &login).await;
+    let chosen = ann.read(&format!("{check}?database=shop")).await;
+    assert!(
+        chosen.contains("/setup/shop/store?database=shop"),
+        "{chosen}"
+    );
+    let schedule = ann.act("/setup/shop/store?database=shop", &store).await;
+    let passphrase = between(
+        &ann.read(&schedule).await,
+        "name=\"passphrase\" value=\"",
+        "\"",
+    );
+    let key = [("passphrase", passphrase.as_str()), ("saved", "1")];
+    let choices = [("keep", "90d"), ("heartbeat", url.as_str())];
+    let first = ann.act(&schedule, &[key, choices].concat()).await;
+    shows(&ann, &first, "shop is protected").await;
+    assert!(node.holdfast("notify list").contains("shop-heartbeat"));
+    node.holdfast("schedule alter shop --keep 30d");
+    node.holdfast("unprotect shop --yes");
+    assert!(!node.holdfast("notify list").contains("shop-heartbeat"));
+
+    ann.act("/setup", &login).await;
+    let schedule = ann.act("/setup/shop/store?database=shop", &store).await;
+    assert!(ann.read(&schedule).await.contains("Their passphrase"));
+    let wrong = ann
+        .post(&schedule, &[("passphrase", "wrong"), ("saved", "1")])
+        .await;
+    assert!(wrong.html.contains("does not open them"), "{wrong:?}");
+    ann.act(&schedule, &key).await;
+    let shown = node.holdfast("schedule show shop");
+    assert!(shown.contains("30d and 6 monthly"), "{shown}");
 }
 
 #[tokio::test]

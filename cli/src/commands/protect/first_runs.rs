@@ -1,6 +1,6 @@
 //! Follows the first backup of a new schedule, and has it tested.
 
-use holdfast_client::{ControlApi, find_schedules, v1};
+use holdfast_client::{ControlApi, find_schedules, parse_instant, v1};
 use holdfast_proto::wire_to_fault;
 use holdfast_types::Fault;
 use std::time::Duration;
@@ -26,7 +26,11 @@ pub(super) async fn follow(
             .pop()
             .unwrap_or_default();
         let test = full.restore_test.clone().unwrap_or_default();
-        let job = if full.newest_backup.is_empty() {
+        // An earlier schedule may have left a backup, which says nothing about this one.
+        let is_older = parse_instant(&full.newest_backup) < parse_instant(&full.created);
+        let is_unseen = full.last_job == 0 || full.last_job != followed;
+        let is_first = full.newest_backup.is_empty() || is_older && is_unseen && !is_test_requested;
+        let job = if is_first {
             if full.last_job == 0 && full.state_kind == "failed" || full.is_paused() {
                 return Err(Fault::precondition(format!(
                     "the first backup has not started: {}",
@@ -35,7 +39,14 @@ pub(super) async fn follow(
                 .hint(format!("see `holdfast schedule show {label}`")));
             }
             full.last_job
-        } else if full.restore_test.is_none() || test.last_pass.is_some() {
+        } else if full.restore_test.is_none() {
+            return Ok(Exit::Ok);
+        } else if let Some(pass) = &test.last_pass {
+            // Its notes say what it did not test. The ledger forgets old jobs.
+            let notes = api.get_job(pass.job).await.unwrap_or_default().notes;
+            notes
+                .iter()
+                .for_each(|note| context.output.note(format!("restore test: {note}")));
             return Ok(Exit::Ok);
         } else if !std::mem::replace(&mut is_test_requested, true) {
             old_result = test.last;

@@ -8,6 +8,7 @@ use std::path::Path;
 use crate::args::{KeyArgs, ProtectArgs};
 use crate::context::Context;
 use crate::keys::read_keys;
+use crate::own_cluster::{OwnCluster, can_write_in};
 use crate::text_file::read_passphrase;
 
 pub(super) enum KeyChoice {
@@ -22,6 +23,7 @@ impl KeyChoice {
         context: &Context,
         arguments: &ProtectArgs,
         name: &str,
+        own: Option<&OwnCluster>,
     ) -> Result<Self, Fault> {
         let keys = &arguments.keys;
         if arguments.no_encryption {
@@ -35,10 +37,15 @@ impl KeyChoice {
         {
             return Ok(Self::File(file.clone()));
         }
-        let home = std::env::var("HOME").unwrap_or(".".to_owned());
+        let home = std::env::var("HOME").ok();
+        let home = home.filter(|it| can_write_in(Path::new(it)) && Path::new(it).is_dir());
+        let directory = home
+            .as_deref()
+            .or(own.map(OwnCluster::directory))
+            .unwrap_or(".");
         let given = read_keys(context, keys, None, true).await?;
         Ok(given.map_or_else(
-            || Self::File(format!("{home}/holdfast-{name}.passphrase")),
+            || Self::File(format!("{directory}/holdfast-{name}.passphrase")),
             Self::Given,
         ))
     }
@@ -47,6 +54,28 @@ impl KeyChoice {
         match self {
             Self::File(path) => Some(path),
             Self::None | Self::Given(_) => None,
+        }
+    }
+
+    pub(super) fn is_none(&self) -> bool {
+        matches!(self, Self::None)
+    }
+
+    pub(super) fn list_kms_keys(&self) -> Vec<&str> {
+        match self {
+            Self::Given(keys) => keys.kms.iter().map(String::as_str).collect(),
+            Self::None | Self::File(_) => Vec::new(),
+        }
+    }
+
+    /// Returns the keys as [`Self::keys`] does, but empty ones if the passphrase is still to be made.
+    pub(super) async fn read_existing(
+        &self,
+        context: &Context,
+    ) -> Result<Option<v1::EncryptionKeys>, Fault> {
+        match self.file() {
+            Some(path) if !Path::new(path).exists() => Ok(Some(v1::EncryptionKeys::default())),
+            _ => self.keys(context).await,
         }
     }
 
@@ -64,6 +93,13 @@ impl KeyChoice {
             return Ok(());
         };
         if !Path::new(path).exists() {
+            if let Some(directory) = Path::new(path)
+                .parent()
+                .and_then(Path::to_str)
+                .filter(|it| !it.is_empty())
+            {
+                crate::roles::make_directory(&context.env, directory).await?;
+            }
             let line = make_passphrase(context.env.entropy.as_ref()) + "\n";
             let written = context.env.disk.write_atomically(path, line.as_bytes());
             written.map_err(|error| {

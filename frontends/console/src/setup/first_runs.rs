@@ -40,7 +40,7 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
             }))
         }
         @if is_done {
-            (ui::callout(Tone::Ok, &format!("{name} is protected"), html! { "Next, choose who hears of problems." }))
+            (ui::callout(Tone::Ok, &format!("{name} is protected"), html! { "Make sure that somebody hears of problems." }))
             div.actions { a.button.primary href="/" { "Overview" } a.button href="/notifications" { "Add notifications" } }
         }
     };
@@ -65,6 +65,7 @@ fn render_job(job: &v1::Job) -> Markup {
             }
             @if !job.has_ended() { (jobs::progress(job)) }
             @if let Some(wait) = jobs::describe_wait(job) { p.muted { (ui::gist(&wait)) } }
+            @for note in &job.notes { p.muted { (ui::sentence(note)) } }
             @if let Some(error) = &job.error { (ui::report(Tone::Bad, &error.message, status::hint(&error.hint))) }
         }
     }

@@ -3,11 +3,11 @@
 use axum::extract::Path;
 use holdfast_client::setup::Protection;
 use holdfast_client::v1;
-use holdfast_types::Fault;
-use holdfast_types::check::Need;
-use maud::html;
+use holdfast_types::check::{DatabaseSize, Need};
+use holdfast_types::{ByteCount, Fault};
+use maud::{Markup, html};
 
-use super::{path, render_step};
+use super::{DATABASE, link, path, read_protection, render_step};
 use crate::context::Context;
 use crate::reply::{self, Reply};
 use crate::source::servers::{render_missing, render_weak_tables};
@@ -119,25 +119,54 @@ pub(super) async fn add(cx: Context) -> Reply {
 }
 
 pub(super) async fn check(cx: Context, Path(name): Path<String>) -> Reply {
-    let review = Protection::of(&name).review(cx.api.as_ref()).await?;
+    let whole = Protection::of(&name).review(cx.api.as_ref()).await?;
+    let protection = read_protection(&cx, &name);
+    let review = if protection.databases.is_empty() {
+        whole.clone()
+    } else {
+        protection.review(cx.api.as_ref()).await?
+    };
     let lacks = |need| review.missing.iter().any(|it| it.need == need);
     let content = html! {
+        (render_databases(&name, &whole.databases, &protection.databases))
         div.card.pad.stack {
             p {
                 @if review.missing.is_empty() { (ui::status(Tone::Ok, "Nothing is missing")) " · " }
                 span.muted { (review.servers.join("; ")) }
             }
             (render_missing(&review.missing))
+            (render_missing(&review.advice))
             (render_weak_tables(&review.weak_tables))
             div.actions {
                 @if review.missing.is_empty() {
-                    a.button.primary href=(path(&name, "store")) { "Choose a store" }
+                    a.button.primary href=(link(&cx, &name, "store", &[])) { "Choose a store" }
                 } @else {
-                    a.button.primary href=(path(&name, "check")) { "Check again" }
-                    @if !lacks(Need::Backup) { a.button href=(path(&name, "store")) { "Go on without these" } }
+                    a.button.primary href=(link(&cx, &name, "check", &[])) { "Check again" }
+                    @if !lacks(Need::Backup) { a.button href=(link(&cx, &name, "store", &[])) { "Go on without these" } }
                 }
             }
         }
     };
     render_step(&cx, "Check", None, content)
+}
+
+/// Offers to protect only some of the databases.
+fn render_databases(source: &str, all: &[DatabaseSize], chosen: &[String]) -> Markup {
+    html! {
+        details.card.pad open[!chosen.is_empty()] {
+            summary {
+                @if chosen.is_empty() { "All databases are protected, also future ones. Choose some instead" }
+                @else { "Only " (chosen.join(", ")) }
+            }
+            form.stack method="get" action=(path(source, "check")) {
+                @for it in all {
+                    label.check {
+                        input type="checkbox" name=(DATABASE) value=(it.database) checked[chosen.contains(&it.database)];
+                        (it.database) span.muted { " " (ByteCount(it.bytes)) }
+                    }
+                }
+                div.actions { button.button { "Check these" } }
+            }
+        }
+    }
 }

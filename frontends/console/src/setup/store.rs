@@ -5,7 +5,7 @@ use holdfast_client::setup::{keep_store, test_store};
 use holdfast_types::Fault;
 use maud::html;
 
-use super::{path, render_step};
+use super::{link, render_step};
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::ui;
@@ -25,7 +25,7 @@ fn render(cx: &Context, source: &str, error: Option<&Fault>) -> Reply {
         ui::field(label, help, ui::input(name, cx.param(name), placeholder))
     };
     let content = html! {
-        form.card.pad.stack method="post" action=(path(source, "store")) {
+        form.card.pad.stack method="post" action=(link(cx, source, "store", &[])) {
             (cx.csrf())
             (ui::field("Keep the backups in", "", ui::select("store", cx.param("store"), KINDS)))
             div.stack data-store="s3" {
@@ -88,7 +88,7 @@ pub(super) async fn test(cx: Context, Path(name): Path<String>) -> Reply {
     };
     match testing.await {
         Ok(into) => Ok(cx.redirect(
-            &ui::href(&path(&name, "schedule"), &[("into", &into)]),
+            &link(&cx, &name, "schedule", &[("into", &into)]),
             "Every worker can write and read the store.",
         )),
         Err(fault) => render(&cx, &name, Some(&fault)),

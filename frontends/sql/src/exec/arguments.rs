@@ -91,6 +91,7 @@ impl Execution<'_> {
             kms,
             kdf: String::new(),
             schedule,
+            if_needed: false,
         }))
     }
 

@@ -170,6 +170,7 @@ impl Execution<'_> {
             as_of: String::new(),
             log_windows: matches!(show.detail, BackupDetail::Contents | BackupDetail::Windows)
                 && !options.has("as_json"),
+            retention: false,
         };
         let columns = ExtraColumns::of(show);
         let definitions = if columns.need_definitions() && !options.has("as_json") {

@@ -104,6 +104,7 @@ impl Execution<'_> {
                     list_files: false,
                     as_of: String::new(),
                     log_windows: false,
+                    retention: false,
                 };
                 let chain = self.api().show_backup(shown).await?;
                 let last = chain.layers.last();
@@ -188,6 +189,7 @@ impl Execution<'_> {
             list_files: false,
             as_of,
             log_windows: false,
+            retention: false,
         };
         let layers = self.api().show_backup(shown).await?.layers;
         // For a restore to a log position, the response does not say which layers are read.

@@ -86,6 +86,7 @@ impl Execution<'_> {
             on_execution_failure: requested.on_failure.unwrap_or_default(),
             on_previous_running: requested.on_previous.unwrap_or_default(),
             ignore_existing_backups: requested.ignores_existing,
+            take_up_backups: false,
             encryption: self.encryption(options)?,
             keep: requested.keep.unwrap_or_default(),
             keep_fulls: requested.keep_fulls.unwrap_or_default(),

@@ -157,6 +157,7 @@ impl Execution<'_> {
                     list_files: false,
                     as_of: String::new(),
                     log_windows: false,
+                    retention: false,
                 })
                 .await?
             }

@@ -141,3 +141,29 @@ impl Provider {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_server_of_ones_own_gets_alter_system() {
+        use Provider::{Amazon, Azure, Google, Heroku, Neon, PlanetScale, Supabase};
+        for provider in [Amazon, Google, Azure, Neon, PlanetScale, Heroku, Supabase] {
+            for remedy in [
+                provider.logical_log(),
+                provider.raise("max_wal_senders", 20),
+            ] {
+                // A plan prints a remedy as a comment unless it begins with a keyword.
+                assert!(
+                    remedy.starts_with(char::is_lowercase),
+                    "{provider:?}: {remedy}"
+                );
+            }
+        }
+        assert_eq!(
+            Provider::Own.set("max_slot_wal_keep_size", "16GB", Takes::Reload),
+            "ALTER SYSTEM SET max_slot_wal_keep_size = '16GB'; SELECT pg_reload_conf();"
+        );
+    }
+}

@@ -136,11 +136,11 @@ impl MemberThrottle {
 }
 
 /// Returns the maximum number of concurrent sessions of one process on a member, for the preflight
-/// check.
+/// check. The last two are for control, and for seeing who waits for our locks.
 pub(crate) fn max_member_sessions(streams: usize) -> usize {
     readers(streams)
         .saturating_add(SETTLING * SETTLING_SESSIONS)
-        .saturating_add(1)
+        .saturating_add(2)
 }
 
 fn readers(streams: usize) -> usize {

@@ -211,12 +211,12 @@ async fn reads_keep_to_the_rate_and_to_the_streams() {
 
 #[tokio::test]
 async fn the_last_connections_are_the_applications() {
-    let server = own(Options::default().set("max_connections", "14"));
+    let server = own(Options::default().set("max_connections", "20"));
     let database = server.create_database("room");
     server.psql(&database, TABLE);
     let mut job = Job::new(server, &database, 55);
     let mut applications = Vec::new();
-    for _ in 0..8 {
+    for _ in 0..14 {
         applications.push(connect(server, &database).await);
     }
     let fault = job.member.begin(&job.backup(false)).await;

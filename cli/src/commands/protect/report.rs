@@ -1,0 +1,127 @@
+//! Shows a plan, or what the server lacks for it.
+
+use holdfast_client::setup::{ExistingBackups, Review};
+use holdfast_types::Fault;
+use holdfast_types::check::{Lack, Need};
+use serde_json::{Map, json};
+
+use super::plan::Plan;
+use crate::commands::typed_collection;
+use crate::context::Context;
+use crate::views::sheet;
+
+/// The number of tables without a key that the plan names.
+const WEAK_TABLES_SHOWN: usize = 3;
+
+/// Prints the plan. With `--json`, it is the result of a dry run.
+pub(super) fn report_plan(
+    context: &Context,
+    plan: &Plan<'_>,
+    review: &Review,
+    existing: &ExistingBackups,
+    cluster: String,
+) {
+    let protection = &plan.protection;
+    let what = (protection.databases.first())
+        .map_or("all databases".to_owned(), |it| format!("database {it}"));
+    let [backups, at_risk, retention, test] = protection.describe();
+    let rows = [
+        ("source", format!("{}: {what}", protection.source)),
+        ("server", review.servers.join("; ")),
+        ("collection", typed_collection(&plan.into)),
+        backups,
+        at_risk,
+        retention,
+        ("older backups", existing.describe(protection.takes_up)),
+        test,
+        ("rights", review.describe_rights().to_owned()),
+        ("encryption", plan.key.describe()),
+        ("alarms", plan.alarms.describe().to_owned()),
+        ("cluster", cluster),
+    ];
+    if !context.output.is_json() {
+        context.output.note(sheet(rows) + &describe_review(review));
+    } else if plan.arguments.dry_run {
+        let rows = rows
+            .into_iter()
+            .map(|(name, text)| (name.replace(' ', "_"), json!(text)));
+        let document = json!({
+            "source": protection.source,
+            "databases": protection.databases,
+            "takes_up": protection.takes_up,
+            "plan": Map::from_iter(rows),
+            "costs": review.costs,
+            "advice": review.advice,
+            "scanned_tables": review.weak_tables,
+            "missing": review.missing,
+        });
+        context.output.result(&document, String::new);
+    } else if *existing != ExistingBackups::None {
+        context
+            .output
+            .warning(&existing.describe(protection.takes_up));
+    }
+}
+
+fn describe_review(review: &Review) -> String {
+    let mut text = "\nWhat it costs the server:\n".to_owned();
+    text.extend(review.costs.iter().map(|cost| format!("  {cost}\n")));
+    if !review.advice.is_empty() {
+        text += "\nAdvice for an administrator of the server:\n";
+        let advice = String::from_iter(review.advice.iter().map(write_remedy));
+        text.extend(advice.lines().map(|line| format!("  {line}\n")));
+    }
+    if !review.weak_tables.is_empty() {
+        text += &format!(
+            "\n{} table(s) are scanned, because the log cannot follow them. The largest:\n",
+            review.weak_tables.len()
+        );
+        text.extend(
+            review
+                .weak_tables
+                .iter()
+                .take(WEAK_TABLES_SHOWN)
+                .map(|it| format!("  {}\n", it.what)),
+        );
+    }
+    text
+}
+
+/// Writes what is lacking as a comment, and then its remedy. A remedy that is no SQL is a comment too,
+/// so that `psql` can run the whole text.
+fn write_remedy(lack: &Lack) -> String {
+    let place = (lack.database.as_ref()).map_or(String::new(), |it| format!("in database {it}, "));
+    // A name must not end the comment.
+    let what = holdfast_types::printable(&format!("{place}{}", lack.what));
+    let remedy = lack.remedy.as_deref().unwrap_or_default();
+    if remedy.starts_with(|letter: char| letter.is_ascii_lowercase()) {
+        return format!("-- {what}\n--   {}\n", holdfast_types::printable(remedy));
+    }
+    format!("-- {what}\n{remedy}\n")
+}
+
+/// Prints the missing statements and settings, and returns the error.
+pub(super) fn report_missing(context: &Context, missing: &[Lack]) -> Fault {
+    let document = json!({ "missing": missing });
+    context
+        .output
+        .result(&document, || missing.iter().map(write_remedy).collect());
+    let mut hint =
+        "supply them as an administrator of the server, and run this command again".to_owned();
+    for (need, option) in [
+        (Need::Log, "--recovery-point none takes only daily fulls"),
+        (Need::RestoreTest, "--prove never tests nothing"),
+    ] {
+        hint.extend(
+            missing
+                .iter()
+                .any(|it| it.need == need)
+                .then(|| format!("; or {option}")),
+        );
+    }
+    Fault::precondition(format!(
+        "the server lacks {} thing(s); nothing was changed",
+        missing.len()
+    ))
+    .hint(hint)
+}

@@ -1,0 +1,337 @@
+//! `holdfast unprotect`. Each step finds what is left to do, so the command can be repeated.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_types::{ErrorCode, Fault, JobKind};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::typed_collection;
+use crate::args::UnprotectArgs;
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::own_cluster::OwnCluster;
+use crate::typed_line;
+
+/// How long the jobs may take to end, and the server to drop its slots.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The same for a server that is said to be lost, and may answer after all.
+const TIMEOUT_IF_LOST: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// More unfinished jobs than a cluster accepts.
+const MOST_JOBS: u32 = 10_000;
+
+/// What a cluster has of a source.
+struct Holdings {
+    source: v1::Source,
+    schedules: Vec<v1::Schedule>,
+    jobs: Vec<v1::Job>,
+    holds: Vec<v1::Hold>,
+    channels: Vec<v1::NotificationChannel>,
+    /// Whether the cluster has no other source.
+    is_last: bool,
+}
+
+pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<Exit, Fault> {
+    let own = OwnCluster::find(context, arguments.data_dir.as_deref())?;
+    let context = &match (&own, &arguments.data_dir) {
+        (Some(own), _) => own.start(context).await?,
+        (None, None) => context.clone(),
+        (None, Some(directory)) => {
+            return Err(Fault::not_found(format!(
+                "{directory} holds no cluster of `holdfast protect`"
+            )));
+        }
+    };
+    let api = context.client()?;
+    let name = &arguments.name;
+    let holdings = match Holdings::fetch(&api, name).await {
+        // An earlier run has removed it, and only this one has started the process again.
+        Err(fault) if fault.code == ErrorCode::NotFound => {
+            if let Some(own) = &own
+                && !arguments.dry_run
+                && api.list_sources().await?.sources.is_empty()
+            {
+                own.retire(context).await?;
+            }
+            return Err(fault);
+        }
+        other => other?,
+    };
+    holdings.check_jobs()?;
+    let own = own.filter(|_| holdings.is_last);
+    let mut removed = holdings.describe_removed();
+    removed.extend(own.as_ref().map(OwnCluster::describe_process));
+    let mut left = holdings.describe_left();
+    left.extend(own.as_ref().map(|own| {
+        format!(
+            "the cluster's files in {}, which no restore needs",
+            own.directory()
+        )
+    }));
+    if arguments.dry_run {
+        let document = json!({ "source": name, "removed": removed, "left": left });
+        context.output.result(&document, || {
+            list("This would remove", &removed) + &list("It would leave", &left)
+        });
+        return Ok(Exit::Ok);
+    }
+    context.output.note(list("This removes", &removed));
+    let question = format!("Stop protecting {name}?");
+    if !arguments.yes && !context.confirm(question).await {
+        return Err(
+            Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes")
+        );
+    }
+    let is_clean = Box::pin(remove(context, &api, &arguments)).await?;
+    if !is_clean {
+        left.push("the server's replication slots and publications whose names begin with holdfast_: drop them if it comes back".to_owned());
+    }
+    if let Some(own) = own {
+        own.retire(context).await?;
+    }
+    let document = json!({ "source": name, "removed": removed, "left": left });
+    context.output.result(&document, || {
+        list(
+            &format!("{name} is not protected any more. What is left"),
+            &left,
+        )
+    });
+    Ok(Exit::Ok)
+}
+
+fn list(heading: &str, items: &[String]) -> String {
+    let lines = String::from_iter(items.iter().map(|item| format!("  {item}\n")));
+    format!("{heading}:\n{lines}")
+}
+
+/// Removes all that the cluster has of a source. Returns whether its server has dropped the slots.
+async fn remove(
+    context: &Context,
+    api: &dyn ControlApi,
+    arguments: &UnprotectArgs,
+) -> Result<bool, Fault> {
+    let name = &arguments.name;
+    let clock = &context.env.clock;
+    let deadline = clock.monotonic() + TIMEOUT;
+    let lost_at = clock.monotonic() + TIMEOUT_IF_LOST;
+    let (holdings, is_clean) = loop {
+        // A job that ends in this moment may leave a hold, or start a follower.
+        let holdings = Holdings::fetch(api, name).await?;
+        holdings.stop(api).await?;
+        let is_clean = holdings.holds.is_empty();
+        let is_given_up = arguments.server_is_lost && clock.monotonic() > lost_at;
+        if holdings.schedules.is_empty() && holdings.jobs.is_empty() && (is_clean || is_given_up) {
+            match api.drop_source(name).await {
+                // A worker has not let go of a cancelled job yet.
+                Err(fault)
+                    if fault.code == ErrorCode::FailedPrecondition
+                        && clock.monotonic() < deadline => {}
+                Err(fault) => return Err(fault),
+                Ok(()) => break (holdings, is_clean),
+            }
+        } else if clock.monotonic() > deadline {
+            return Err(holdings.explain_wait());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    // The cluster would go on trying to reach the server.
+    for hold in api.cluster_status().await?.holds {
+        if hold.source == *name {
+            let request = v1::DropHoldRequest {
+                hold: hold.id,
+                force: true,
+            };
+            ignore_race(api.drop_hold(request).await)?;
+        }
+    }
+    for channel in &holdings.channels {
+        api.drop_channel(&channel.name).await?;
+    }
+    Ok(is_clean)
+}
+
+/// Accepts the error for a thing that has ended or gone in the meantime.
+fn ignore_race<T>(result: Result<T, Fault>) -> Result<(), Fault> {
+    match result {
+        Err(fault)
+            if !matches!(
+                fault.code,
+                ErrorCode::NotFound | ErrorCode::FailedPrecondition
+            ) =>
+        {
+            Err(fault)
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Holdings {
+    async fn fetch(api: &dyn ControlApi, name: &str) -> Result<Self, Fault> {
+        let sources = api.list_sources().await?.sources;
+        let Some(source) = sources.iter().find(|it| it.name == name).cloned() else {
+            let names = Vec::from_iter(sources.iter().map(|it| it.name.as_str()));
+            let hint = match names.as_slice() {
+                [] => "nothing is protected".to_owned(),
+                names => format!("the sources are {}", names.join(", ")),
+            };
+            return Err(Fault::not_found(format!("there is no source {name}")).hint(hint));
+        };
+        let mut schedules = api.list_schedules().await?.schedules;
+        let tests_here = |it: &&v1::Schedule| {
+            it.source != name
+                && it
+                    .restore_test
+                    .as_ref()
+                    .is_some_and(|test| test.into_source == name)
+        };
+        if let Some(other) = schedules.iter().find(tests_here) {
+            let message = format!("schedule {} runs its restore tests on {name}", other.label);
+            let command = typed_line::command(["schedule", "alter", &other.label, "--prove-into"]);
+            return Err(Fault::precondition(message)
+                .hint(format!("choose another source for them: {command} SOURCE")));
+        }
+        schedules.retain(|it| it.source == name);
+        let request = v1::ListJobsRequest {
+            limit: MOST_JOBS,
+            ..v1::ListJobsRequest::default()
+        };
+        let mut jobs = api.list_jobs(request).await?.jobs;
+        jobs.retain(|it| it.source == name && !it.has_ended());
+        let mut holds = api.cluster_status().await?.holds;
+        holds.retain(|it| it.source == name);
+        let mut channels = api.list_channels().await?.channels;
+        channels.retain(|it| it.source == name);
+        Ok(Self {
+            source,
+            schedules,
+            jobs,
+            holds,
+            channels,
+            is_last: sources.len() == 1,
+        })
+    }
+
+    /// Refuses to interrupt somebody's restore or undo.
+    fn check_jobs(&self) -> Result<(), Fault> {
+        match self.jobs.iter().find(|job| is_restore(job)) {
+            None => Ok(()),
+            Some(job) => Err(Fault::precondition(format!(
+                "job {} writes to {}",
+                job.id, self.source.name
+            ))
+            .hint(format!(
+                "wait for it, or run `holdfast job cancel {}`",
+                job.id
+            ))),
+        }
+    }
+
+    /// Drops the schedules, cancels the jobs, and then releases the holds.
+    async fn stop(&self, api: &dyn ControlApi) -> Result<(), Fault> {
+        for schedule in &self.schedules {
+            let request = v1::ControlScheduleRequest {
+                schedule: schedule.id,
+                verb: "drop".to_owned(),
+            };
+            ignore_race(api.control_schedule(request).await)?;
+        }
+        for job in self.jobs.iter().filter(|job| !is_restore(job)) {
+            let request = v1::ControlJobRequest {
+                job: job.id,
+                verb: "cancel".to_owned(),
+                reason: "holdfast unprotect".to_owned(),
+            };
+            ignore_race(api.control_job(request).await)?;
+        }
+        if self.jobs.is_empty() {
+            for hold in self.holds.iter().filter(|hold| !hold.is_releasing()) {
+                let request = v1::DropHoldRequest {
+                    hold: hold.id,
+                    force: true,
+                };
+                ignore_race(api.drop_hold(request).await)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn explain_wait(&self) -> Fault {
+        let name = &self.source.name;
+        if let Some(job) = self.jobs.first() {
+            return Fault::unavailable(format!(
+                "the schedules of {name} are dropped, but job {} has not ended",
+                job.id
+            ))
+            .hint(format!(
+                "see `holdfast job show {}`, and run this command again",
+                job.id
+            ));
+        }
+        Fault::unavailable(format!("the schedules of {name} are dropped, but its server has not dropped the slots"))
+            .hint("the cluster keeps trying: run this command again when the server answers, or add --server-is-lost")
+    }
+
+    fn describe_removed(&self) -> Vec<String> {
+        let labels = BTreeSet::from_iter(self.schedules.iter().map(|it| &it.label));
+        let mut items = vec![format!(
+            "the source {}, with the password of its server",
+            self.source.name
+        )];
+        items.extend(
+            labels
+                .iter()
+                .map(|label| format!("the schedule {label}, with the cluster's copy of its keys")),
+        );
+        items.extend(
+            self.jobs
+                .iter()
+                .map(|job| format!("job {}: {}", job.id, job.description)),
+        );
+        if !self.holds.is_empty() {
+            items.push("its replication slots and publications on the server".to_owned());
+        }
+        items.extend(
+            self.channels
+                .iter()
+                .map(|it| format!("the channel {}", it.name)),
+        );
+        items
+    }
+
+    fn describe_left(&self) -> Vec<String> {
+        let mut stores =
+            BTreeSet::from_iter(self.source.protection.iter().map(|it| &it.collection));
+        if stores.is_empty() {
+            stores.extend(self.schedules.iter().map(|it| &it.into));
+        }
+        stores.extend(
+            self.schedules
+                .iter()
+                .filter_map(|it| it.copy.as_ref()?.stores.first()),
+        );
+        let backups = |store: &String| {
+            format!(
+                "the backups in {}, which nothing removes from now on",
+                typed_collection(store)
+            )
+        };
+        let mut items = Vec::from_iter(stores.into_iter().map(backups));
+        if self.schedules.iter().any(|it| it.keys.is_some()) {
+            items.push("your passphrase or key: nobody can restore them without it".to_owned());
+        }
+        if self.channels.iter().any(|it| it.kind == "heartbeat") {
+            items.push(
+                "the check at the heartbeat's monitor, which will raise an alarm: pause it there"
+                    .to_owned(),
+            );
+        }
+        items.push("the role on the server, and the settings that you changed for it".to_owned());
+        items
+    }
+}
+
+/// Returns whether a job is a restore or an undo that somebody asked for.
+fn is_restore(job: &v1::Job) -> bool {
+    job.kind() == Some(JobKind::Restore) && job.restore_test_of == 0
+}

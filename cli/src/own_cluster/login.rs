@@ -1,0 +1,78 @@
+//! Lets the user into the cluster: at the console, and on the command line.
+
+use holdfast_client::setup::make_passphrase;
+use holdfast_client::{ControlApi, v1};
+use holdfast_types::{ErrorCode, Fault, Secret};
+use std::path::Path;
+
+use super::{OwnCluster, PASSWORD, USER};
+use crate::context::Context;
+use crate::profile::Profile;
+
+/// The lifetime of the command line's token.
+const TOKEN_MS: u64 = 365 * 24 * 3600 * 1000;
+
+impl OwnCluster {
+    /// Creates the user of the console, unless there is one.
+    pub(super) async fn create_user(&self, own: &Context) -> Result<(), Fault> {
+        if Path::new(&self.path(PASSWORD)).exists() {
+            return Ok(());
+        }
+        let api = own.client()?;
+        let password = make_passphrase(own.env.entropy.as_ref());
+        let user = v1::PutUserRequest {
+            name: USER.to_owned(),
+            password: password.clone(),
+            ..v1::PutUserRequest::default()
+        };
+        match api.put_user(user).await {
+            Err(fault) if fault.code == ErrorCode::AlreadyExists => return Ok(()),
+            other => other.map(drop)?,
+        }
+        api.grant_role(v1::RoleRequest {
+            user: USER.to_owned(),
+            role: "admin".to_owned(),
+            source: String::new(),
+        })
+        .await?;
+        self.write(own, PASSWORD, &(password + "\n"))
+    }
+
+    /// Logs the command line in, unless it has a profile or no place for one.
+    pub(super) async fn log_in(&self, own: &Context) -> Result<(), Fault> {
+        let Some(path) = Profile::path().filter(|it| !Path::new(it).exists()) else {
+            return Ok(());
+        };
+        let directory = Path::new(&path).parent().unwrap_or(Path::new("."));
+        if !super::can_write_in(directory) {
+            return Ok(());
+        }
+        let request = v1::CreateTokenRequest {
+            name: String::new(),
+            roles: vec![v1::RoleGrant {
+                role: "admin".to_owned(),
+                source: String::new(),
+            }],
+            lifetime_ms: TOKEN_MS,
+        };
+        let created = own.client()?.create_token(request).await?;
+        let profile = Profile {
+            coordinators: vec![self.listen.clone()],
+            user: USER.to_owned(),
+            expires: created.token.unwrap_or_default().expires,
+            token: Secret::new(created.secret),
+            authority: own.credentials.authority(&own.env).await?,
+            directory: Some(self.directory.clone()),
+        };
+        profile.write(&own.env, &path).await
+    }
+
+    /// Returns the path of the profile, if that leads to this cluster.
+    pub(super) fn find_profile(&self) -> Option<String> {
+        let path = Profile::path()?;
+        let profile = Profile::read(&path).ok()??;
+        let is_own = profile.coordinators == [self.listen.clone()]
+            && profile.directory.is_none_or(|it| it == self.directory);
+        is_own.then_some(path)
+    }
+}

@@ -1,0 +1,125 @@
+//! The backups that a collection has before a protection starts there.
+
+use holdfast_proto::v1;
+use holdfast_types::{ErrorCode, Fault};
+use std::collections::BTreeSet;
+
+use super::Protection;
+use crate::api::ControlApi;
+
+/// How a collection's newest chain relates to a protection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ExistingBackups {
+    /// The collection has no backups.
+    None,
+    /// It is of the same source name and databases, and has the same keys.
+    Same {
+        /// The number of chains in the collection.
+        chains: usize,
+        /// How long they were to be kept, if the collection says so.
+        retention: Option<v1::Retention>,
+    },
+    /// It is encrypted, and the protection's keys do not open it.
+    OtherKeys,
+    /// It is not encrypted, and the protection is.
+    Unencrypted,
+    /// It is of another source, or of other databases.
+    OtherContent {
+        /// Its source.
+        source: String,
+        /// Its databases and tables.
+        target: v1::Target,
+    },
+}
+
+impl ExistingBackups {
+    /// Says what becomes of the backups, in a plan. Empty if there are none.
+    #[must_use]
+    pub fn describe(&self, is_taken_up: bool) -> String {
+        let reason = match self {
+            Self::None => return String::new(),
+            Self::Same { chains, .. } if is_taken_up => {
+                return format!(
+                    "the collection's chains ({chains}) are taken up, and the retention above removes them"
+                );
+            }
+            Self::Same { .. } => "the collection does not say how long they are to be kept",
+            Self::OtherKeys => "they need their old passphrase or key, so keep that too",
+            Self::Unencrypted => "they are not encrypted",
+            Self::OtherContent { .. } => "they are of another source or of other databases",
+        };
+        format!("the older backups stay until you remove them: {reason}")
+    }
+}
+
+impl Protection {
+    /// Compares the newest chain of a collection with this protection. `keys` is `None` if it is not
+    /// encrypted, and empty if its passphrase is still to be made.
+    ///
+    /// # Errors
+    /// The collection cannot be read.
+    pub async fn find_existing(
+        &self,
+        api: &dyn ControlApi,
+        into: &str,
+        keys: Option<&v1::EncryptionKeys>,
+    ) -> Result<ExistingBackups, Fault> {
+        let request = v1::ListBackupsRequest {
+            collection: into.to_owned(),
+            ..v1::ListBackupsRequest::default()
+        };
+        let chains = match api.list_backups(request).await {
+            Err(fault) if fault.code == ErrorCode::NotFound => Vec::new(),
+            other => other?.chains,
+        };
+        let Some(newest) = chains.last() else {
+            return Ok(ExistingBackups::None);
+        };
+        if !newest.encrypted && keys.is_some() {
+            return Ok(ExistingBackups::Unencrypted);
+        }
+        let request = v1::ShowBackupRequest {
+            collection: into.to_owned(),
+            subdir: newest.subdir.clone(),
+            encryption: keys.cloned(),
+            retention: true,
+            ..v1::ShowBackupRequest::default()
+        };
+        let shown = match api.show_backup(request).await {
+            Err(fault) if newest.encrypted && fault.code == ErrorCode::FailedPrecondition => {
+                return Ok(ExistingBackups::OtherKeys);
+            }
+            other => other?,
+        };
+        let full = shown.layers.into_iter().next().unwrap_or_default();
+        let target = full.target.unwrap_or_default();
+        let is_same = full.source == self.source
+            && target.tables.is_empty()
+            && BTreeSet::from_iter(&target.databases) == BTreeSet::from_iter(&self.databases);
+        Ok(if is_same {
+            ExistingBackups::Same {
+                chains: chains.len(),
+                retention: shown.retention,
+            }
+        } else {
+            ExistingBackups::OtherContent {
+                source: full.source,
+                target,
+            }
+        })
+    }
+
+    /// Takes up a collection's chains with their recorded retention. `keep` replaces its age.
+    /// Without either, it takes up nothing, because the default could remove them too early.
+    pub fn take_up(&mut self, recorded: Option<v1::Retention>, keep: Option<&str>) {
+        self.takes_up = recorded.is_some() || keep.is_some();
+        if let Some(recorded) = recorded {
+            self.keep = recorded.keep;
+            self.keep_fulls = recorded.keep_fulls;
+            self.keep_calendar = recorded.keep_calendar;
+        }
+        if let Some(keep) = keep {
+            keep.clone_into(&mut self.keep);
+        }
+    }
+}

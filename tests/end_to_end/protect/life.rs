@@ -1,0 +1,293 @@
+//! The life of a schedule, at speed: from `protect` through a disaster to `unprotect`.
+
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_test_ports::free_port;
+use holdfast_tests::{Output, TestDirectory, type_line};
+use serde_json::Value;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use super::Background;
+use super::application::{Pool, work};
+use crate::notifications::receivers::Webhook;
+
+const ROLES: &str =
+    "CREATE ROLE app LOGIN; CREATE ROLE backup LOGIN REPLICATION CREATEDB IN ROLE pg_read_all_data";
+const ORDERS: &str = "SELECT count(*), md5(string_agg(id || note, ',' ORDER BY id)) FROM orders";
+const LEFTOVERS: &str =
+    "SELECT slot_name FROM pg_replication_slots UNION ALL SELECT pubname FROM pg_publication
+    UNION ALL SELECT datname FROM pg_database WHERE datname LIKE '%holdfast%'";
+const PATIENCE: Duration = Duration::from_secs(180);
+
+/// A machine that runs Holdfast. The collection is on none of them.
+struct Machine<'a> {
+    home: &'a TestDirectory,
+    collection: &'a str,
+    listen: String,
+    console: String,
+    _process: Background<'a>,
+}
+
+impl<'a> Machine<'a> {
+    fn new(home: &'a TestDirectory, collection: &'a str) -> Self {
+        Self {
+            home,
+            collection,
+            listen: format!("127.0.0.1:{}", free_port()),
+            console: format!("127.0.0.1:{}", free_port()),
+            _process: Background(home),
+        }
+    }
+
+    fn types(&self, line: &str) -> Output {
+        let variables = format!(
+            "export HOLDFAST_COORDINATOR={} C={}",
+            self.listen, self.collection
+        );
+        type_line(self.home.root(), &format!("{variables}; {line}"))
+    }
+
+    #[track_caller]
+    fn expect(&self, line: &str, code: i32, text: &str) {
+        let output = self.types(line);
+        let has_text = output.stdout.contains(text) || output.stderr.contains(text);
+        assert!(
+            output.code == code && has_text,
+            "{line}: {text}: {output:?}"
+        );
+    }
+
+    fn protect(&self, server: &Server, options: &str) -> String {
+        format!(
+            "holdfast protect {} INTO $C --yes --data-dir one --listen {} --http-addr {} {options}",
+            server.dsn_as("backup", "shop"),
+            self.listen,
+            self.console,
+        )
+    }
+
+    fn lose_power(&self) {
+        let running = "grep -sqv '^[0-9]* ([^)]*) Z' /proc/$(cat one/holdfast.pid)/stat";
+        self.types(&format!(
+            "kill -9 $(cat one/holdfast.pid); while {running}; do sleep 0.1; done"
+        ))
+        .assert_ok();
+    }
+
+    fn list_chains(&self) -> Vec<String> {
+        let listed = self.types("holdfast backups list $C --json");
+        let listed: Value = serde_json::from_str(&listed.stdout).expect("a list of chains");
+        let chains = listed["chains"].as_array().into_iter().flatten();
+        chains.map(|chain| chain["subdir"].to_string()).collect()
+    }
+
+    /// An expiry follows each full.
+    fn await_expiry(&self, chain: &String) {
+        wait_until("the chain has expired", || {
+            self.take_full();
+            std::thread::sleep(Duration::from_secs(15));
+            !self.list_chains().contains(chain)
+        });
+    }
+
+    fn take_full(&self) {
+        let before = self.list_chains().pop();
+        let full = "holdfast schedule list | awk '/FULL/ { print $1 }'";
+        self.types(&format!("holdfast schedule run $({full})"))
+            .assert_ok();
+        wait_until("there is a new chain", || {
+            self.list_chains().pop() != before
+        });
+    }
+}
+
+#[track_caller]
+fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !holds() {
+        assert!(start.elapsed() < PATIENCE, "it never held that {what}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+fn start_server() -> Server {
+    let settings = [
+        ("max_connections", "100"),
+        ("max_replication_slots", "10"),
+        ("max_wal_senders", "10"),
+    ];
+    let set = |options: Options, (name, value)| options.set(name, value);
+    Server::start(settings.into_iter().fold(Options::default(), set))
+}
+
+fn start_shop() -> Server {
+    let server = start_server();
+    server.psql("postgres", ROLES);
+    server.psql("postgres", "CREATE DATABASE shop OWNER app");
+    server.psql(
+        "shop",
+        "SET ROLE app; CREATE TABLE orders (id serial PRIMARY KEY, note text)",
+    );
+    server
+}
+
+/// Sets the flag when it is dropped, so that a failed assertion ends the application too.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
+    let [store, first_home, second_home] = [(); 3].map(|()| TestDirectory::create());
+    let collection = store.path("shop");
+    let monitor = Webhook::start(200);
+    let server = start_shop();
+    let first = Machine::new(&first_home, &collection);
+    let is_stopped = AtomicBool::new(false);
+    let pool = Pool::open(&server.dsn_as("app", "shop"));
+    let errors = std::thread::scope(|scope| {
+        let application = scope.spawn(|| work(&server, &is_stopped));
+        let stop = Stop(&is_stopped);
+        let protect = first.protect(&server, &format!("--heartbeat {}", monitor.url()));
+        first.expect(&protect, 0, "not tested: ");
+        wait_until("the monitor hears a beat", || {
+            !monitor.requests().is_empty()
+        });
+        let oldest = first.list_chains();
+        first.take_full();
+
+        first
+            .types("holdfast schedule alter shop --keep-monthly 0")
+            .assert_ok();
+
+        first.lose_power();
+        first.expect("holdfast health", 5, "holdfast protect --data-dir");
+        first.expect("holdfast protect", 0, "runs");
+        first.expect(
+            &first.protect(&server, "--keep 1min"),
+            0,
+            "changes to --keep 1min",
+        );
+        first.await_expiry(&oldest[0]);
+        first.expect(
+            &first.protect(&server, "--keep 90d"),
+            0,
+            "changes to --keep 90d",
+        );
+        drop(stop);
+        application.join().expect("the application ends")
+    });
+    assert_eq!(errors, Vec::<String>::new());
+    drop(pool);
+    let orders = server.psql("shop", ORDERS);
+    first.types("holdfast point create last").assert_ok();
+    first.lose_power();
+    server.kill();
+
+    // From here on, as docs/guides/EMERGENCY.md says.
+    let server = start_server();
+    let second = Machine::new(&second_home, &collection);
+    let address = format!("postgres://postgres@127.0.0.1:{}", server.port());
+    let restore = format!("holdfast restore FROM $C --to {address} --as-of latest");
+    second.expect(&restore, 4, "holdfast-NAME.passphrase");
+    let passphrase = first_home.path("holdfast-shop.passphrase");
+    second
+        .types(&format!("{restore} --passphrase-file {passphrase}"))
+        .assert_ok();
+    let login = format!("psql -XAt {} -c \"{ORDERS}\"", server.dsn_as("app", "shop"));
+    second.expect(&login, 0, &orders);
+
+    server.psql(
+        "postgres",
+        "CREATE ROLE backup LOGIN REPLICATION CREATEDB IN ROLE pg_read_all_data",
+    );
+    let protect = second.protect(&server, &format!("--passphrase-file {passphrase}"));
+    second.expect(&format!("{protect} --dry-run"), 0, " 90d\n");
+    second.expect(&protect, 0, "are taken up");
+    let chains = second.list_chains();
+    second.expect(
+        &format!("holdfast backups show $C {}", chains[0]),
+        0,
+        "full",
+    );
+    second.expect(&format!("{protect} --keep 1min"), 0, "changes to");
+    second.await_expiry(&chains[0]);
+
+    second.expect("holdfast unprotect shop --yes", 0, &collection);
+    assert_eq!(server.psql("shop", LEFTOVERS), "");
+    second.expect(
+        &format!("holdfast verify $C --local --passphrase-file {passphrase}"),
+        0,
+        "",
+    );
+}
+
+#[test]
+fn a_new_machine_takes_up_the_backups_only_with_their_passphrase() {
+    let [store, first_home, second_home] = [(); 3].map(|()| TestDirectory::create());
+    let collection = store.path("shop");
+    let server = start_shop();
+    let first = Machine::new(&first_home, &collection);
+    first.expect(
+        &first.protect(&server, "--prove never"),
+        0,
+        "shop is protected",
+    );
+    first.expect(
+        &first.protect(&server, "--keep 90d"),
+        0,
+        "changes to --keep 90d",
+    );
+    first.expect("holdfast backups show $C", 0, "full");
+    first.expect(
+        "holdfast unprotect shop --dry-run",
+        0,
+        "the background process",
+    );
+    first.expect("holdfast unprotect shop", 4, "nothing was changed");
+    first.expect("holdfast unprotect shop --yes", 0, "What is left");
+    assert_eq!(server.psql("shop", LEFTOVERS), "");
+    assert!(
+        !first_home.exists("one/holdfast.pid")
+            && !first_home.exists(".config/holdfast/profile.json")
+    );
+
+    let second = Machine::new(&second_home, &collection);
+    let protect = second.protect(&server, "--prove never");
+    second.expect(&protect, 4, "give their old passphrase");
+    second.expect(
+        &format!("{protect} --ignore-existing-backups --dry-run"),
+        0,
+        "they need their old passphrase",
+    );
+    let protect = format!(
+        "{protect} --passphrase-file {}",
+        first_home.path("holdfast-shop.passphrase")
+    );
+    second.expect(&format!("{protect} --name other"), 4, "add --name shop");
+    second.expect(
+        &format!("{protect} --dry-run --json"),
+        0,
+        "90d and 6 monthly",
+    );
+    second.expect(&protect, 0, "shop is protected");
+    let chains = second.list_chains();
+    second.expect(
+        &format!("holdfast backups show $C {}", chains[0]),
+        0,
+        "full",
+    );
+    second.expect("holdfast backups list $C", 0, "as oldest monthly");
+
+    server.kill();
+    second.expect(
+        "holdfast unprotect shop --yes --server-is-lost",
+        0,
+        "drop them if it comes back",
+    );
+}
