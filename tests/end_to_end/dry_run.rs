@@ -56,10 +56,10 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
     let server = Server::start(Options::default());
     let to = server.dsn("postgres");
     let line = ["restore", "FROM", &from, "--to", &to];
-    let named = [&line[..], &["--database", "shop"]].concat();
+    let named = [&line[..], &["--database", "shop", "--no-globals"]].concat();
     let before = made(&server);
 
-    // Restoring a single database restores no roles.
+    // Without the backup's roles, an owner is missing.
     let output = run(&[&named[..], &["--dry-run"]].concat());
     assert_eq!(output.code, 4, "{}\n{}", output.stdout, output.stderr);
     let first = output.stdout.lines().find(|line| line.contains("REFUSED"));
@@ -182,6 +182,7 @@ async fn a_cluster_checks_each_member() {
         "copy",
         "--database",
         "shop",
+        "--no-globals",
     ];
     let before = made(&server);
     let output = tokio::task::block_in_place(|| run(&[&line[..], &["--dry-run"]].concat()));

@@ -51,14 +51,18 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
     }
     let name = &plan.protection.source;
     let is_waiting = !arguments.detach && !arguments.dry_run;
-    let exit = if is_waiting {
-        first_runs::follow(&context, &api, name).await
-    } else {
-        Ok(Exit::Ok)
-    };
+    let mut exit = Ok(Exit::Ok);
+    if is_waiting {
+        exit = first_runs::follow(&context, &api, name).await;
+    }
+    if is_waiting && exit == Ok(Exit::Ok) {
+        exit = first_runs::check_health(&context, &api, name).await;
+    }
     let document = serde_json::json!({ "source": name, "collection": place_of(&plan.into), "passphrase_file": plan.key.file() });
     let state = if is_waiting && exit == Ok(Exit::Ok) {
         "is protected"
+    } else if exit == Ok(Exit::Problems) {
+        "is not wholly protected"
     } else {
         "is scheduled"
     };
@@ -162,7 +166,10 @@ async fn set_up(
         api.drop_source(&plan.protection.source).await?;
     }
     if scheduled == Ok(true) && !plan.arguments.dry_run {
-        let warning = plan.alarms.put(api, &plan.protection.source).await?;
+        let warning = plan
+            .alarms
+            .put(api, &plan.protection.source, context.env.entropy.as_ref())
+            .await?;
         warning.inspect(|it| context.output.warning(it));
     }
     scheduled

@@ -354,6 +354,7 @@ SUBDIR                END                   LAYERS  EXPIRES  REASON
                 member: "m1".into(),
                 places: vec!["0/A".into(), "[0/A, 0/14]".into()],
             }],
+            retention: None,
         });
         assert!(shown.has_problems());
         assert_eq!(

@@ -4,8 +4,8 @@ use holdfast_client::Cron;
 use holdfast_ledger::{Action, Outcome, RestoreTestChange};
 use holdfast_proto::v1;
 use holdfast_types::{
-    Age, BackupTemplate, Cadence, CopyChange, Fault, KeepChange, Millis, NewSchedule, ScheduleId,
-    ScheduledLayer, Timestamp,
+    Age, BackupTemplate, Cadence, CalendarChange, CopyChange, Fault, KeepChange, Millis,
+    NewSchedule, ScheduleId, ScheduledLayer, Timestamp,
 };
 
 use super::copy;
@@ -204,12 +204,24 @@ fn planned(
     incremental.into_iter().chain([full]).collect()
 }
 
-/// Parses a retention setting. An empty age, `forever` and 0 clear the respective setting.
+/// Parses a retention setting. An empty age, `forever` and 0 clear the respective setting. On its
+/// own, `forever` clears all: a rule that stayed would remove more than before.
 pub(super) fn read_keep(
     age: Option<&str>,
     fulls: Option<u32>,
     calendar: Option<v1::Calendar>,
 ) -> Result<KeepChange, Fault> {
+    let is_forever = age.is_some_and(|text| text.trim().eq_ignore_ascii_case("forever"));
+    if is_forever && fulls.is_none() && calendar.is_none() {
+        return Ok(KeepChange {
+            age: Some(Millis(0)),
+            fulls: Some(0),
+            calendar: CalendarChange {
+                periods: [Some(0); 4],
+                sheds: Some(false),
+            },
+        });
+    }
     let age = age.map(str::trim).map(|text| match Age::read(text) {
         Ok(Some(Age(age))) => Ok(age),
         Ok(None) if text.is_empty() || text.eq_ignore_ascii_case("forever") => Ok(Millis(0)),
@@ -282,6 +294,8 @@ mod tests {
         let age = |text| read_keep(Some(text), None, None).map(|keep| keep.age);
         assert_eq!(age("2d"), Ok(Some(Millis(2 * 24 * 3_600_000))));
         assert_eq!(age("forever"), Ok(Some(Millis(0))));
+        let calendar = read_keep(Some("forever"), None, None).map(|keep| keep.calendar.periods);
+        assert_eq!(calendar, Ok([Some(0); 4]));
         assert_eq!(age(""), Ok(Some(Millis(0))));
         assert_eq!(read_keep(None, None, None), Ok(KeepChange::default()));
         let fault = age("a while").expect_err("no age");

@@ -33,6 +33,7 @@ fn a_backup_runs_to_its_manifest_and_leaves_nothing_else() {
                 list_files: false,
                 as_of: String::new(),
                 log_windows: false,
+                retention: false,
             })
             .await
             .expect("a chain");

@@ -93,6 +93,7 @@ async fn shown(scene: &Scene) -> v1::ShowBackupResponse {
         list_files: false,
         as_of: String::new(),
         log_windows: false,
+        retention: false,
     };
     scene.api.show_backup(request).await.expect("a chain")
 }

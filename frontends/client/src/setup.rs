@@ -97,6 +97,17 @@ impl Protection {
         }
     }
 
+    /// Sets the age up to which everything stays restorable. `forever` also ends the other rules,
+    /// which would otherwise remove all but their fulls.
+    pub fn set_keep(&mut self, age: &str) {
+        age.clone_into(&mut self.keep);
+        if age.trim().eq_ignore_ascii_case("forever") {
+            self.keep.clear();
+            self.keep_fulls = 0;
+            self.keep_calendar = None;
+        }
+    }
+
     /// Returns the request for its schedule, without keys. Repeating it creates nothing.
     #[must_use]
     pub fn request(&self, into: &str) -> v1::CreateScheduleRequest {

@@ -202,10 +202,6 @@ fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
     let login = format!("psql -XAt {} -c \"{ORDERS}\"", server.dsn_as("app", "shop"));
     second.expect(&login, 0, &orders);
 
-    server.psql(
-        "postgres",
-        "CREATE ROLE backup LOGIN REPLICATION CREATEDB IN ROLE pg_read_all_data",
-    );
     let protect = second.protect(&server, &format!("--passphrase-file {passphrase}"));
     second.expect(&format!("{protect} --dry-run"), 0, " 90d\n");
     second.expect(&protect, 0, "are taken up");
@@ -244,6 +240,11 @@ fn a_new_machine_takes_up_the_backups_only_with_their_passphrase() {
         "changes to --keep 90d",
     );
     first.expect("holdfast backups show $C", 0, "full");
+    let other_key = format!(
+        "echo other >other; {}",
+        first.protect(&server, "--passphrase-file other")
+    );
+    first.expect(&other_key, 4, "its backups have other keys");
     first.expect(
         "holdfast unprotect shop --dry-run",
         0,
@@ -275,7 +276,18 @@ fn a_new_machine_takes_up_the_backups_only_with_their_passphrase() {
         0,
         "90d and 6 monthly",
     );
-    second.expect(&protect, 0, "shop is protected");
+    second.expect(
+        &format!("{protect} --dry-run --keep forever"),
+        0,
+        "for ever\n",
+    );
+    let receiver = Webhook::start(200);
+    second.expect(
+        &format!("{protect} --notify {}", receiver.url()),
+        0,
+        "shop is protected",
+    );
+    assert!(!receiver.requests().is_empty());
     let chains = second.list_chains();
     second.expect(
         &format!("holdfast backups show $C {}", chains[0]),
@@ -283,6 +295,12 @@ fn a_new_machine_takes_up_the_backups_only_with_their_passphrase() {
         "full",
     );
     second.expect("holdfast backups list $C", 0, "as oldest monthly");
+
+    second.expect(&format!("{protect} --keep forever"), 0, "changes to");
+    second.expect("holdfast schedule show shop", 0, "for ever");
+    server.psql("shop", "ALTER TABLE orders ENABLE ROW LEVEL SECURITY");
+    second.expect("holdfast point create lost", 8, "public.orders");
+    second.expect(&protect, 8, "is not wholly protected");
 
     server.kill();
     second.expect(

@@ -1,5 +1,6 @@
 //! Finds what an earlier run has set up, and changes it as the options say.
 
+use holdfast_client::setup::ExistingBackups;
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, v1};
 use holdfast_types::{Age, Fault, MemberName};
 
@@ -91,6 +92,73 @@ pub(super) fn names_changes(arguments: &ProtectArgs) -> bool {
         || arguments.notify.is_some()
 }
 
+/// Gives the cluster the address and password that have just worked, if its own do not.
+async fn renew_login(
+    context: &Context,
+    api: &dyn ControlApi,
+    plan: &Plan<'_>,
+) -> Result<(), Fault> {
+    let name = &plan.protection.source;
+    let Err(fault) = plan.protection.review(api).await else {
+        return Ok(());
+    };
+    let sources = api.list_sources().await?.sources;
+    let source = sources.into_iter().find(|it| it.name == *name);
+    let Some(mut source) = source.filter(|_| !plan.arguments.dry_run) else {
+        return Err(fault);
+    };
+    let typed = MemberAddress::nowhere(ONLY_MEMBER.parse()?, plan.server.clone()).wire();
+    for member in &mut source.members {
+        if is_same_login(&member.address, &typed.address) {
+            member.address.clone_from(&typed.address);
+            member.password.clone_from(&typed.password);
+        }
+    }
+    let request = v1::RegisterSourceRequest {
+        name: source.name,
+        kind: source.kind,
+        members: source.members,
+    };
+    api.update_source(request).await?;
+    plan.protection.review(api).await?;
+    context.output.note(format!(
+        "the cluster could not log in to {name}, and has got this command's address and password"
+    ));
+    Ok(())
+}
+
+/// Fails if the command names other keys than the backups have, which the user might keep instead.
+async fn check_keys(
+    context: &Context,
+    api: &dyn ControlApi,
+    plan: &Plan<'_>,
+    schedule: &v1::Schedule,
+) -> Result<(), Fault> {
+    let is_named = plan.key.file().is_none() || plan.arguments.keys.passphrase_file.is_some();
+    if !is_named {
+        return Ok(());
+    }
+    let keys = plan.key.read_existing(context).await?;
+    let mut is_other = keys.is_some() != schedule.keys.is_some();
+    if !is_other && !schedule.newest_backup.is_empty() {
+        let existing = plan
+            .protection
+            .find_existing(api, &schedule.into, keys.as_ref())
+            .await?;
+        is_other = existing == ExistingBackups::OtherKeys;
+    }
+    if !is_other {
+        return Ok(());
+    }
+    let name = &plan.protection.source;
+    Err(Fault::precondition(format!(
+        "{name} is protected already, and its backups have other keys"
+    ))
+    .hint(format!(
+        "leave the key out, or change the keys with `holdfast schedule alter {name}`"
+    )))
+}
+
 /// Changes the settings of a schedule that the options name, if the user agrees.
 pub(super) async fn change(
     context: &Context,
@@ -100,22 +168,18 @@ pub(super) async fn change(
 ) -> Result<(), Fault> {
     let name = &plan.protection.source;
     let arguments = plan.arguments;
-    if plan.key.file().is_none() && plan.key.is_none() == schedule.keys.is_some() {
-        return Err(Fault::precondition(format!(
-            "{name} is protected already, with other encryption"
-        ))
-        .hint(format!(
-            "change its keys with `holdfast schedule alter {name}`"
-        )));
-    }
+    renew_login(context, api, plan).await?;
+    check_keys(context, api, plan, schedule).await?;
     let wanted = plan.protection.request(&plan.into);
     let mut request = v1::AlterScheduleRequest {
         schedule: schedule.id,
         ..v1::AlterScheduleRequest::default()
     };
     let mut changes = Vec::new();
+    let has_rules = schedule.keep_fulls > 0 || schedule.keep_calendar.is_some();
     if let Some(age) = &arguments.keep
-        && Age::read(age)? != Age::read(&schedule.keep)?
+        && (Age::read(age)? != Age::read(&schedule.keep)?
+            || plan.protection.keep.is_empty() && has_rules)
     {
         changes.push(format!("--keep {age}"));
         request.keep = Some(age.clone());

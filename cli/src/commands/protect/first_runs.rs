@@ -1,6 +1,6 @@
 //! Follows the first backup of a new schedule, and has it tested.
 
-use holdfast_client::{ControlApi, find_schedules, parse_instant, v1};
+use holdfast_client::{ControlApi, Health, Level, find_schedules, parse_instant, v1};
 use holdfast_proto::wire_to_fault;
 use holdfast_types::Fault;
 use std::time::Duration;
@@ -10,6 +10,36 @@ use crate::exit::Exit;
 use crate::follow::{self, WaitCondition, detached, exit_of, report};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a problem may take to clear, because this command may just have removed its cause.
+const RECOVERY_TIME: Duration = Duration::from_secs(20);
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Names the problems of a source. An old backup does not show that it is protected today.
+pub(super) async fn check_health(
+    context: &Context,
+    api: &dyn ControlApi,
+    name: &str,
+) -> Result<Exit, Fault> {
+    let clock = &context.env.clock;
+    let deadline = clock.monotonic() + RECOVERY_TIME;
+    loop {
+        let health = Health::ask(api, v1::ListJobsRequest::default()).await?;
+        let sources = health.by_source(clock.now()).sources;
+        let own = sources.into_iter().filter(|source| source.name == name);
+        let problems = Vec::from_iter(own.flat_map(|source| source.problems));
+        let is_lost = problems.iter().any(|it| it.level == Level::Critical);
+        if !is_lost || clock.monotonic() > deadline {
+            for problem in problems {
+                context
+                    .output
+                    .warning(&format!("{}: {}", problem.what, problem.remedy));
+            }
+            return Ok(if is_lost { Exit::Problems } else { Exit::Ok });
+        }
+        tokio::time::sleep(HEALTH_INTERVAL).await;
+    }
+}
 
 /// Does what is left of the two for the schedule with a label.
 pub(super) async fn follow(

@@ -57,10 +57,6 @@ impl KeyChoice {
         }
     }
 
-    pub(super) fn is_none(&self) -> bool {
-        matches!(self, Self::None)
-    }
-
     pub(super) fn list_kms_keys(&self) -> Vec<&str> {
         match self {
             Self::Given(keys) => keys.kms.iter().map(String::as_str).collect(),

@@ -161,6 +161,11 @@ impl<'a> Plan<'a> {
             ExistingBackups::Unencrypted => {
                 "they are not encrypted: to take them up, add --no-encryption".to_owned()
             }
+            ExistingBackups::OtherContent { source, .. }
+                if source.parse::<SourceName>().is_ok_and(|it| it.is_of_server()) =>
+            {
+                "they were taken without a cluster, and cannot be taken up".to_owned()
+            }
             ExistingBackups::OtherContent { source, .. } if *source != self.protection.source => {
                 format!("they are of source {source}: to take them up, add --name {source}")
             }
@@ -196,7 +201,7 @@ fn read_protection(arguments: &ProtectArgs, name: &str) -> Result<Protection, Fa
             return Err(Fault::invalid(format!("--keep: \"{age}\" is not an age"))
                 .hint("write an age such as 30d (w, d, h or min), or forever"));
         }
-        protection.keep.clone_from(age);
+        protection.set_keep(age);
     }
     protection
         .restore_test_into

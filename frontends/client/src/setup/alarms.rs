@@ -1,7 +1,8 @@
 //! The channels through which somebody learns that a source is not protected.
 
+use holdfast_env::Entropy;
 use holdfast_proto::v1;
-use holdfast_types::Fault;
+use holdfast_types::{Digest, Fault};
 
 use crate::api::ControlApi;
 
@@ -59,7 +60,12 @@ impl Alarms {
     ///
     /// # Errors
     /// The cluster refuses a channel.
-    pub async fn put(&self, api: &dyn ControlApi, source: &str) -> Result<Option<String>, Fault> {
+    pub async fn put(
+        &self,
+        api: &dyn ControlApi,
+        source: &str,
+        entropy: &dyn Entropy,
+    ) -> Result<Option<String>, Fault> {
         let channel = |suffix: &str, kind: &str, url: &str| v1::PutChannelRequest {
             name: format!("{source}-{suffix}"),
             kind: kind.to_owned(),
@@ -76,10 +82,26 @@ impl Alarms {
             return Ok(None);
         };
         let is_chat = CHAT_HOOKS.iter().any(|part| url.contains(part));
-        let kind = if is_chat { "slack" } else { "webhook" };
-        let name = api.put_channel(channel("alerts", kind, url)).await?.name;
+        let request = if is_chat {
+            channel("alerts", "slack", url)
+        } else {
+            v1::PutChannelRequest {
+                secret: make_signing_secret(entropy),
+                ..channel("alerts", "webhook", url)
+            }
+        };
+        let name = api.put_channel(request).await?.name;
         let error = api.test_channel(&name).await?.error;
         Ok((!error.is_empty())
             .then(|| format!("channel {name} did not take a test message: {error}")))
     }
+}
+
+/// Makes the secret that every webhook needs. A receiver that checks signatures needs a channel with
+/// a secret of its own.
+fn make_signing_secret(entropy: &dyn Entropy) -> String {
+    let mut random = [0; 32];
+    entropy.fill(&mut random);
+    // Hexadecimal digits are base64 too.
+    format!("whsec_{}", Digest::of(&random))
 }

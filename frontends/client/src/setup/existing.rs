@@ -7,7 +7,10 @@ use std::collections::BTreeSet;
 use super::Protection;
 use crate::api::ControlApi;
 
-/// How a collection's newest chain relates to a protection.
+/// The number of chains, from the newest back, among which one of the same content is looked for.
+const CHAINS_COMPARED: usize = 8;
+
+/// How a collection's newest chains relate to a protection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExistingBackups {
     /// The collection has no backups.
@@ -53,7 +56,7 @@ impl ExistingBackups {
 }
 
 impl Protection {
-    /// Compares the newest chain of a collection with this protection. `keys` is `None` if it is not
+    /// Compares the newest chains of a collection with this protection. `keys` is `None` if it is not
     /// encrypted, and empty if its passphrase is still to be made.
     ///
     /// # Errors
@@ -72,21 +75,43 @@ impl Protection {
             Err(fault) if fault.code == ErrorCode::NotFound => Vec::new(),
             other => other?.chains,
         };
-        let Some(newest) = chains.last() else {
-            return Ok(ExistingBackups::None);
-        };
-        if !newest.encrypted && keys.is_some() {
+        // Somebody may have added backups by hand.
+        let mut existing = ExistingBackups::None;
+        for chain in chains.iter().rev().take(CHAINS_COMPARED) {
+            let found = self.compare(api, into, keys, chain, chains.len()).await?;
+            match found {
+                ExistingBackups::Same { .. } => return Ok(found),
+                ExistingBackups::OtherKeys if existing == ExistingBackups::Unencrypted => {
+                    existing = found
+                }
+                _ if existing == ExistingBackups::None => existing = found,
+                _ => {}
+            }
+        }
+        Ok(existing)
+    }
+
+    /// Compares one of a collection's `chains` with this protection.
+    async fn compare(
+        &self,
+        api: &dyn ControlApi,
+        into: &str,
+        keys: Option<&v1::EncryptionKeys>,
+        chain: &v1::Chain,
+        chains: usize,
+    ) -> Result<ExistingBackups, Fault> {
+        if !chain.encrypted && keys.is_some() {
             return Ok(ExistingBackups::Unencrypted);
         }
         let request = v1::ShowBackupRequest {
             collection: into.to_owned(),
-            subdir: newest.subdir.clone(),
+            subdir: chain.subdir.clone(),
             encryption: keys.cloned(),
             retention: true,
             ..v1::ShowBackupRequest::default()
         };
         let shown = match api.show_backup(request).await {
-            Err(fault) if newest.encrypted && fault.code == ErrorCode::FailedPrecondition => {
+            Err(fault) if chain.encrypted && fault.code == ErrorCode::FailedPrecondition => {
                 return Ok(ExistingBackups::OtherKeys);
             }
             other => other?,
@@ -98,7 +123,7 @@ impl Protection {
             && BTreeSet::from_iter(&target.databases) == BTreeSet::from_iter(&self.databases);
         Ok(if is_same {
             ExistingBackups::Same {
-                chains: chains.len(),
+                chains,
                 retention: shown.retention,
             }
         } else {
@@ -119,7 +144,7 @@ impl Protection {
             self.keep_calendar = recorded.keep_calendar;
         }
         if let Some(keep) = keep {
-            keep.clone_into(&mut self.keep);
+            self.set_keep(keep);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The fourth step: the schedule, with what it costs, and a passphrase that the reader must save.
 
 use axum::extract::Path;
-use holdfast_client::setup::{Alarms, ExistingBackups, Protection, make_passphrase};
+use holdfast_client::setup::{Alarms, ExistingBackups, KEEP, Protection, make_passphrase};
 use holdfast_client::v1;
 use holdfast_types::Fault;
 use holdfast_types::check::Need;
@@ -189,7 +189,7 @@ async fn create_schedule(cx: &Context, name: &str) -> Result<Option<String>, Fau
         .find_existing(api, cx.param("into"), Some(&keys))
         .await?
     {
-        ExistingBackups::None => protection.keep = keep.unwrap_or(protection.keep),
+        ExistingBackups::None => protection.set_keep(keep.as_deref().unwrap_or(KEEP)),
         ExistingBackups::Same { retention, .. } if retention.is_some() || keep.is_some() => {
             protection.take_up(retention, keep.as_deref());
         }
@@ -204,5 +204,5 @@ async fn create_schedule(cx: &Context, name: &str) -> Result<Option<String>, Fau
             format!("schedule {name} was created in this moment, with another passphrase");
         return Err(Fault::precondition(message).hint("see it under Schedules"));
     }
-    alarms.put(api, name).await
+    alarms.put(api, name, cx.env.entropy.as_ref()).await
 }

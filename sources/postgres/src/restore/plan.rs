@@ -110,8 +110,14 @@ impl Restorer {
             );
             return Ok(plan);
         }
-        if let Some(globals) =
-            Box::pin(globals(restore, selection, &plan.target, layer_reader)).await?
+        if let Some(globals) = Box::pin(globals(
+            restore,
+            selection,
+            &plan.target,
+            maintenance,
+            layer_reader,
+        ))
+        .await?
         {
             let must_join = !plan.target.is_superuser
                 && restore.options.owners
@@ -430,6 +436,7 @@ async fn globals(
     restore: &LoggedRestore,
     selection: &Selection,
     target: &TargetFacts,
+    session: &Session,
     layer_reader: &dyn LayerReader,
 ) -> Result<Option<Globals>, Fault> {
     let has_globals = match restore.target {
@@ -459,6 +466,15 @@ async fn globals(
         .roles
         .iter()
         .all(|role| target.roles.contains(&role.name))
+    {
+        return Ok(None);
+    }
+    if needed_roles::is_alive(
+        session,
+        newest.catalog.system_id,
+        &newest.catalog.facts.name,
+    )
+    .await?
     {
         return Ok(None);
     }

@@ -10,9 +10,33 @@ use crate::restore::load::large_objects;
 use crate::restore::select::{Selection, TargetDatabase};
 use crate::schema::Archive;
 use crate::schema::globals::{Globals, Membership};
+use crate::server::identifier::literal;
+use crate::server::session::Session;
+use crate::server::text_row::query_rows;
 
 /// The built-in roles whose members use every database without being named in it.
 const ALL_DATA: [&str; 2] = ["pg_read_all_data", "pg_write_all_data"];
+
+/// Returns whether the server is the one that was backed up, and still has the database. A role that
+/// it lacks was then dropped on purpose, and must not log in again.
+pub(super) async fn is_alive(
+    session: &Session,
+    system_id: u64,
+    database: &str,
+) -> Result<bool, Fault> {
+    let sql = format!(
+        "SELECT s.system_identifier FROM pg_catalog.pg_database AS d, pg_catalog.pg_control_system() AS s
+         WHERE d.datname = {}",
+        literal(database)
+    );
+    let reading = query_rows(session, "cannot identify the server", &sql);
+    // A managed service may hide the identifier.
+    let Ok(rows) = session.attempt(reading).await? else {
+        return Ok(false);
+    };
+    let is_same = |text: String| text.parse().map(i64::cast_unsigned) == Ok(system_id);
+    Ok(rows.iter().any(|row| is_same(row.text(0))))
+}
 
 /// Returns the roles that the whole databases of a selection name.
 pub(super) async fn list_named(
