@@ -7,7 +7,7 @@ mod plan;
 mod report;
 
 use holdfast_client::setup::{keep_store, test_store};
-use holdfast_client::{ControlApi, v1};
+use holdfast_client::{ControlApi, SourceState, v1};
 use holdfast_types::Fault;
 
 use self::plan::Plan;
@@ -55,17 +55,22 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
     if is_waiting {
         exit = first_runs::follow(&context, &api, name).await;
     }
+    let mut state = "is scheduled";
     if is_waiting && exit == Ok(Exit::Ok) {
-        exit = first_runs::check_health(&context, &api, name).await;
+        state = match first_runs::check_health(&context, &api, name).await? {
+            SourceState::Protected => "is protected",
+            // This command has just seen a backup, and the warnings are printed.
+            SourceState::NeedsAttention | SourceState::Unscheduled if !plan.is_repeated => {
+                "is protected"
+            }
+            SourceState::NeedsAttention => "needs attention",
+            _ => {
+                exit = Ok(Exit::Problems);
+                "is not wholly protected"
+            }
+        };
     }
     let document = serde_json::json!({ "source": name, "collection": place_of(&plan.into), "passphrase_file": plan.key.file() });
-    let state = if is_waiting && exit == Ok(Exit::Ok) {
-        "is protected"
-    } else if exit == Ok(Exit::Problems) {
-        "is not wholly protected"
-    } else {
-        "is scheduled"
-    };
     context.output.result(&document, || {
         format!("{name} {state}; `holdfast health` shows how it is doing")
     });
@@ -154,7 +159,9 @@ async fn set_up(
 ) -> Result<bool, Fault> {
     let is_new = earlier_run::register(api, plan).await?;
     let scheduling = async {
-        match earlier_run::find_schedule(api, plan).await? {
+        let known = earlier_run::find_schedule(api, plan).await?;
+        plan.is_repeated = known.is_some();
+        match known {
             Some(schedule) => earlier_run::change(context, api, plan, &schedule)
                 .await
                 .map(|()| true),

@@ -1,6 +1,6 @@
 //! `holdfast unprotect`. Each step finds what is left to do, so the command can be repeated.
 
-use holdfast_client::{ControlApi, v1};
+use holdfast_client::{ControlApi, quote_text, v1};
 use holdfast_types::{ErrorCode, Fault, JobKind};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -28,6 +28,8 @@ struct Holdings {
     jobs: Vec<v1::Job>,
     holds: Vec<v1::Hold>,
     channels: Vec<v1::NotificationChannel>,
+    /// The slots of other clusters on its server, which may be a lost cluster's.
+    foreign_slots: Vec<v1::ForeignSlot>,
     /// Whether the cluster has no other source.
     is_last: bool,
 }
@@ -198,7 +200,10 @@ impl Holdings {
         };
         let mut jobs = api.list_jobs(request).await?.jobs;
         jobs.retain(|it| it.source == name && !it.has_ended());
-        let mut holds = api.cluster_status().await?.holds;
+        let status = api.cluster_status().await?;
+        let mut foreign_slots = status.foreign_slots;
+        foreign_slots.retain(|it| it.source == name);
+        let mut holds = status.holds;
         holds.retain(|it| it.source == name);
         let mut channels = api.list_channels().await?.channels;
         channels.retain(|it| it.source == name);
@@ -208,6 +213,7 @@ impl Holdings {
             jobs,
             holds,
             channels,
+            foreign_slots,
             is_last: sources.len() == 1,
         })
     }
@@ -325,6 +331,13 @@ impl Holdings {
                 "the check at the heartbeat's monitor, which will raise an alarm: pause it there"
                     .to_owned(),
             );
+        }
+        for slot in self.foreign_slots.iter().filter_map(|it| it.slot.as_ref()) {
+            items.push(format!(
+                "the slot {} of another cluster, which keeps WAL on the server: if that cluster is lost, run SELECT pg_drop_replication_slot({});",
+                slot.name,
+                quote_text(&slot.name),
+            ));
         }
         items.push("the role on the server, and the settings that you changed for it".to_owned());
         items

@@ -309,3 +309,24 @@ fn a_new_machine_takes_up_the_backups_only_with_their_passphrase() {
         "drop them if it comes back",
     );
 }
+
+#[test]
+fn the_cluster_restores_the_dropped_database_that_its_address_names() {
+    let [store, home] = [(); 2].map(|()| TestDirectory::create());
+    let collection = store.path("shop");
+    let server = start_shop();
+    server.psql(
+        "shop",
+        "GRANT app TO backup; INSERT INTO orders (note) VALUES ('one')",
+    );
+    let machine = Machine::new(&home, &collection);
+    let options = "--prove never --recovery-point none";
+    machine.expect(&machine.protect(&server, options), 0, "shop is protected");
+    wait_until("the database is dropped", || {
+        server.try_psql("postgres", "DROP DATABASE shop").is_ok()
+    });
+    machine
+        .types("holdfast restore --database shop")
+        .assert_ok();
+    assert_eq!(server.psql("shop", "SELECT note FROM orders"), "one");
+}

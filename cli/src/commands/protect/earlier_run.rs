@@ -213,7 +213,9 @@ pub(super) async fn change(
         }
         let read = |options: &Option<v1::JobOptions>| options.clone().unwrap_or_default().read();
         if read(&wanted.options)?.recovery_point != read(&schedule.options)?.recovery_point {
-            changes.push(format!("--recovery-point {time}"));
+            changes.push(format!(
+                "--recovery-point {time}, from its next full backup"
+            ));
             request.options = wanted.options;
         }
     }

@@ -1,6 +1,6 @@
 //! Follows the first backup of a new schedule, and has it tested.
 
-use holdfast_client::{ControlApi, Health, Level, find_schedules, parse_instant, v1};
+use holdfast_client::{ControlApi, Health, SourceState, find_schedules, parse_instant, v1};
 use holdfast_proto::wire_to_fault;
 use holdfast_types::Fault;
 use std::time::Duration;
@@ -16,26 +16,27 @@ const RECOVERY_TIME: Duration = Duration::from_secs(20);
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Names the problems of a source. An old backup does not show that it is protected today.
+/// Returns its state.
 pub(super) async fn check_health(
     context: &Context,
     api: &dyn ControlApi,
     name: &str,
-) -> Result<Exit, Fault> {
+) -> Result<SourceState, Fault> {
     let clock = &context.env.clock;
     let deadline = clock.monotonic() + RECOVERY_TIME;
     loop {
         let health = Health::ask(api, v1::ListJobsRequest::default()).await?;
         let sources = health.by_source(clock.now()).sources;
-        let own = sources.into_iter().filter(|source| source.name == name);
-        let problems = Vec::from_iter(own.flat_map(|source| source.problems));
-        let is_lost = problems.iter().any(|it| it.level == Level::Critical);
-        if !is_lost || clock.monotonic() > deadline {
-            for problem in problems {
+        let Some(source) = sources.into_iter().find(|source| source.name == name) else {
+            return Ok(SourceState::NoBackup);
+        };
+        if source.state != SourceState::AtRisk || clock.monotonic() > deadline {
+            for problem in &source.problems {
                 context
                     .output
                     .warning(&format!("{}: {}", problem.what, problem.remedy));
             }
-            return Ok(if is_lost { Exit::Problems } else { Exit::Ok });
+            return Ok(source.state);
         }
         tokio::time::sleep(HEALTH_INTERVAL).await;
     }

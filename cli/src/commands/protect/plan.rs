@@ -20,6 +20,8 @@ pub(super) struct Plan<'a> {
     pub(super) into: String,
     pub(super) key: KeyChoice,
     pub(super) alarms: Alarms,
+    /// Whether the cluster had the schedule before this command.
+    pub(super) is_repeated: bool,
 }
 
 impl<'a> Plan<'a> {
@@ -66,6 +68,7 @@ impl<'a> Plan<'a> {
             into,
             key: KeyChoice::read(context, arguments, &name, own).await?,
             alarms,
+            is_repeated: false,
         })
     }
 

@@ -24,7 +24,7 @@ use crate::server::identifier::literal;
 use crate::server::session::{Purpose, Session};
 use crate::server::text_row::{query_rows, run};
 use holdfast_env::Env;
-use holdfast_types::Fault;
+use holdfast_types::{ErrorCode, Fault};
 
 /// Additional settings for sessions that create objects. They include those that pg_restore sets.
 /// Commits are durable, because the next phase may open its session after a server crash, and would
@@ -63,7 +63,15 @@ impl Target {
     /// # Errors
     /// If the session cannot be opened.
     pub async fn maintenance(&self) -> Result<Session, Fault> {
-        let session = Session::connect(&self.env, &self.dsn, Purpose::Control).await?;
+        let session = match Box::pin(Session::connect(&self.env, &self.dsn, Purpose::Control)).await
+        {
+            // The address may name the very database that was dropped.
+            Err(fault) if fault.code == ErrorCode::NotFound => {
+                let other = Box::pin(self.connect("postgres", Purpose::Control)).await;
+                other.map_err(|_| fault)?
+            }
+            other => other?,
+        };
         run(&session, "cannot set up a session", SETTINGS).await?;
         Ok(session)
     }

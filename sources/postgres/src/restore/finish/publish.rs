@@ -138,8 +138,7 @@ impl DatabaseRestore {
         let target = &self.work_db.target;
         let mut session = target.maintenance().await?;
         if self.is_in_place() {
-            self.set_properties(&session, &self.name, rights, owners, progress)
-                .await?;
+            Box::pin(self.set_properties(&session, &self.name, rights, owners, progress)).await?;
             return self.release_claim().await;
         }
         if session.info().database == self.name {
@@ -155,8 +154,7 @@ impl DatabaseRestore {
             return Err(self.gone());
         }
         let name = self.free_name(&session).await?;
-        self.set_properties(&session, self.hidden(), rights, owners, progress)
-            .await?;
+        Box::pin(self.set_properties(&session, self.hidden(), rights, owners, progress)).await?;
         if name != self.name {
             let remedy = format!("ALTER DATABASE {} RENAME TO …", quote(name));
             progress.problem(&self.explain_name(name), Some(&remedy))?;

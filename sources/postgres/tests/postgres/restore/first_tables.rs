@@ -92,7 +92,7 @@ async fn a_database_opens_with_its_first_tables_and_ends_as_it_was_whenever_a_wo
     assert_eq!(server.psql(&name, VISIBLE), "customers names orders");
     for step in 1.. {
         let (worker, limit) = (restorer(server), Duration::from_millis(40 * step));
-        match tokio::time::timeout(limit, worker.finish(&restore, &chain)).await {
+        match tokio::time::timeout(limit, Box::pin(worker.finish(&restore, &chain))).await {
             Ok(Ok(_)) => break,
             Ok(Err(fault)) => assert!(fault.is_retryable(), "{fault}"),
             Err(_) => {}
