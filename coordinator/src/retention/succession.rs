@@ -29,10 +29,15 @@ pub(crate) async fn record_retention(core: &Core, schedule: &ScheduleRecord) -> 
         other => other?,
     };
     let lineage = (core.replica).read(|ledger| lineage_of_schedule(ledger, schedule));
-    // The default keeps everything, as does the schedule that the error names.
-    let keep = (core.replica).read(|ledger| ledger.common_keep(schedule).unwrap_or_default());
+    let current = || {
+        core.replica.read(|ledger| {
+            let schedule = ledger.schedule(schedule.id)?;
+            // The default keeps everything, as does the schedule that the error names.
+            Some(ledger.common_keep(schedule).unwrap_or_default())
+        })
+    };
     let what = format!("recording the retention in {}", store.uri());
-    core.bounded(what, store.record_retention(lineage, keep))
+    core.bounded(what, store.record_retention(lineage, current))
         .await
 }
 

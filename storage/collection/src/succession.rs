@@ -4,7 +4,7 @@
 //! Records are only added, so that they work in a store that refuses removals.
 
 use bytes::Bytes;
-use holdfast_types::{Calendar, Digest, Fault, Keep, Millis};
+use holdfast_types::{Calendar, Digest, ErrorCode, Fault, Keep, Millis};
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
@@ -15,6 +15,8 @@ use crate::store::CollectionStore;
 const RETENTION_HEAD: &str = "holdfast-retention 1";
 /// The whole record of a chain that was taken up.
 const TAKEN_UP_BODY: &[u8] = b"holdfast-taken-up 1\n";
+/// How often the record of retention is compared and written before that is given up.
+const RECORD_ROUNDS: u32 = 8;
 
 /// A chain, and the lineage to which it counts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,18 +61,33 @@ impl CollectionStore {
         self.read_retention_record(lineage, number).await
     }
 
-    /// Records the retention of a lineage, unless that is the recorded one.
+    /// Records the retention of a lineage, unless that is the recorded one. `current` returns the
+    /// retention, or `None` if there is nothing to record any more.
+    ///
+    /// Several calls may run at once. Each asks `current` after it has read the newest record, and
+    /// reads again after it has written. So an earlier retention never remains the newest record.
     ///
     /// # Errors
-    /// The store's error.
-    pub async fn record_retention(&self, lineage: Digest, keep: Keep) -> Result<(), Fault> {
-        let number = self.count_retention_records(lineage).await?;
-        if self.read_retention_record(lineage, number).await? == Some(keep) {
-            return Ok(());
+    /// The store's error, or the retention keeps changing.
+    pub async fn record_retention(
+        &self,
+        lineage: Digest,
+        current: impl Fn() -> Option<Keep>,
+    ) -> Result<(), Fault> {
+        for _ in 0..RECORD_ROUNDS {
+            let number = self.count_retention_records(lineage).await?;
+            let recorded = self.read_retention_record(lineage, number).await?;
+            let Some(keep) = current().filter(|keep| Some(*keep) != recorded) else {
+                return Ok(());
+            };
+            let at = retention_record(lineage, number.saturating_add(1));
+            let body = vec![Bytes::from(write_retention(keep))];
+            match self.default_store().put_once(&at, body).await {
+                Err(fault) if fault.code != ErrorCode::AlreadyExists => return Err(fault),
+                _ => {}
+            }
         }
-        let at = retention_record(lineage, number.saturating_add(1));
-        let body = vec![Bytes::from(write_retention(keep))];
-        self.default_store().put_once(&at, body).await.map(drop)
+        Err(Fault::unavailable("the retention keeps changing"))
     }
 
     /// Returns the highest number of a lineage's records, or 0.

@@ -6,3 +6,4 @@ mod directory;
 mod expiring;
 mod localities;
 mod sealed;
+mod succession;
