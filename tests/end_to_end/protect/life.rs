@@ -330,3 +330,40 @@ fn the_cluster_restores_the_dropped_database_that_its_address_names() {
         .assert_ok();
     assert_eq!(server.psql("shop", "SELECT note FROM orders"), "one");
 }
+
+#[test]
+#[ignore = "long"]
+fn a_second_run_renews_the_password_and_changes_the_running_follower() {
+    let store = TestDirectory::create();
+    let home = TestDirectory::create();
+    let collection = store.path("shop");
+    let rules = "host all backup 127.0.0.1/32 scram-sha-256
+        host all all 127.0.0.1/32 trust
+        local all all trust";
+    let server = Server::start(Options::default().hba(rules));
+    server.psql("postgres", ROLES);
+    server.psql("postgres", "CREATE DATABASE shop OWNER app");
+    let machine = Machine::new(&home, &collection);
+    let protect = |password: &str, options: &str| {
+        server.psql(
+            "postgres",
+            &format!("ALTER ROLE backup PASSWORD '{password}'"),
+        );
+        format!(
+            "PGPASSWORD={password} {}",
+            machine.protect(&server, options)
+        )
+    };
+    machine.expect(&protect("first", "--prove never"), 0, "shop is protected");
+    machine.expect(&protect("second", ""), 0, "nothing else was changed");
+
+    machine.expect(&protect("second", "--recovery-point 3s"), 0, "changes to");
+    wait_until("the follower has the new recovery point", || {
+        let jobs = machine.types("holdfast job list").stdout;
+        let is_new = |job: &str| job.contains("following") && job.contains("recovery_point = '3s'");
+        jobs.lines().any(is_new)
+    });
+
+    machine.types("holdfast schedule pause shop").assert_ok();
+    machine.expect(&protect("second", ""), 8, "is not wholly protected");
+}

@@ -2,7 +2,7 @@
 
 use holdfast_client::setup::ExistingBackups;
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, v1};
-use holdfast_types::{Age, Fault, MemberName};
+use holdfast_types::{Age, Fault, MemberName, ScheduledLayer};
 
 use super::plan::Plan;
 use crate::args::{MemberAddress, ONLY_MEMBER, ProtectArgs};
@@ -92,15 +92,16 @@ pub(super) fn names_changes(arguments: &ProtectArgs) -> bool {
         || arguments.notify.is_some()
 }
 
-/// Gives the cluster the address and password that have just worked, if its own do not.
+/// Gives the cluster the address and password that have just worked, if its own do not. Returns
+/// whether it did.
 async fn renew_login(
     context: &Context,
     api: &dyn ControlApi,
     plan: &Plan<'_>,
-) -> Result<(), Fault> {
+) -> Result<bool, Fault> {
     let name = &plan.protection.source;
     let Err(fault) = plan.protection.review(api).await else {
-        return Ok(());
+        return Ok(false);
     };
     let sources = api.list_sources().await?.sources;
     let source = sources.into_iter().find(|it| it.name == *name);
@@ -124,7 +125,7 @@ async fn renew_login(
     context.output.note(format!(
         "the cluster could not log in to {name}, and has got this command's address and password"
     ));
-    Ok(())
+    Ok(true)
 }
 
 /// Fails if the command names other keys than the backups have, which the user might keep instead.
@@ -168,7 +169,7 @@ pub(super) async fn change(
 ) -> Result<(), Fault> {
     let name = &plan.protection.source;
     let arguments = plan.arguments;
-    renew_login(context, api, plan).await?;
+    let is_renewed = renew_login(context, api, plan).await?;
     check_keys(context, api, plan, schedule).await?;
     let wanted = plan.protection.request(&plan.into);
     let mut request = v1::AlterScheduleRequest {
@@ -213,9 +214,7 @@ pub(super) async fn change(
         }
         let read = |options: &Option<v1::JobOptions>| options.clone().unwrap_or_default().read();
         if read(&wanted.options)?.recovery_point != read(&schedule.options)?.recovery_point {
-            changes.push(format!(
-                "--recovery-point {time}, from its next full backup"
-            ));
+            changes.push(format!("--recovery-point {time}"));
             request.options = wanted.options;
         }
     }
@@ -223,6 +222,8 @@ pub(super) async fn change(
         let has_alarms = plan.alarms.heartbeat.is_some() || plan.alarms.notification.is_some();
         let outcome = if has_alarms {
             "only its alarms change"
+        } else if is_renewed {
+            "nothing else was changed"
         } else {
             "nothing was changed"
         };
@@ -243,5 +244,27 @@ pub(super) async fn change(
             Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes")
         );
     }
-    api.alter_schedule(request).await.map(drop)
+    let has_new_options = request.options.is_some();
+    let pair = api.alter_schedule(request).await?.schedules;
+    if has_new_options {
+        run_incremental(api, &pair).await?;
+    }
+    Ok(())
+}
+
+/// Starts an incremental, because a follower takes its options from its chain's newest backup.
+async fn run_incremental(api: &dyn ControlApi, pair: &[v1::Schedule]) -> Result<(), Fault> {
+    let is_incremental = |schedule: &&v1::Schedule| schedule.layer() == ScheduledLayer::Incremental;
+    let Some(schedule) = pair
+        .iter()
+        .find(is_incremental)
+        .filter(|it| !it.is_paused())
+    else {
+        return Ok(());
+    };
+    let request = v1::ControlScheduleRequest {
+        schedule: schedule.id,
+        verb: "run".to_owned(),
+    };
+    api.control_schedule(request).await.map(drop)
 }

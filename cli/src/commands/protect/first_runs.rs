@@ -36,10 +36,19 @@ pub(super) async fn check_health(
                     .output
                     .warning(&format!("{}: {}", problem.what, problem.remedy));
             }
+            if source.state == SourceState::NeedsAttention && is_paused(api, name).await? {
+                return Ok(SourceState::Unscheduled);
+            }
             return Ok(source.state);
         }
         tokio::time::sleep(HEALTH_INTERVAL).await;
     }
+}
+
+/// Returns whether a schedule with this label is paused.
+async fn is_paused(api: &dyn ControlApi, label: &str) -> Result<bool, Fault> {
+    let pair = find_schedules(api.list_schedules().await?.schedules, label)?;
+    Ok(pair.iter().any(v1::Schedule::is_paused))
 }
 
 /// Does what is left of the two for the schedule with a label.
