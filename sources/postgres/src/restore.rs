@@ -153,10 +153,10 @@ impl Destination {
         }
     }
 
-    async fn defer_checks(&self, load: &str) -> Result<bool, Fault> {
+    async fn defer_checks(&self, load: &str, violation: &Fault) -> Result<bool, Fault> {
         match self {
-            Self::New(database) => database.defer_checks(load).await,
-            Self::Existing(tables) => tables.defer_checks(load).await,
+            Self::New(database) => database.defer_checks(load, violation).await,
+            Self::Existing(tables) => tables.defer_checks(load, violation).await,
         }
     }
 

@@ -231,7 +231,7 @@ impl Restorer {
                 let destination = self.destination(restore, database).await?;
                 let table = table.map_or(0, |oid| oid.0);
                 let load = format!("{table}/{:x}", range.start);
-                Err(if destination.defer_checks(&load).await? {
+                Err(if destination.defer_checks(&load, &fault).await? {
                     Fault::unavailable(format!(
                         "retrying without check constraints: {}",
                         fault.message

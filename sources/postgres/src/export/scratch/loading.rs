@@ -94,16 +94,20 @@ impl ScratchDatabase<'_> {
             ..LoadTarget::of(layout, &self.contents.facts)
         };
         let rows = || frames::read_rows(self.export.read(ExportPart::Rows(layout.oid.0)));
-        match load_noted(session, marks, &target, &part, rows(), || None).await {
-            Err(fault) if is_check_violation(&fault) => {
-                // A violation that remains without checks is one of a partition's bounds.
-                while self.database.defer_checks(&part).await? {}
+        while let Err(fault) = load_noted(session, marks, &target, &part, rows(), || None).await {
+            let is_violation = is_check_violation(&fault);
+            if is_violation && self.database.defer_checks(&part, &fault).await? {
+                continue;
             }
-            Err(fault) if is_rejection(&fault) => {}
-            other => return other.map(drop),
+            // A violation that remains without checks is one of a partition's bounds.
+            if target.is_lenient || !(is_violation || is_rejection(&fault)) {
+                return Err(fault);
+            }
+            target.is_lenient = true;
         }
-        target.is_lenient = true;
-        load_noted(session, marks, &target, &part, rows(), || None).await?;
+        if !target.is_lenient {
+            return Ok(());
+        }
         let differences = marks
             .row_differences(session)
             .await?

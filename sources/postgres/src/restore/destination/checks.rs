@@ -21,6 +21,9 @@ const AWAY: &str = "phase/checks taken away";
 /// The prefix of the marks for loads that were retried although no check was left to remove.
 const RETRIED: &str = "retried/";
 
+/// The same for loads that the check of a nested domain rejected.
+const RETRIED_NESTED: &str = "retried nested/";
+
 /// The prefix for a check's lookup mark. Its note has the search path of the check's functions, and
 /// the objects that the check uses.
 const LOOKUP: &str = "lookup/";
@@ -44,23 +47,25 @@ const CHECKS: &str = "SELECT CASE WHEN c.contypid <> 0 \
        AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.deptype = 'e' AND e.objid IN (c.conrelid, c.contypid) \
          AND e.classid IN ('pg_catalog.pg_class'::pg_catalog.regclass, 'pg_catalog.pg_type'::pg_catalog.regclass))";
 
-/// Filters for the checks that may reject rows that they once accepted. They depend on a
-/// user-defined function or operator, or their text refers to the time, the role, the database's
-/// name or a setting. The latter stay if a column has their domain within an array, a composite or a
-/// range, because the server could not validate them again.
-const MAY_REFUSE: &str = "AND (pg_catalog.pg_get_constraintdef(c.oid) ~* '(current_|user|date|time|now\\(|age\\(|random|setting|privilege|pg_)' \
-       AND (c.contypid = 0 OR NOT EXISTS (WITH RECURSIVE holder(oid, is_nested, is_stored) AS (SELECT c.contypid, false, false \
-         UNION SELECT t.oid, h.is_nested OR t.typtype <> 'd', h.is_nested AND COALESCE(r.relkind IN ('r', 'p', 'm'), false) FROM holder AS h \
-         JOIN pg_catalog.pg_depend AS d ON d.refclassid = 'pg_catalog.pg_type'::pg_catalog.regclass AND d.refobjid = h.oid \
-         LEFT JOIN pg_catalog.pg_class AS r ON (r.tableoid, r.oid) = (d.classid, d.objid) \
-         JOIN pg_catalog.pg_type AS t ON t.oid = CASE WHEN d.classid = d.refclassid THEN d.objid ELSE r.reltype END) \
-         SELECT FROM holder WHERE is_stored)) \
-       OR EXISTS (SELECT FROM pg_catalog.pg_depend AS d \
-         WHERE d.classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND d.objid = c.oid \
-           AND d.refclassid IN ('pg_catalog.pg_proc'::pg_catalog.regclass, 'pg_catalog.pg_operator'::pg_catalog.regclass) \
-           AND d.refobjid >= 16384 \
-           AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.classid = d.refclassid AND e.objid = d.refobjid \
-             AND e.deptype = 'e')))";
+/// Holds for a check if a column has its domain within an array, a composite or a range. The server
+/// cannot validate such a check again, so it is only removed if it may reject a row.
+const IS_NESTED: &str = "(c.contypid <> 0 AND EXISTS (WITH RECURSIVE holder(oid, is_nested, is_stored) AS (SELECT c.contypid, false, false \
+     UNION SELECT t.oid, h.is_nested OR t.typtype <> 'd', h.is_nested AND COALESCE(r.relkind IN ('r', 'p', 'm'), false) FROM holder AS h \
+     JOIN pg_catalog.pg_depend AS d ON d.refclassid = 'pg_catalog.pg_type'::pg_catalog.regclass AND d.refobjid = h.oid \
+     LEFT JOIN pg_catalog.pg_class AS r ON (r.tableoid, r.oid) = (d.classid, d.objid) \
+     JOIN pg_catalog.pg_type AS t ON t.oid = CASE WHEN d.classid = d.refclassid THEN d.objid ELSE r.reltype END) \
+     SELECT FROM holder WHERE is_stored))";
+
+/// Holds for a check whose text refers to the time, the role, the database's name or a setting.
+const MAY_VARY: &str = "pg_catalog.pg_get_constraintdef(c.oid) ~* '(current_|user|date|time|now\\(|age\\(|random|setting|privilege|pg_)'";
+
+/// Holds for a check that depends on a user-defined function or operator.
+const CALLS_USER_CODE: &str = "EXISTS (SELECT FROM pg_catalog.pg_depend AS d \
+     WHERE d.classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND d.objid = c.oid \
+       AND d.refclassid IN ('pg_catalog.pg_proc'::pg_catalog.regclass, 'pg_catalog.pg_operator'::pg_catalog.regclass) \
+       AND d.refobjid >= 16384 \
+       AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.classid = d.refclassid AND e.objid = d.refobjid \
+         AND e.deptype = 'e'))";
 
 /// Selects the foreign keys between extension tables that hold user rows. `CREATE EXTENSION`
 /// creates them, but the rows are loaded in any order.
@@ -76,10 +81,58 @@ const PLACE: &str = "(SELECT n.nspname FROM pg_catalog.pg_namespace AS n WHERE n
      (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = c.conrelid), \
      (SELECT typnamespace FROM pg_catalog.pg_type WHERE oid = c.contypid)))";
 
+/// The checks that are removed after a violation.
+#[derive(Clone, Copy)]
+enum Removal {
+    /// Those that the server can validate again.
+    AllButNested,
+    All,
+}
+
+impl Removal {
+    /// Spares the checks of nested domains, unless the violation names one. In every language, the
+    /// server's message has the names of the domain and of its check.
+    async fn after(session: &Session, violation: &Fault) -> Result<Self, Fault> {
+        let query = format!(
+            "SELECT c.conname, d.typname FROM pg_catalog.pg_constraint AS c \
+             JOIN pg_catalog.pg_type AS d ON d.oid = c.contypid WHERE c.oid >= 16384 AND {IS_NESTED}"
+        );
+        let nested = query_rows(session, "cannot list the checks of domains", &query).await?;
+        let is_named = |name: String| violation.message.contains(&name);
+        let is_violated = nested
+            .iter()
+            .any(|check| is_named(check.text(0)) && is_named(check.text(1)));
+        Ok(if is_violated {
+            Self::All
+        } else {
+            Self::AllButNested
+        })
+    }
+
+    fn write_condition(self) -> String {
+        match self {
+            Self::AllButNested => format!("AND NOT {IS_NESTED}"),
+            Self::All => String::new(),
+        }
+    }
+
+    fn retry_prefix(self) -> &'static str {
+        match self {
+            Self::AllButNested => RETRIED,
+            Self::All => RETRIED_NESTED,
+        }
+    }
+}
+
 impl Marks {
-    /// Whether a failed load has found that all removable checks are gone.
-    pub(crate) async fn are_checks_deferred(&self, session: &Session) -> Result<bool, Fault> {
-        Ok(!self.with_prefix(session, RETRIED).await?.is_empty())
+    /// Whether a failed load has found that no check is left to remove for such a violation.
+    pub(crate) async fn are_checks_deferred(
+        &self,
+        session: &Session,
+        violation: &Fault,
+    ) -> Result<bool, Fault> {
+        let prefix = Removal::after(session, violation).await?.retry_prefix();
+        Ok(!self.with_prefix(session, prefix).await?.is_empty())
     }
 }
 
@@ -96,14 +149,15 @@ impl WorkDatabase {
         }
         let keys = format!("UNION ALL {CONFIGURATION_KEYS}");
         commit_asynchronously(session).await?;
-        self.take_away(session, MAY_REFUSE, &keys, running_paths)
+        let may_refuse = format!("AND ({MAY_VARY} AND NOT {IS_NESTED} OR {CALLS_USER_CODE})");
+        self.take_away(session, &may_refuse, &keys, running_paths)
             .await?;
         self.marks.flush(session, "checks taken away").await
     }
 
-    /// Removes all remaining checks, because one rejected a row of `load`. Returns whether that load
+    /// Removes the remaining checks, because one rejected a row of `load`. Returns whether that load
     /// should be tried again.
-    pub(super) async fn remove_all_checks(&self, load: &str) -> Result<bool, Fault> {
+    pub(super) async fn remove_checks(&self, load: &str, violation: &Fault) -> Result<bool, Fault> {
         let context = "cannot defer the checks";
         let session = self.open().await?;
         // Several loads may fail at once. They take turns, until their sessions close.
@@ -113,14 +167,19 @@ impl WorkDatabase {
             "SELECT pg_catalog.pg_advisory_lock(17, 1)",
         )
         .await?;
+        let removal = Removal::after(&session, violation).await?;
+        let condition = removal.write_condition();
         // The checks that call functions are already gone.
-        if self.take_away(&session, "", "", &BTreeMap::new()).await? {
+        if self
+            .take_away(&session, &condition, "", &BTreeMap::new())
+            .await?
+        {
             return Ok(true);
         }
         // Another load may have just removed the check, so each load gets one more try.
         let is_first = self
             .marks
-            .begin(&session, &format!("{RETRIED}{load}"))
+            .begin(&session, &format!("{}{load}", removal.retry_prefix()))
             .await?;
         if is_first {
             run(&session, context, "COMMIT").await?;

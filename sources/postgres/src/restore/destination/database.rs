@@ -271,13 +271,13 @@ impl DatabaseRestore {
         self.work_db.keep_session(session);
     }
 
-    /// Defers all checks until the rows are loaded, because one rejected a row of `load`.
+    /// Defers the checks until the rows are loaded, because one rejected a row of `load`.
     /// Returns whether that load should be tried again.
     ///
     /// # Errors
     /// The server returns an error.
-    pub async fn defer_checks(&self, load: &str) -> Result<bool, Fault> {
-        self.work_db.remove_all_checks(load).await
+    pub async fn defer_checks(&self, load: &str, violation: &Fault) -> Result<bool, Fault> {
+        self.work_db.remove_checks(load, violation).await
     }
 
     /// Builds the indexes, and the constraints that use them.

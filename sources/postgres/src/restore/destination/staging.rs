@@ -237,13 +237,13 @@ impl TableRestore {
         self.work_db.open_pinned(Purpose::Data).await
     }
 
-    /// Defers all check constraints until the rows are loaded, because one rejected a row of
+    /// Defers the check constraints until the rows are loaded, because one rejected a row of
     /// `load`. Returns whether that load should be tried again.
     ///
     /// # Errors
     /// Any server error.
-    pub async fn defer_checks(&self, load: &str) -> Result<bool, Fault> {
-        self.work_db.remove_all_checks(load).await
+    pub async fn defer_checks(&self, load: &str, violation: &Fault) -> Result<bool, Fault> {
+        self.work_db.remove_checks(load, violation).await
     }
 
     /// Returns the staged table that receives the rows of `layout` until it is published.

@@ -59,7 +59,7 @@ impl Marks {
         fault: &Fault,
     ) -> Result<bool, Fault> {
         if is_check_violation(fault) {
-            self.are_checks_deferred(session).await
+            self.are_checks_deferred(session, fault).await
         } else {
             Ok(is_rejection(fault))
         }

@@ -113,11 +113,15 @@ async fn no_value_is_in_an_error() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_load_that_a_check_rejected_is_tried_again() {
     let (server, restore, _) = scene(431).await;
+    let violation = Fault::precondition("a row violates a check");
     server.psql(restore.hidden(), "ALTER TABLE t ADD CHECK (a < 0)");
-    let both = tokio::join!(restore.defer_checks("a"), restore.defer_checks("b"));
+    let both = tokio::join!(
+        restore.defer_checks("a", &violation),
+        restore.defer_checks("b", &violation)
+    );
     assert_eq!(both, (Ok(true), Ok(true)));
-    assert_eq!(restore.defer_checks("late").await, Ok(true));
-    assert_eq!(restore.defer_checks("late").await, Ok(false));
+    assert_eq!(restore.defer_checks("late", &violation).await, Ok(true));
+    assert_eq!(restore.defer_checks("late", &violation).await, Ok(false));
     discard(server, 431).await;
 }
 
@@ -129,8 +133,9 @@ async fn checks_of_tables_that_follow_a_rejected_load_are_deferred() -> Result<(
     server.psql(&database, "CREATE TABLE t (due date CONSTRAINT ahead CHECK (due > current_date), CONSTRAINT known CHECK (due IS NOT NULL))");
     let backup = Backup::take(server, &database).await;
     let restore = restore_of(server, &backup, 433, "never");
+    let violation = Fault::precondition("a row violates a check");
     restore.create(None, true).await?;
-    restore.defer_checks("early").await?;
+    restore.defer_checks("early", &violation).await?;
 
     let plan = Plan::of(&backup.archive, &PlanOptions::default());
     restore.before(&plan, &Watch::default()).await?;
@@ -143,6 +148,7 @@ async fn checks_of_tables_that_follow_a_rejected_load_are_deferred() -> Result<(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_check_that_cannot_be_removed_is_an_error() {
     let (server, restore, _) = scene(432).await;
+    let violation = Fault::precondition("a row violates a check");
     server.psql(
         restore.hidden(),
         "ALTER TABLE t ADD CHECK (a < 0);
@@ -150,7 +156,10 @@ async fn a_check_that_cannot_be_removed_is_an_error() {
          CREATE EVENT TRIGGER refuse ON ddl_command_start WHEN TAG IN ('ALTER TABLE') EXECUTE FUNCTION refuse();
          ALTER EVENT TRIGGER refuse ENABLE ALWAYS",
     );
-    let fault = restore.defer_checks("a").await.expect_err("refused");
+    let fault = restore
+        .defer_checks("a", &violation)
+        .await
+        .expect_err("refused");
     assert!(fault.message.ends_with("(P0001)"), "{fault}");
     discard(server, 432).await;
 }
