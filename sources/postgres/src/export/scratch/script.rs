@@ -145,26 +145,31 @@ impl ScratchDatabase<'_> {
             ),
             None => format!("{table_name}{columns}"),
         };
-        output(&text::write(&format!(
-            "\nCOPY {} FROM stdin;\n",
-            name_destination(table, Spelling::Direct)
-        )))
-        .await?;
         let fault = |error: tokio_postgres::Error| {
             session_fault(&error).context(format!("cannot read {name}"))
         };
-        let mut rows = std::pin::pin!(
-            session
-                .client()
-                .copy_out(&format!("COPY {source} TO STDOUT"))
-                .await
-                .map_err(fault)?
-        );
+        let copy = format!("COPY {source} TO STDOUT");
+        let copy = session.client().prepare(&copy).await.map_err(fault)?;
+        // Rows keep the database's encoding, because not every character has one form in UTF-8.
+        let encoding = &self.contents.facts.locale.encoding;
+        let spelling = Spelling::of(encoding);
+        if spelling == Spelling::Escaped {
+            let setting = format!("SET client_encoding = {};\n", literal(encoding));
+            run(session, CONTEXT, &setting).await?;
+            output(format!("\n{setting}").as_bytes()).await?;
+        }
+        let destination = name_destination(table, spelling);
+        output(&text::write(&format!("\nCOPY {destination} FROM stdin;\n"))).await?;
+        let mut rows = std::pin::pin!(session.client().copy_out(&copy).await.map_err(fault)?);
         while let Some(bytes) = rows.try_next().await.map_err(fault)? {
             output(&bytes).await?;
         }
         run(session, CONTEXT, "ROLLBACK").await?;
-        output(b"\\.\n").await
+        output(b"\\.\n").await?;
+        if spelling == Spelling::Escaped {
+            output(b"SET client_encoding = 'UTF8';\n").await?;
+        }
+        Ok(())
     }
 }
 
