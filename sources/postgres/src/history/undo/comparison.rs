@@ -28,8 +28,10 @@ use crate::history::stretches::TableStretch;
 use crate::history::windows::DatabaseHistory;
 use crate::layer::lineage::LayerCatalog;
 use crate::log::carry::{AddedValue, read_added_values};
+use crate::server::identifier::literal;
 use crate::server::layout::{FIRST_USER_OID, Layout, Oid, WalPosition};
 use crate::server::session::{Session, is_undefined_function};
+use crate::server::text_row::query_rows;
 
 /// Why a table is not undone.
 pub(super) enum Obstacle {
@@ -236,10 +238,11 @@ impl Comparison<'_> {
             .map(|place| &columns.columns[*place]);
         for column in key.filter(|it| it.type_name.ends_with("[]") || it.type_oid >= FIRST_USER_OID)
         {
-            let sql = format!(
-                "SELECT k FROM (SELECT NULL::{} LIMIT 0) t (k) ORDER BY k",
-                column.type_name
-            );
+            let mut types = self.list_range_subtypes(&column.type_name).await?;
+            types.push(column.type_name.clone());
+            let sort =
+                |name| format!("SELECT k FROM (SELECT NULL::{name} LIMIT 0) t (k) ORDER BY k;");
+            let sql = String::from_iter(types.iter().map(sort));
             match self.session.execute(&sql).await {
                 Err(fault) if is_undefined_function(&fault) => {
                     let name = &column.name;
@@ -252,6 +255,24 @@ impl Comparison<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Lists the arrays and composites over which a type has ranges. The server sorts any range, and
+    /// only notices at its first bound that it cannot compare those.
+    async fn list_range_subtypes(&self, type_name: &str) -> Result<Vec<String>, Fault> {
+        let sql = format!(
+            "WITH RECURSIVE part(oid, is_subtype) AS (SELECT {}::pg_catalog.regtype::pg_catalog.oid, false
+               UNION SELECT i.oid, i.is_subtype FROM part AS p JOIN pg_catalog.pg_type AS t ON t.oid = p.oid,
+               LATERAL (VALUES (t.typelem, false), (t.typbasetype, false)
+                 UNION SELECT atttypid, false FROM pg_catalog.pg_attribute WHERE attrelid = t.typrelid AND attnum > 0
+                 UNION SELECT rngsubtype, true FROM pg_catalog.pg_range WHERE t.oid IN (rngtypid, rngmultitypid)
+               ) AS i(oid, is_subtype))
+             SELECT pg_catalog.format_type(t.oid, NULL) FROM part AS p JOIN pg_catalog.pg_type AS t ON t.oid = p.oid
+             WHERE p.is_subtype AND t.typcategory IN ('A', 'C')",
+            literal(type_name)
+        );
+        let rows = query_rows(self.session, "cannot read the type of a key", &sql).await?;
+        Ok(Vec::from_iter(rows.iter().map(|row| row.text(0))))
     }
 
     /// Returns `None` if no row has a mark, or is left out.

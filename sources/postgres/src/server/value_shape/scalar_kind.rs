@@ -14,6 +14,8 @@ pub enum ScalarKind {
     Real,
     /// Numbers of double precision, after a header that is shorter than one of them.
     Doubles,
+    /// A `box`. An assignment to a corner can swap the corners, and input sorts them.
+    Box,
     /// A `cube`. One whose corners are equal is read back as a point.
     Cube,
     /// Text, which ends at a zero byte. A cast can store one.
@@ -51,9 +53,8 @@ impl ScalarKind {
     pub(crate) fn of_type(name: &str) -> Option<Self> {
         Some(match name {
             "float4" => Self::Real,
-            "float8" | "point" | "lseg" | "line" | "box" | "circle" | "path" | "polygon" => {
-                Self::Doubles
-            }
+            "float8" | "point" | "lseg" | "line" | "circle" | "path" | "polygon" => Self::Doubles,
+            "box" => Self::Box,
             "text" | "varchar" | "bpchar" => Self::Text,
             "xml" => Self::Xml,
             "tsquery" => Self::TextQuery,
@@ -97,6 +98,7 @@ impl ScalarKind {
                 let (_, numbers) = value.as_rchunks();
                 !numbers.iter().any(|it| f64::from_be_bytes(*it).is_nan())
             }
+            Self::Box => Self::Doubles.is_ordinary(value) && sort_corners(value).is_none(),
             Self::Cube => Self::Doubles.is_ordinary(value) && as_point(value).is_none(),
             Self::Text => memchr::memchr(0, value).is_none(),
             Self::Xml => value.first() != Some(&b'\n'),
@@ -116,6 +118,10 @@ impl ScalarKind {
             }
             (Self::Geometry, _) | (_, ValueForm::Loadable) => out.put_slice(value),
             (Self::Real, _) => out.put_u32(REAL_NAN),
+            (Self::Box, _) => {
+                let sorted = sort_corners(value);
+                Self::Doubles.convert(sorted.as_deref().unwrap_or(value), form, out)?;
+            }
             (Self::Cube, _) => {
                 let point = as_point(value);
                 Self::Doubles.convert(point.as_deref().unwrap_or(value), form, out)?;
@@ -152,6 +158,22 @@ impl ScalarKind {
         }
         Some(())
     }
+}
+
+/// Returns a box with its upper right corner first, if it is not stored so.
+fn sort_corners(value: &[u8]) -> Option<Vec<u8>> {
+    let mut numbers: [[u8; 8]; 4] = value.as_chunks().0.try_into().ok()?;
+    let mut is_changed = false;
+    for axis in 0..2 {
+        let high = f64::from_be_bytes(numbers[axis]);
+        let low = f64::from_be_bytes(numbers[axis + 2]);
+        // For the server, a NaN is greater than any number.
+        if high < low || low.is_nan() && !high.is_nan() {
+            numbers.swap(axis, axis + 2);
+            is_changed = true;
+        }
+    }
+    is_changed.then(|| numbers.concat())
 }
 
 /// Returns the point that a cube is, if it is stored with two equal corners.
