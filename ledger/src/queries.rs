@@ -2,7 +2,7 @@
 
 use holdfast_types::{
     ConnectionName, ConnectionRecord, HoldId, JobId, JobSpec, Locality, RelationId, RequestKey,
-    ScheduleId, SourceName, SourceRecord, TaskId, UserName, UserRecord, WorkerId,
+    ScheduleId, SourceName, SourceRecord, TaskId, Timestamp, UserName, UserRecord, WorkerId,
 };
 use std::collections::BTreeMap;
 
@@ -106,6 +106,20 @@ impl Ledger {
             let is_of = job.scheduled().is_some_and(|run| run.schedule == id);
             is_of && !job.state().is_terminal()
         })
+    }
+
+    /// Returns whether a run from before `due` is unfinished. That includes a full that was never
+    /// recorded as a run, because the schedule's time changed while it was submitted.
+    #[must_use]
+    pub fn has_earlier_run(&self, id: ScheduleId, due: Timestamp) -> bool {
+        let own = RequestKey::of_run(id, due);
+        let is_earlier = |key: &RequestKey| key.schedule() == Some(id) && *key != own;
+        let is_earlier_full = |job: &Job| {
+            matches!(job.spec().as_ref(), JobSpec::Backup(spec) if spec.parent.is_none())
+                && job.request().is_some_and(is_earlier)
+                && !job.state().is_terminal()
+        };
+        self.runs_under_way(id).next().is_some() || self.open_jobs().any(is_earlier_full)
     }
 
     /// Returns all holds, sorted by id.

@@ -119,7 +119,7 @@ async fn run_due_schedules(core: Arc<Core>, tries: Arc<RunAttempts>) {
             Some(ScheduleAction::Run(Box::new(DueRun {
                 record: record.clone(),
                 due,
-                is_running: ledger.runs_under_way(record.id).next().is_some(),
+                is_running: ledger.has_earlier_run(record.id, due),
                 is_logged: source.is_some_and(|source| source.kind.is_logged()),
                 is_followed: ends.is_followed(record),
                 is_renewed: record.layer == ScheduledLayer::Incremental

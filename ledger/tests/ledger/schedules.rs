@@ -2,8 +2,8 @@
 
 use holdfast_ledger::{Action, Outcome, ScheduleRecord};
 use holdfast_types::{
-    CollectionAccess, ControlVerb, ErrorCode, Fault, JobId, JobSpec, Millis, NewSchedule,
-    OnFailure, Pairing, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, Timestamp,
+    CollectionAccess, ControlVerb, ErrorCode, Fault, HoldId, JobId, JobSpec, Millis, NewSchedule,
+    OnFailure, Pairing, RequestKey, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, Timestamp,
 };
 
 use crate::specs;
@@ -232,6 +232,25 @@ fn a_run_is_told_once_and_only_when_it_is_due() {
     let other = fire(FULL, at(20), at(30), RunResult::Job(job));
     world.refused(other);
     assert_eq!(record(&world, FULL).next_run, Some(at(20)));
+}
+
+#[test]
+fn a_run_by_hand_waits_for_the_full_that_was_being_submitted() {
+    let mut world = pair();
+    world.now = at(11);
+    let job = JobId(500);
+    world.apply(Action::SubmitJob {
+        job,
+        hold: HoldId(501),
+        spec: Box::new(JobSpec::Backup(specs::full("app", &["eu", "us"], 100))),
+        request: Some(RequestKey::of_run(FULL, at(10))),
+    });
+    assert!(!world.ledger.has_earlier_run(FULL, at(10)));
+    world.done(control(FULL, ScheduleVerb::RunNow));
+    world.refused(fire(FULL, at(10), at(20), RunResult::Job(job)));
+    let due = record(&world, FULL).next_run.expect("a time");
+    assert!(world.ledger.has_earlier_run(FULL, due));
+    assert!(!world.ledger.has_earlier_run(INCREMENTAL, due));
 }
 
 #[test]
