@@ -65,22 +65,30 @@ pub(crate) async fn choose_keys(
         let mut admin = roles.iter().filter(|grant| grant.role == "admin");
         admin.any(|grant| grant.source.is_empty() || grant.source == schedule.source)
     });
+    let schedule = find_writer(api, &schedules, collection).await?;
+    Some(v1::EncryptionKeys {
+        schedule: schedule.id,
+        if_needed: true,
+        ..v1::EncryptionKeys::default()
+    })
+}
+
+/// Finds a schedule that writes or copies to a collection.
+pub(crate) async fn find_writer<'a>(
+    api: &dyn ControlApi,
+    schedules: &'a [v1::Schedule],
+    collection: &str,
+) -> Option<&'a v1::Schedule> {
     let connections = api
         .list_connections("")
         .await
         .unwrap_or_default()
         .connections;
     let place = resolve_place(collection, &connections);
-    let writes_there = |schedule: &&v1::Schedule| {
+    schedules.iter().find(|schedule| {
         let copy = schedule.copy.as_ref().and_then(|copy| copy.stores.first());
         let mut stores = copy.into_iter().chain([&schedule.into]);
         stores.any(|store| resolve_place(store, &connections) == place)
-    };
-    let schedule = schedules.iter().find(writes_there)?;
-    Some(v1::EncryptionKeys {
-        schedule: schedule.id,
-        if_needed: true,
-        ..v1::EncryptionKeys::default()
     })
 }
 

@@ -147,6 +147,9 @@ impl LogGap {
     /// How the reason of an unreadable table begins. Segments and ledgers store it, so it must not change.
     const UNREADABLE: &str = "it cannot be read: ";
 
+    /// How the object of a gap begins that is a whole database.
+    const DATABASE: &str = "database ";
+
     /// Returns the reason of a table that the role cannot read.
     #[must_use]
     pub fn explain_unreadable(why: &str, remedy: Option<&str>) -> String {
@@ -160,13 +163,33 @@ impl LogGap {
         reason.starts_with(Self::UNREADABLE)
     }
 
-    /// Says that this table of a database is not protected, and why.
+    /// Returns the object of a gap that is a whole database. Another database's follower reports it.
+    #[must_use]
+    pub fn name_database(name: &str) -> String {
+        format!("{}{name}", Self::DATABASE)
+    }
+
+    /// Returns whether an object is a whole database.
+    #[must_use]
+    pub fn is_database(object: &str) -> bool {
+        object.starts_with(Self::DATABASE)
+    }
+
+    /// Names an object that the follower of `database` has reported.
+    #[must_use]
+    pub fn locate(object: &str, database: &str) -> String {
+        if Self::is_database(object) {
+            object.to_owned()
+        } else {
+            format!("{object} in database {database}")
+        }
+    }
+
+    /// Says that this gap's object is not protected, and why.
     #[must_use]
     pub fn describe_loss(&self, database: &str) -> String {
-        printable(&format!(
-            "{} in database {database} is not protected: {}",
-            self.object, self.reason
-        ))
+        let object = Self::locate(&self.object, database);
+        printable(&format!("{object} is not protected: {}", self.reason))
     }
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn transactions_text(list: &v1::ListChangesResponse) -> String {
     if list.transactions.is_empty() {
         return match list.kept_until.as_str() {
             "" => "the collection has kept no changes of that time: they need a recovery point, or revision history".to_owned(),
+            _ if !list.notes.is_empty() => "nothing matches in what was read: see the notes".to_owned(),
             until => format!("nothing matches; the collection has the changes until {}", show_time(until)),
         };
     }

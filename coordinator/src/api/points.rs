@@ -10,7 +10,9 @@ use holdfast_ledger::Job;
 use holdfast_proto::v1;
 use holdfast_types::{
     BackupSpec, ErrorCode, Fault, JobSpec, LogGap, PointName, SegmentId, SourceName, Timestamp,
+    printable,
 };
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::core::Core;
@@ -217,9 +219,10 @@ impl FollowedChain {
         let time = time?;
         core.bounded(&what, store.name_point(&self.full, name, time))
             .await?;
+        let problems: BTreeSet<String> = logs.iter().flat_map(WatchedLog::list_losses).collect();
         Ok(CreatedPoint {
             point: view(name, time, &self.collection, &self.full),
-            problems: logs.iter().flat_map(WatchedLog::list_losses).collect(),
+            problems: Vec::from_iter(problems),
         })
     }
 
@@ -286,11 +289,20 @@ impl WatchedLog<'_> {
         .await
     }
 
-    /// Describes the tables that were unreadable in the last segment.
+    /// Describes what was unreadable in the last segment, and the databases that no layer had yet.
     fn list_losses(&self) -> impl Iterator<Item = String> {
         let gaps = self.last.iter().flat_map(|segment| &segment.gaps.first);
-        let lost = gaps.filter(|gap| LogGap::is_unreadable(&gap.reason));
-        lost.map(|gap| gap.describe_loss(self.database))
+        gaps.filter_map(|gap| {
+            if LogGap::is_unreadable(&gap.reason) {
+                return Some(gap.describe_loss(self.database));
+            }
+            LogGap::is_database(&gap.object).then(|| {
+                printable(&format!(
+                    "{} is not in this point: {}; create another after the follower's incremental",
+                    gap.object, gap.reason
+                ))
+            })
+        })
     }
 
     async fn wait_for_time(&mut self, time: Timestamp) -> Result<(), Fault> {

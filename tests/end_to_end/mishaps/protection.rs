@@ -168,3 +168,81 @@ async fn a_rename_that_takes_its_lock_during_a_round_succeeds() {
     let rename = format!("{await_round}; ALTER DATABASE shop RENAME TO store");
     scene.server.psql("postgres", &rename);
 }
+
+#[tokio::test]
+async fn a_whole_server_has_its_templates_and_names_its_closed_databases() {
+    let scene = Scene::new(&format!(
+        "{ORDERS}; CREATE ROLE tuner; GRANT SET ON PARAMETER log_statement TO tuner"
+    ));
+    for sql in [
+        "CREATE DATABASE model TEMPLATE shop IS_TEMPLATE true",
+        "CREATE DATABASE frozen IS_TEMPLATE true ALLOW_CONNECTIONS false",
+        "CREATE DATABASE archive ALLOW_CONNECTIONS false",
+    ] {
+        scene.server.psql("postgres", sql);
+    }
+    let backup = scene.types("holdfast backup $SERVER INTO ./c");
+    assert_ends(&backup, 8, "database archive is not in the backup");
+    assert_ends(&backup, 8, "database frozen is not in the backup");
+    for sql in [
+        "ALTER DATABASE model IS_TEMPLATE false",
+        "DROP DATABASE model",
+        "DROP DATABASE shop",
+        "DROP OWNED BY tuner; DROP ROLE tuner",
+    ] {
+        scene.server.psql("postgres", sql);
+    }
+    assert_ends(
+        &scene.types("holdfast restore FROM ./c --to $SERVER"),
+        8,
+        "archive",
+    );
+    let facts = "SELECT id, datistemplate, has_parameter_privilege('tuner', 'log_statement', 'SET')
+        FROM orders, pg_database WHERE datname = 'model'";
+    assert_eq!(scene.server.psql("model", facts), "1|t|t");
+}
+
+#[tokio::test]
+async fn a_new_database_that_is_closed_to_the_role_is_told_until_it_is_backed_up() {
+    let scene = Scene::new(&format!(
+        "{ORDERS}; CREATE ROLE backup LOGIN REPLICATION IN ROLE pg_read_all_data"
+    ));
+    let _follower = follow(
+        &scene,
+        &format!("postgres://backup@127.0.0.1:{}", scene.server.port()),
+    );
+    scene.wait_for_logs(2).await;
+    for sql in [
+        "CREATE DATABASE tenant ALLOW_CONNECTIONS false",
+        "REVOKE CONNECT ON DATABASE tenant FROM PUBLIC; ALTER DATABASE tenant ALLOW_CONNECTIONS true",
+    ] {
+        scene.server.psql("postgres", sql);
+    }
+    scene.server.psql("tenant", ORDERS);
+    let point = scene.types("holdfast point create lost ./c");
+    assert_ends(&point, 8, "database tenant is not protected");
+    scene.sql("GRANT CONNECT ON DATABASE tenant TO backup");
+    eventually("the database is backed up", || async {
+        let line =
+            "holdfast query ./c --database tenant --server $SERVER --format csv 'TABLE orders'";
+        (scene.types(line).stdout == "id\n1\n").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_smart_shutdown_does_not_wait_for_the_follower() {
+    let scene = Scene::new(ORDERS);
+    let address = format!("postgres://postgres@127.0.0.1:{}/shop", scene.server.port());
+    let _follower = follow(&scene, &address);
+    scene.wait_for_log().await;
+    let pid_file = format!("{}/postmaster.pid", scene.sql("SHOW data_directory"));
+    scene
+        .types(&format!("kill -TERM $(head -1 {pid_file})"))
+        .assert_ok();
+    eventually("the server has stopped", || async {
+        (!std::path::Path::new(&pid_file).exists()).then_some(())
+    })
+    .await;
+}

@@ -9,6 +9,7 @@ use super::report::{report_missing, report_plan};
 use crate::args::{CollectionArg, ProtectArgs, RawAddress};
 use crate::commands::typed_collection;
 use crate::context::Context;
+use crate::keys::find_writer;
 use crate::one_shot::{OpenServer, read_server};
 use crate::own_cluster::OwnCluster;
 use crate::server_address::{MAINTENANCE, ServerAddress};
@@ -97,6 +98,7 @@ impl<'a> Plan<'a> {
             return Err(report_missing(context, &review.missing));
         }
         tested?;
+        self.check_unshared(api).await?;
         let existing = self.settle_existing(context, api).await?;
         report_plan(context, self, &review, &existing, cluster);
         if self.arguments.dry_run {
@@ -129,6 +131,19 @@ impl<'a> Plan<'a> {
                 Err(fault) => context.output.error(&fault),
             }
         }
+    }
+
+    /// Refuses the collection of another source's schedule. A restore takes a collection's newest
+    /// chain, which could then be of either.
+    async fn check_unshared(&self, api: &dyn ControlApi) -> Result<(), Fault> {
+        let mut schedules = api.list_schedules().await?.schedules;
+        schedules.retain(|schedule| schedule.source != self.protection.source);
+        let Some(other) = find_writer(api, &schedules, &self.into).await else {
+            return Ok(());
+        };
+        let collection = typed_collection(&self.into);
+        let message = format!("schedule {} already writes to {collection}", other.label);
+        Err(Fault::precondition(message).hint("give each source a collection of its own"))
     }
 
     /// Decides what becomes of the backups that the collection has.

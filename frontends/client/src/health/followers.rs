@@ -79,13 +79,15 @@ fn check_unreadable(job: &v1::Job, found: &mut Problems) {
             continue;
         };
         let others = if lost.next().is_some() {
-            ", like other tables"
+            ", like others"
         } else {
             ""
         };
         let what = format!(
-            "{} in database {} of source {} is not protected{others}: {}",
-            gap.object, database.database, job.source, gap.reason
+            "{} of source {} is not protected{others}: {}",
+            LogGap::locate(&gap.object, &database.database),
+            job.source,
+            gap.reason
         );
         let remedy = format!("holdfast source check {}", job.source);
         found.add(

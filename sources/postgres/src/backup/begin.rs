@@ -87,6 +87,7 @@ async fn plan(
     let chosen = choose(&present, backup, &parents)?;
     if backup.target == Target::Source {
         note_half_dropped(session, backup).await?;
+        note_frozen_templates(&present, backup);
     }
     if chosen.is_empty() {
         return Ok(Vec::new());
@@ -176,6 +177,15 @@ fn backup_of_chain(
     let mut backup = backup.clone();
     backup.job_options.exclude = exclude;
     backup
+}
+
+fn note_frozen_templates(present: &[Database], backup: &LoggedBackup) {
+    for database in present.iter().filter(|it| it.is_frozen_template()) {
+        backup.notes.add(format!(
+            "database {} is not in the backup: it is a template that accepts no connections",
+            database.name.escape_debug()
+        ));
+    }
 }
 
 /// Notes the remains of an interrupted `DROP DATABASE`. They are unusable but still take up space.

@@ -21,7 +21,7 @@ mod window_writer;
 
 use async_trait::async_trait;
 use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow, PointMaker};
-use holdfast_types::{CompletePoint, Fault, RelationId, Timestamp};
+use holdfast_types::{CompletePoint, Fault, RelationId, Target, Timestamp};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,6 +54,9 @@ use window_writer::RoundSummary;
 /// gone, because that table's last changes may follow the end that it chose before.
 const MAX_READS: u32 = 3;
 
+/// How often a seated follower looks whether a shutdown waits for it.
+const PROBE_INTERVAL: Duration = Duration::from_secs(15);
+
 /// The tables of [`Description::unusable`], which a follower shares with its maker of points.
 pub(super) type UnusableTables = Arc<Mutex<BTreeMap<Oid, WalPosition>>>;
 
@@ -66,6 +69,8 @@ struct Follower {
     seated: Option<Seated>,
     /// When a round last had something to store.
     busy_at: Duration,
+    /// When a seated follower last looked for a shutdown.
+    probed_at: Duration,
     /// How far a visitor may advance the slot in its next round.
     confirmed: Option<WalPosition>,
     feed: Feed,
@@ -134,6 +139,7 @@ pub(crate) async fn start(
         base,
         seated: seat.map(|seat| Seated { session, seat }),
         busy_at: member.env.clock.monotonic(),
+        probed_at: member.env.clock.monotonic(),
         confirmed: None,
         feed,
         writers: OpenWriters::default(),
@@ -288,6 +294,10 @@ impl Follower {
             None => {
                 let mut gaps =
                     GapReport::of(&self.base, self.observer.description(), &self.request)?;
+                if self.request.target == Target::Source {
+                    let closed = self.observer.closed_databases();
+                    gaps.add_closed_databases(&self.base, self.observer.description(), closed)?;
+                }
                 let adding = self
                     .unreadable
                     .add_to(&mut gaps, session, &self.request.target, base);
@@ -458,10 +468,16 @@ impl LogFollower for Follower {
     }
 
     async fn rest(&mut self, duration: Duration) -> Result<(), Fault> {
-        match &self.seated {
-            Some(seated) => rest(&seated.session, &mut self.feed, duration).await,
-            None => Ok(()),
+        let Some(seated) = &self.seated else {
+            return Ok(());
+        };
+        let now = self.server.member.env.clock.monotonic();
+        if now >= self.probed_at + PROBE_INTERVAL {
+            self.probed_at = now;
+            let probing = Box::pin(self.server.check_running());
+            self.feed.keep_alive_during(probing).await??;
         }
+        rest(&seated.session, &mut self.feed, duration).await
     }
 
     async fn confirm(&mut self, end: u64) -> Result<(), Fault> {

@@ -292,7 +292,7 @@ fn check_owners(report: &Report) -> Vec<Lack> {
     if let Some(first) = superusers.first() {
         let names = Vec::from_iter(superusers.iter().map(|it| it.name.as_str()));
         let remedy = format!(
-            "keep a second login, and give it to restore and undo: --to postgres://{}@HOST",
+            "keep a second login for restore and undo: name the collection and its key, and add --to postgres://{}@HOST",
             first.name
         );
         lacks.push(lack(Need::Restore, describe(&names), remedy));

@@ -6,8 +6,8 @@
 
 use holdfast_env::Env;
 use holdfast_source::{LayerReader, LoggedFollow};
-use holdfast_types::{Fault, RelationId, TableName, Target, Timestamp};
-use std::collections::BTreeSet;
+use holdfast_types::{Fault, LogGap, RelationId, TableName, Target, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::description::Description;
 use crate::layer::catalog::{DatabaseCatalog, RelationEntry, from_json, split_relation_id};
@@ -15,6 +15,7 @@ use crate::layer::lineage::broken;
 use crate::schema::PG_CLASS;
 use crate::schema::definition_marks::{DefinitionState, ObjectKey};
 use crate::schema::globals::Globals;
+use crate::schema::system_catalog::Closure;
 use crate::server::layout::{Oid, WalPosition};
 
 pub(crate) const NEW: &str = "created since the last backup";
@@ -239,7 +240,8 @@ pub(crate) struct BaseState {
     pub(crate) catalog: DatabaseCatalog,
     globals: Globals,
     databases: BTreeSet<Oid>,
-    missing: BTreeSet<String>,
+    /// The databases that it lacks, each with the reason.
+    missing: BTreeMap<String, String>,
 }
 
 impl BaseState {
@@ -269,7 +271,7 @@ impl BaseState {
                 .iter()
                 .map(|id| split_relation_id(*id).0)
                 .collect(),
-            missing: missing.map(|(name, _)| name).collect(),
+            missing: missing.collect(),
         })
     }
 }
@@ -316,10 +318,10 @@ impl GapReport {
         };
         let mut lacks_database = false;
         if *target == Target::Source {
-            for name in new_databases(catalog, &base.databases, &base.missing, now)? {
+            let missing = base.missing.keys().cloned().collect();
+            for name in new_databases(catalog, &base.databases, &missing, now)? {
                 lacks_database = true;
-
-                add(false, &format!("database {name}"), NEW);
+                add(false, &LogGap::name_database(name), NEW);
             }
             if base.globals != now.globals {
                 add(false, "roles or tablespaces", ALTERED);
@@ -336,5 +338,45 @@ impl GapReport {
                 .map(|(_, name, reason)| (name, reason))
                 .collect(),
         })
+    }
+
+    /// Adds the databases of a whole server that are `closed` to the role, and asks for a layer for
+    /// those that are open again. Only the follower of the layer's first open database tells of them.
+    pub(crate) fn add_closed_databases(
+        &mut self,
+        base: &BaseState,
+        now: &Description,
+        closed: &BTreeMap<String, Closure>,
+    ) -> Result<(), Fault> {
+        let is_open = |name: &String| !closed.contains_key(name);
+        let mut followed = (base.databases.iter()).filter(|oid| {
+            now.databases
+                .get(oid)
+                .is_some_and(|name| is_open(name) && !base.missing.contains_key(name))
+        });
+        if followed.next() != Some(&base.catalog.database) {
+            return Ok(());
+        }
+        let exclude = base.catalog.left_out.exclude.read()?;
+        for name in now
+            .databases
+            .values()
+            .filter(|it| !exclude.has_database(it))
+        {
+            let reason = match (closed.get(name), base.missing.get(name)) {
+                (Some(closure), _) => {
+                    LogGap::explain_unreadable(closure.reason, Some(&closure.remedy))
+                }
+                (None, Some(why)) if Closure::is_reason(why) => {
+                    self.needs_layer = true;
+                    "not in the last backup".to_owned()
+                }
+                (None, _) => continue,
+            };
+            let object = LogGap::name_database(name);
+            self.objects.retain(|(known, _)| *known != object);
+            self.objects.insert(0, (object, reason));
+        }
+        Ok(())
     }
 }

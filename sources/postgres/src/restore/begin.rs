@@ -214,12 +214,22 @@ async fn make_globals(
     notes: &Notes,
 ) -> Result<(), Fault> {
     let context = "cannot create roles";
+    let (parameters, statements): (Vec<_>, Vec<_>) = statements
+        .into_iter()
+        .partition(|statement| statement.is_of_parameter);
     let (spaces, roles): (Vec<_>, Vec<_>) = statements
         .into_iter()
         .partition(|statement| statement.name.starts_with("tablespace "));
     if !roles.is_empty() {
         let sql: Vec<String> = roles.into_iter().map(|statement| statement.sql).collect();
         run(session, context, &sql.join(";\n")).await?;
+    }
+    for statement in parameters {
+        let missing = format!("{} is missing", statement.name);
+        if let Err(fault) = run(session, &missing, &statement.sql).await {
+            run(session, context, "SELECT 1").await?;
+            notes.problem(fault.message, Some(&format!("{};", statement.sql)))?;
+        }
     }
     let mut failed = BTreeMap::new();
     for statement in spaces {

@@ -38,6 +38,20 @@ pub struct Role {
     pub comment: Option<String>,
     /// The role's settings for all databases.
     pub settings: Vec<Setting>,
+    /// The role's privileges on the server's parameters.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parameter_grants: Vec<ParameterGrant>,
+}
+
+/// A privilege on a parameter, from version 15 on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ParameterGrant {
+    /// The parameter's name.
+    pub parameter: String,
+    /// `SET` or `ALTER SYSTEM`.
+    pub right: String,
+    /// Whether the role may grant it to others.
+    pub grantable: bool,
 }
 
 impl std::fmt::Debug for Role {
@@ -104,4 +118,6 @@ pub struct GlobalStatement {
     pub name: String,
     /// The statement.
     pub sql: String,
+    /// Whether it grants a privilege on a parameter, which a server may lack.
+    pub is_of_parameter: bool,
 }

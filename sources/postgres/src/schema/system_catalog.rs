@@ -12,6 +12,7 @@ mod sizes;
 mod types;
 mod value_types;
 
+pub(crate) use databases::Closure;
 pub use databases::{Database, databases, half_dropped};
 pub use partitions::partitions;
 pub(crate) use relations::read_measuring;

@@ -3,18 +3,23 @@
 use holdfast_types::Fault;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio_postgres::error::SqlState;
 
 use crate::backup::PostgresMember;
 use crate::backup::late_ddl::check_names;
 use crate::layer::catalog::DatabaseCatalog;
 use crate::server::dsn::Dsn;
 use crate::server::layout::Oid;
-use crate::server::session::{Purpose, Session};
+use crate::server::session::{Purpose, Session, sql_state};
 
 /// Selects what tells a server from any other behind the same address, and a database from an earlier
 /// one of its name.
 const IDENTITY: &str = "SELECT extract(epoch FROM pg_catalog.pg_postmaster_start_time())::text, oid
     FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
+
+/// A new session also waits behind a statement that needs the database, and that waits for the follower.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One database of a server, from its start until it stops.
 #[derive(Debug, Clone)]
@@ -66,6 +71,18 @@ impl FollowedServer {
         Err(Fault::unavailable(
             "the address leads to another server than the one that is followed",
         ))
+    }
+
+    /// Fails if the server shuts down. A smart shutdown waits for all sessions to end, and tells
+    /// only new ones.
+    pub(super) async fn check_running(&self) -> Result<(), Fault> {
+        let connecting = Session::connect(&self.member.env, &self.dsn, Purpose::Control);
+        match tokio::time::timeout(PROBE_TIMEOUT, connecting).await {
+            Ok(Err(fault)) if sql_state(&fault) == Some(SqlState::CANNOT_CONNECT_NOW.code()) => {
+                Err(fault)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks that no object was renamed since the snapshot of `then`.

@@ -21,7 +21,7 @@ use crate::schema::definition_marks;
 use crate::schema::definition_marks::{DefinitionMark, ObjectKey};
 use crate::schema::globals::Globals;
 use crate::schema::sequences;
-use crate::schema::system_catalog;
+use crate::schema::system_catalog::{self, Closure};
 use crate::server::identifier::qualified;
 use crate::server::layout::{Oid, WalPosition};
 use crate::server::session::{LOCK_TIMEOUT, Session};
@@ -82,6 +82,8 @@ pub(super) struct Observer {
     /// The tables that have left the description in this round, as it had them.
     lost: BTreeMap<Oid, (DefinitionMark, RelationState)>,
     partitions: PartitionWatch,
+    /// The server's databases that the role cannot enter, by name.
+    closed_databases: BTreeMap<String, Closure>,
 }
 
 impl Observer {
@@ -106,11 +108,16 @@ impl Observer {
             is_new: true,
             lost: BTreeMap::new(),
             partitions: PartitionWatch::default(),
+            closed_databases: BTreeMap::new(),
         }
     }
 
     pub(crate) fn description(&self) -> &Description {
         &self.description
+    }
+
+    pub(super) fn closed_databases(&self) -> &BTreeMap<String, Closure> {
+        &self.closed_databases
     }
 
     /// Prepares for a round in another session.
@@ -285,10 +292,13 @@ impl Observer {
 
     /// Rereads the parts that the digest does not cover. Returns whether they changed.
     async fn update_rest(&mut self, session: &Session) -> Result<bool, Fault> {
-        let databases = system_catalog::databases(session).await?.into_iter();
-        let databases = databases.filter(|database| database.is_ordinary() && database.may_connect);
-        let databases = databases.filter(|database| !database.is_providers);
-        let databases: BTreeMap<_, _> = databases
+        let mut present = system_catalog::databases(session).await?;
+        present.retain(|database| database.is_ordinary() && !database.is_providers);
+        let role = &session.info().user;
+        let closed = (present.iter())
+            .filter_map(|database| Some((database.name.clone(), database.find_closure(role)?)))
+            .collect();
+        let databases: BTreeMap<_, _> = (present.into_iter())
             .map(|database| (database.oid, database.name))
             .collect();
         let globals = match self.scope {
@@ -298,6 +308,7 @@ impl Observer {
         let has_large_objects = session.query_one(HAS_LARGE_OBJECTS, &[]).await?.get(0);
         let known = &mut self.description;
         Ok(replace(&mut known.databases, databases)
+            | replace(&mut self.closed_databases, closed)
             | replace(&mut known.globals, globals)
             | replace(&mut known.has_large_objects, has_large_objects))
     }

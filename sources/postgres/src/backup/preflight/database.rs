@@ -1,6 +1,7 @@
 //! Checks a database: access, the privilege to publish, large objects and relations.
 
 use crate::server::plugin::Plugin;
+use crate::server::provider::Provider;
 use holdfast_env::Env;
 use holdfast_types::{Fault, TableName, Target, TargetIndex};
 use std::collections::BTreeSet;
@@ -33,20 +34,9 @@ pub(super) async fn check_database(
         foreign_owners: Vec::new(),
     };
     let about = about_database(&database.name);
-    let name = quote(&database.name);
-    let role = quote(&dsn.user);
-    if !database.allows_connections {
-        report.findings.push(
-            Finding::new(Severity::Blocks, about, "it accepts no connections")
-                .with_remedy(format!("ALTER DATABASE {name} ALLOW_CONNECTIONS true;")),
-        );
-        return Ok(report);
-    }
-    if !database.may_connect {
-        report.findings.push(
-            Finding::new(Severity::Blocks, about, "the role may not connect to it")
-                .with_remedy(format!("GRANT CONNECT ON DATABASE {name} TO {role};")),
-        );
+    if let Some(closure) = database.find_closure(&dsn.user) {
+        let finding = Finding::new(Severity::Blocks, about, closure.reason);
+        report.findings.push(finding.with_remedy(closure.remedy));
         return Ok(report);
     }
     if database.encoding == "SQL_ASCII" {
@@ -167,10 +157,14 @@ async fn find_foreign_owners(session: &Session) -> Result<Vec<Owner>, Fault> {
         SELECT r.rolname::text, r.rolsuper FROM pg_catalog.pg_roles r
         WHERE NOT pg_catalog.pg_has_role(r.oid, 'USAGE') AND r.rolname !~ '^pg_' AND r.oid IN (
             SELECT datdba FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()
+            UNION SELECT x.extowner FROM pg_catalog.pg_extension x JOIN pg_catalog.pg_available_extension_versions v
+                ON (v.name, v.version) = (x.extname, x.extversion) WHERE $1 AND v.superuser AND NOT v.trusted
             UNION SELECT o.owner FROM object o WHERE o.oid >= 16384 AND NOT EXISTS (
                 SELECT FROM pg_catalog.pg_depend d WHERE d.classid = o.catalog AND d.objid = o.oid AND d.deptype = 'e'))
         ORDER BY 1";
-    let rows = session.query(OWNERS, &[]).await?;
+    // A provider lets other roles create the extensions that need a superuser.
+    let counts_extensions = Provider::find(session).await? == Provider::Own;
+    let rows = session.query(OWNERS, &[&counts_extensions]).await?;
     let owners = rows.iter().map(|row| Owner {
         name: row.get(0),
         is_superuser: row.get(1),

@@ -29,6 +29,9 @@ const LESS: &str = "problem/less/";
 /// them.
 const AS_IT_WAS: &str = "problem/as it was/";
 
+/// The prefix for objects that a restore test may lack.
+const UNTESTED: &str = "problem/untested/";
+
 /// The separator between a problem and its remedy.
 const SEPARATOR: char = '\u{1f}';
 
@@ -149,6 +152,14 @@ impl WorkDatabase {
                     step.name
                 ),
                 format!("drop it, then {}", step.manual_sql()),
+            ),
+            _ if self.test_mark.is_some() && is_of_forbidden_extension(step, &fault) => (
+                UNTESTED,
+                format!(
+                    "not tested: {}, which this role cannot create: {reason}",
+                    step.name
+                ),
+                String::new(),
             ),
             StepFallback::NotValid => (
                 LESS,
@@ -455,11 +466,23 @@ fn report(
         });
         return Ok(());
     }
+    if mark.starts_with(UNTESTED) {
+        progress.warning(what);
+        return Ok(());
+    }
     if mark.starts_with(LESS) {
         progress.difference(what, remedy)
     } else {
         progress.problem(what, remedy)
     }
+}
+
+/// Whether a step creates an extension that needs a superuser, or comments on a missing one.
+fn is_of_forbidden_extension(step: &Step, fault: &Fault) -> bool {
+    let has_statement = |words| step.sql.lines().any(|line| line.starts_with(words));
+    let has_state = |state: SqlState| sql_state(fault) == Some(state.code());
+    has_statement("CREATE EXTENSION ") && has_state(SqlState::INSUFFICIENT_PRIVILEGE)
+        || has_statement("COMMENT ON EXTENSION ") && has_state(SqlState::UNDEFINED_OBJECT)
 }
 
 /// Adapts a step for a role that is not a superuser. Another role's grants are then made through

@@ -186,6 +186,7 @@ fn join_owners(
     let joined =
         new.filter(|name| owners.contains(*name) && !known.contains(*name) && !uses_iam(name));
     let join = |name: &String| GlobalStatement {
+        is_of_parameter: false,
         name: format!(
             "membership of the restoring role in {}",
             name.escape_debug()

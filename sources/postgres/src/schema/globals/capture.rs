@@ -1,11 +1,12 @@
 //! Reads globals and databases from the catalogs.
 
 use super::database::{DatabaseFacts, Extension, Grant, LocaleFacts, Setting};
-use super::{Globals, Membership, ResultSettings, Role, Tablespace};
+use super::{Globals, Membership, ParameterGrant, ResultSettings, Role, Tablespace};
 use crate::schema::pg_dump::text;
 use crate::server::session::Session;
 use crate::server::text_row::{TextRow, query_rows};
 use holdfast_types::Fault;
+use std::collections::BTreeMap;
 
 /// Settings as a JSON list of `name=value`.
 const SETTINGS: &str = "array_to_json(s.setconfig)";
@@ -122,6 +123,7 @@ async fn roles(session: &Session, passwords: bool) -> Result<Vec<Role>, Fault> {
          FROM pg_catalog.{table} AS r LEFT JOIN pg_catalog.pg_db_role_setting AS s ON s.setrole = r.oid AND s.setdatabase = 0 \
          WHERE r.rolname !~ '^pg_' ORDER BY r.rolname COLLATE \"C\""
     );
+    let mut parameter_grants = read_parameter_grants(session).await?;
     let mut roles = Vec::new();
     for row in query_rows(session, "cannot read roles", &sql).await? {
         roles.push(Role {
@@ -138,9 +140,31 @@ async fn roles(session: &Session, passwords: bool) -> Result<Vec<Role>, Fault> {
             valid_until: row.maybe(10).map(str::to_owned),
             comment: row.maybe(11).map(str::to_owned),
             settings: parse_settings(row.list(12)?),
+            parameter_grants: parameter_grants.remove(&row.text(0)).unwrap_or_default(),
         });
     }
     Ok(roles)
+}
+
+/// Reads the privileges on parameters, by role. A superuser has them all anyway.
+async fn read_parameter_grants(
+    session: &Session,
+) -> Result<BTreeMap<String, Vec<ParameterGrant>>, Fault> {
+    const GRANTS: &str = "SELECT r.rolname, p.parname, x.privilege_type, bool_or(x.is_grantable) \
+        FROM pg_catalog.pg_parameter_acl AS p, aclexplode(p.paracl) AS x \
+        JOIN pg_catalog.pg_roles AS r ON r.oid = x.grantee WHERE NOT r.rolsuper GROUP BY 1, 2, 3 ORDER BY 2, 3";
+    let mut grants: BTreeMap<String, Vec<ParameterGrant>> = BTreeMap::new();
+    if session.info().major() < 15 {
+        return Ok(grants);
+    }
+    for row in query_rows(session, "cannot read the privileges on parameters", GRANTS).await? {
+        grants.entry(row.text(0)).or_default().push(ParameterGrant {
+            parameter: row.text(1),
+            right: row.text(2),
+            grantable: row.flag(3),
+        });
+    }
+    Ok(grants)
 }
 
 async fn memberships(session: &Session) -> Result<Vec<Membership>, Fault> {

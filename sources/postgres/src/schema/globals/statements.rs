@@ -1,7 +1,7 @@
 //! Builds the statements that recreate globals and databases.
 
 use super::database::{DatabaseFacts, Grant, Setting};
-use super::{GlobalStatement, Globals, Membership, Role, Tablespace};
+use super::{GlobalStatement, Globals, Membership, ParameterGrant, Role, Tablespace};
 use crate::schema::pg_dump::text;
 use crate::server::identifier::{literal, quote};
 use std::collections::BTreeSet;
@@ -165,7 +165,37 @@ impl Role {
         for setting in &self.settings {
             list.push(format!("ALTER ROLE {name} SET {}", setting.assignment()));
         }
-        named(&format!("role {}", self.name.escape_debug()), list)
+        let mut statements = named(&format!("role {}", self.name.escape_debug()), list);
+        statements.extend(
+            self.parameter_grants
+                .iter()
+                .map(|grant| grant.statement(&self.name)),
+        );
+        statements
+    }
+}
+
+impl ParameterGrant {
+    fn statement(&self, role: &str) -> GlobalStatement {
+        let parameter = Vec::from_iter(self.parameter.split('.').map(quote)).join(".");
+        let option = if self.grantable {
+            " WITH GRANT OPTION"
+        } else {
+            ""
+        };
+        GlobalStatement {
+            name: format!(
+                "the privilege of {} on parameter {}",
+                role.escape_debug(),
+                self.parameter.escape_debug()
+            ),
+            sql: format!(
+                "GRANT {} ON PARAMETER {parameter} TO {}{option}",
+                self.right,
+                quote(role)
+            ),
+            is_of_parameter: true,
+        }
     }
 }
 
@@ -198,6 +228,7 @@ impl Membership {
                 quote(&self.group),
                 quote(&self.member)
             ),
+            is_of_parameter: false,
         }
     }
 }
@@ -351,6 +382,7 @@ fn named(name: &str, sql: Vec<String>) -> Vec<GlobalStatement> {
         .map(|sql| GlobalStatement {
             name: name.to_owned(),
             sql,
+            is_of_parameter: false,
         })
         .collect()
 }
@@ -452,6 +484,7 @@ mod tests {
             valid_until: None,
             comment: None,
             settings: Vec::new(),
+            parameter_grants: Vec::new(),
         };
         let globals = Globals {
             roles: vec![role("new"), role("old")],

@@ -2,11 +2,15 @@
 
 use holdfast_types::Fault;
 
+use crate::server::identifier::quote;
 use crate::server::layout::Oid;
 use crate::server::session::Session;
 
 /// The maximum number of databases that an error lists.
 const MAX_DATABASES_IN_HINT: usize = 10;
+
+/// The templates that every server has. A session in `template1` would hold up each `CREATE DATABASE`.
+const OWN_TEMPLATES: [&str; 2] = ["template0", "template1"];
 
 /// A database, as listed in `pg_database`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,14 +33,50 @@ pub struct Database {
     pub is_providers: bool,
 }
 
+/// Why a database cannot be entered, and the statement that opens it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Closure {
+    pub(crate) reason: &'static str,
+    pub(crate) remedy: String,
+}
+
+impl Closure {
+    const TO_ALL: &str = "it accepts no connections";
+    const TO_ROLE: &str = "the role may not connect to it";
+
+    /// Whether a layer has left a database out because it was closed.
+    pub(crate) fn is_reason(why: &str) -> bool {
+        [Self::TO_ALL, Self::TO_ROLE].contains(&why)
+    }
+}
+
 impl Database {
-    /// Whether the database holds user data: it accepts connections, and is neither a template nor
-    /// a restore in progress.
+    /// Whether a backup of the whole server is meant to have the database.
     #[must_use]
     pub fn is_ordinary(&self) -> bool {
-        self.allows_connections
-            && !self.is_template
+        !self.is_frozen_template()
+            && !OWN_TEMPLATES.contains(&self.name.as_str())
             && !self.name.starts_with(crate::schema::HIDDEN)
+    }
+
+    /// Whether it is a user's template that is closed on purpose, like `template0`.
+    pub(crate) fn is_frozen_template(&self) -> bool {
+        self.is_template && !self.allows_connections && !OWN_TEMPLATES.contains(&self.name.as_str())
+    }
+
+    /// Returns why `role`, which has listed the database, cannot enter it.
+    pub(crate) fn find_closure(&self, role: &str) -> Option<Closure> {
+        let name = quote(&self.name);
+        if !self.allows_connections {
+            return Some(Closure {
+                reason: Closure::TO_ALL,
+                remedy: format!("ALTER DATABASE {name} ALLOW_CONNECTIONS true;"),
+            });
+        }
+        (!self.may_connect).then(|| Closure {
+            reason: Closure::TO_ROLE,
+            remedy: format!("GRANT CONNECT ON DATABASE {name} TO {};", quote(role)),
+        })
     }
 
     /// Builds the error for a requested database that the server does not have.
