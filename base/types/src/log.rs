@@ -147,6 +147,9 @@ impl LogGap {
     /// How the reason of an unreadable table begins. Segments and ledgers store it, so it must not change.
     const UNREADABLE: &str = "it cannot be read: ";
 
+    /// The reason of an object that no layer has yet.
+    pub const NEW: &str = "created since the last backup";
+
     /// How the object of a gap begins that is a whole database.
     const DATABASE: &str = "database ";
 
@@ -169,16 +172,16 @@ impl LogGap {
         format!("{}{name}", Self::DATABASE)
     }
 
-    /// Returns whether an object is a whole database.
+    /// Returns whether this gap is a database that no layer has yet.
     #[must_use]
-    pub fn is_database(object: &str) -> bool {
-        object.starts_with(Self::DATABASE)
+    pub fn is_new_database(&self) -> bool {
+        self.object.starts_with(Self::DATABASE) && self.reason == Self::NEW
     }
 
     /// Names an object that the follower of `database` has reported.
     #[must_use]
     pub fn locate(object: &str, database: &str) -> String {
-        if Self::is_database(object) {
+        if object.starts_with(Self::DATABASE) {
             object.to_owned()
         } else {
             format!("{object} in database {database}")

@@ -9,8 +9,7 @@ use holdfast_format::{Manifest, Segment};
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
 use holdfast_types::{
-    BackupSpec, ErrorCode, Fault, JobSpec, LogGap, PointName, SegmentId, SourceName, Timestamp,
-    printable,
+    BackupSpec, ErrorCode, Fault, JobSpec, LogGap, PointName, SourceName, Timestamp, printable,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -296,7 +295,7 @@ impl WatchedLog<'_> {
             if LogGap::is_unreadable(&gap.reason) {
                 return Some(gap.describe_loss(self.database));
             }
-            LogGap::is_database(&gap.object).then(|| {
+            gap.is_new_database().then(|| {
                 printable(&format!(
                     "{} is not in this point: {}; create another after the follower's incremental",
                     gap.object, gap.reason
@@ -318,16 +317,11 @@ impl WatchedLog<'_> {
                 return Ok(found);
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
-            let mut listed = self.log.list_from(self.position, None).await?;
-            // After a failover, the log starts again at the end of a new layer.
-            let timeline = listed.iter().map(|id| id.timeline).max();
-            let count = listed.len();
-            listed.retain(|id| Some(id.timeline) == timeline);
-            let first = listed.iter().map(|id| id.start).min();
-            if let Some(first) = first.filter(|_| listed.len() < count) {
-                self.position = first;
-            }
-            let newest = SegmentId::run_from(self.position, listed).pop();
+            let listed = self.log.list_from(self.position, None).await?;
+            // After a failover, the log does not continue, but starts again at the end of a new layer.
+            let newest = listed
+                .into_iter()
+                .max_by_key(|id| (id.timeline, id.end, id.until));
             let known = self.last.as_ref().map(|segment| segment.id);
             if let Some(id) = newest.filter(|id| Some(*id) != known) {
                 self.position = id.end;

@@ -18,7 +18,7 @@ use crate::schema::globals::Globals;
 use crate::schema::system_catalog::Closure;
 use crate::server::layout::{Oid, WalPosition};
 
-pub(crate) const NEW: &str = "created since the last backup";
+pub(crate) const NEW: &str = LogGap::NEW;
 pub(crate) const ALTERED: &str = "altered since the last backup";
 const DROPPED: &str = "dropped since the last backup";
 const RENAMED: &str = "renamed since the last backup";
