@@ -25,6 +25,9 @@ const CONVERT: &str = "SELECT pg_catalog.anyarray_send(pg_catalog.array_in(
     pg_catalog.textout(pg_catalog.convert_from($1, pg_catalog.getdatabaseencoding())), $2, -1))
   FROM pg_catalog.set_config('client_encoding', pg_catalog.getdatabaseencoding()::pg_catalog.text, true)";
 
+/// The number of rejected statements after which the rest of a type's values are not tried.
+const MAX_REJECTIONS: u32 = 32;
+
 /// The bytes before the elements in the binary form of an array with one dimension.
 const ARRAY_HEADER: usize = 20;
 
@@ -103,27 +106,41 @@ impl ServerValues {
         Some(())
     }
 
-    /// Has the server convert the values, with one statement for each type. If it cannot, for
-    /// example because the type was dropped, they stay unknown.
+    /// Has the server convert the values, with one statement for each type. Those that it rejects stay
+    /// unknown, as do all of a type that was dropped.
     ///
     /// # Errors
     /// A transient error of the server.
     pub(crate) async fn fetch(&mut self, session: &Session) -> Result<(), Fault> {
         for ((base, delimiter), values) in &mut self.types {
-            let array = containers::array_literal(values.keys(), *delimiter);
-            let row = match session.query_one(CONVERT, &[&array, &base.0]).await {
-                Ok(row) => row,
-                Err(fault) if fault.is_retryable() || session.is_spoilt() => return Err(fault),
-                Err(_) => continue,
-            };
-            let mut rest = row
-                .get::<_, &[u8]>(0)
-                .get(ARRAY_HEADER..)
-                .unwrap_or_default();
-            for value in values.values_mut() {
-                let length = take::<4>(&mut rest).map(u32::from_be_bytes);
-                let bytes = length.and_then(|length| rest.split_off(..length as usize));
-                *value = bytes.map(Bytes::copy_from_slice);
+            let mut values = Vec::from_iter(values);
+            let mut batches = vec![values.as_mut_slice()];
+            let mut rejections = 0;
+            while let Some(batch) = batches.pop().filter(|_| rejections < MAX_REJECTIONS) {
+                let array =
+                    containers::array_literal(batch.iter().map(|(text, _)| *text), *delimiter);
+                let row = match session.query_one(CONVERT, &[&array, &base.0]).await {
+                    Ok(row) => row,
+                    Err(fault) if fault.is_retryable() || session.is_spoilt() => return Err(fault),
+                    Err(_) => {
+                        rejections += 1;
+                        // The other values may be those of other tables.
+                        if batch.len() > 1 {
+                            let (first, second) = batch.split_at_mut(batch.len() / 2);
+                            batches.extend([first, second]);
+                        }
+                        continue;
+                    }
+                };
+                let mut rest = row
+                    .get::<_, &[u8]>(0)
+                    .get(ARRAY_HEADER..)
+                    .unwrap_or_default();
+                for (_, value) in batch {
+                    let length = take::<4>(&mut rest).map(u32::from_be_bytes);
+                    let bytes = length.and_then(|length| rest.split_off(..length as usize));
+                    **value = bytes.map(Bytes::copy_from_slice);
+                }
             }
         }
         self.is_fetched = true;

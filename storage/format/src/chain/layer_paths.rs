@@ -77,6 +77,15 @@ impl Chain {
             .map(|(at, _)| at)
     }
 
+    /// Returns the shortest path that ends with the original layer of this end, and the one before it.
+    pub(super) fn list_through_original(&self, end: Hlc) -> Option<Vec<&Layer>> {
+        let last = self.finest_at(end)?;
+        let mut way = self.way(self.links.get(last)?.finest.before?, |link| link.shortest);
+        way.push(last);
+        let layers = way.into_iter().map(|at| Some(&self.links.get(at)?.layer));
+        layers.collect()
+    }
+
     /// Returns the layer with the shortest path among those with this end and the same content.
     pub(super) fn nearest_at(&self, end: Hlc) -> Option<usize> {
         let finest = self.links.get(self.finest_at(end)?)?;

@@ -67,6 +67,10 @@ impl ChosenPoint<'_> {
     }
 }
 
+/// How long after a layer's end its definitions may have been read. The log continues the layer before
+/// it until then, so that one must not be hidden by a compaction.
+const SNAPSHOT_DELAY: Millis = Millis(60_000);
+
 impl Chain {
     /// Returns the layer whose log [`Self::choose_point`] needs for a request, if it needs any.
     #[must_use]
@@ -118,9 +122,16 @@ impl Chain {
             && let Some(at) = position_in_log(base, request, runs)
             && let Some(segments) = find_segments(runs, at)
         {
+            let mut layers = self.resolve_as_of(Some(base.end))?;
+            if let PointRequest::Time(time) = request
+                && time.wall < base.history_until().wall.plus(SNAPSHOT_DELAY)
+                && let Some(originals) = self.list_through_original(base.end)
+            {
+                layers.layers = originals;
+            }
             return Ok(ChosenPoint {
                 at,
-                base: self.resolve_as_of(Some(base.end))?,
+                base: layers,
                 segments,
                 member,
             });
