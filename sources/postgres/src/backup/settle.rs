@@ -342,8 +342,11 @@ impl SettleContext<'_> {
         match Box::pin(collecting).await {
             Err(fault) if log.plugin().cannot_print(&fault) => {
                 self.backup.notes.add(format!(
-            "database {}: all tables are copied whole, because test_decoding cannot print a changed row; start the next chain with --publication: {}",
-            self.plan.name, fault.message
+            "database {}: all tables are copied whole, because {} cannot print a changed row; {}: {}",
+                    self.plan.name,
+                    log.plugin().name(),
+                    log.plugin().advise_on_printing(),
+                    fault.message
         ));
                 gathered
                     .skip_to(&self.member.env, upto, layouts.iter().map(|it| it.oid))

@@ -3,7 +3,7 @@
 use holdfast_types::{ErrorCode, Fault};
 use serde::Serialize;
 
-use super::session::sql_state;
+use super::session::{is_undefined_function, sql_state};
 
 /// The options of `test_decoding`.
 pub(crate) const TEST_DECODING_OPTIONS: [(&str, &str); 2] =
@@ -66,13 +66,24 @@ impl Plugin {
         )
     }
 
-    /// Whether an error from reading a slot says that a row's text exceeds the server's limit of
-    /// 1 GiB. The slot can never deliver that row.
+    /// Whether an error from reading a slot says that it can never deliver a row. Either the row's text
+    /// exceeds the server's limit of 1 GiB, or a new column's type has a part without a binary form.
     pub(crate) fn cannot_print(self, fault: &Fault) -> bool {
         let is_too_large = match sql_state(fault) {
             Some("XX000") => fault.message.contains("invalid memory alloc request size"),
             state => state == Some("54000"),
         };
-        self == Self::TestDecoding && is_too_large
+        match self {
+            Self::TestDecoding => is_too_large,
+            Self::Pgoutput => is_undefined_function(fault),
+        }
+    }
+
+    /// Says how a new chain avoids the rows that this plugin cannot print.
+    pub(crate) fn advise_on_printing(self) -> &'static str {
+        match self {
+            Self::TestDecoding => "start the next chain with --publication",
+            Self::Pgoutput => "a new chain leaves such a table out of its publication",
+        }
     }
 }

@@ -235,7 +235,7 @@ impl Feed {
         };
         reading
             .await
-            .map_err(|fault| explain_large_row(self.plugin, Plugin::explain_refusal(fault)))
+            .map_err(|fault| explain_unprintable(self.plugin, Plugin::explain_refusal(fault)))
     }
 
     /// Runs `work`, and meanwhile keeps the WAL sender from timing out. The follower leaves the
@@ -313,16 +313,19 @@ async fn enable_failover(
 }
 
 /// Ends the chain if the slot can never deliver a row.
-fn explain_large_row(plugin: Plugin, fault: Fault) -> Fault {
+fn explain_unprintable(plugin: Plugin, fault: Fault) -> Fault {
     if !plugin.cannot_print(&fault) {
         return fault;
     }
     let message = format!(
-        "test_decoding cannot print a changed row: {}",
+        "{} cannot print a changed row: {}",
+        plugin.name(),
         fault.message
     );
-    Fault::new(ErrorCode::HistoryGone, message)
-        .hint("take a full backup with --publication: it starts a new chain")
+    Fault::new(ErrorCode::HistoryGone, message).hint(format!(
+        "take a full backup; {}",
+        plugin.advise_on_printing()
+    ))
 }
 
 fn several_servers() -> Fault {
