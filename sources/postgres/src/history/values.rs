@@ -14,7 +14,7 @@ use crate::schema::globals::DatabaseFacts;
 use crate::server::dsn::Dsn;
 use crate::server::identifier::{literal, qualified, quote};
 use crate::server::layout::{Column, Layout, Oid};
-use crate::server::session::{Purpose, Session, sql_state};
+use crate::server::session::{Purpose, Session, is_undefined_function, sql_state};
 use crate::server::text_form::{Scalar, show_bytes, show_value};
 use crate::server::text_row::query_rows;
 
@@ -260,7 +260,8 @@ pub(super) fn number_column(name: &str) -> Column {
 pub(super) async fn describe_unreadable(session: &Session, fault: Fault) -> Result<String, Fault> {
     const DATA_EXCEPTION: &str = "22";
     match sql_state(&fault) {
-        Some(state) if state.starts_with(DATA_EXCEPTION) => {
+        // The input of a range compares its bounds.
+        Some(state) if state.starts_with(DATA_EXCEPTION) || is_undefined_function(&fault) => {
             session.execute("ROLLBACK").await?;
             Ok(format!(
                 "the server does not accept one of its own values: SQLSTATE {state}"

@@ -53,6 +53,7 @@ const ACCEPTED: [Acceptance; 7] = [
         texts: &[
             "one of its own values: SQLSTATE 22009",
             "one of its own values: SQLSTATE 22023",
+            "one of its own values: SQLSTATE 42883",
             "cannot compare the values of its key column",
             "it has no column that it had then",
             "changed none of the chosen tables",

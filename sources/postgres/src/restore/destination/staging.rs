@@ -392,6 +392,8 @@ impl TableRestore {
         // Discarding a restore drops the marks first. After that nothing is published, not even in
         // part.
         let mut sql = format!("BEGIN; {}\n", self.work_db.marks.lock_statement());
+        // A function is named by the types of its arguments, which may be in any stage.
+        let mut moves = Vec::new();
         for (schema, stage) in &self.stages {
             let list = query_rows(session, context, &staged_objects(stage)).await?;
             if !list.is_empty() {
@@ -401,9 +403,17 @@ impl TableRestore {
                 };
             }
             for row in list {
-                let (kind, reference) = (row.text(0), row.text(1));
-                sql += &format!("ALTER {kind} {reference} SET SCHEMA {};\n", quote(schema));
+                let place: u8 = row.number(2)?;
+                let object = format!("{} {}", row.text(0), row.text(1));
+                moves.push((
+                    place,
+                    format!("ALTER {object} SET SCHEMA {};\n", quote(schema)),
+                ));
             }
+        }
+        moves.sort_by_key(|(place, _)| *place);
+        sql.extend(moves.into_iter().map(|(_, statement)| statement));
+        for (_, stage) in &self.stages {
             sql += &format!("DROP SCHEMA IF EXISTS {};\n", quote(stage));
         }
         sql += &self.work_db.marks.drop_statement();
@@ -444,7 +454,7 @@ fn staged_objects(stage: &str) -> String {
         literal(stage)
     );
     format!(
-        "SELECT x.kind, x.reference FROM ( \
+        "SELECT x.kind, x.reference, x.place FROM ( \
            SELECT 1 AS place, CASE t.typtype WHEN 'd' THEN 'DOMAIN' ELSE 'TYPE' END AS kind, \
              t.oid::pg_catalog.regtype::text AS reference \
            FROM pg_catalog.pg_type AS t WHERE t.typnamespace = {stage} AND (t.typtype IN ('e', 'd', 'r', 'm') OR t.typtype = 'c' \
