@@ -209,7 +209,7 @@ impl Comparison<'_> {
                 Box::pin(self.read_dropped(dropped, &live, &labels, &mut lost_rows)).await?
             }
         };
-        self.check_key_order(&columns).await?;
+        self.check_key_order(&live, &columns).await?;
         let env = stored.history.chain.scratch_dirs.env();
         if columns.has_taken_label(env, labels, &difference).await? {
             return Err(UNFOLLOWED.to_owned().into());
@@ -229,15 +229,25 @@ impl Comparison<'_> {
         })
     }
 
-    /// Refuses a key that the server [cannot compare](is_undefined_function).
-    async fn check_key_order(&self, columns: &ColumnMatch) -> Result<(), Obstacle> {
-        let key = columns
-            .projection
-            .key
-            .iter()
-            .map(|place| &columns.columns[*place]);
-        for column in key.filter(|it| it.type_name.ends_with("[]") || it.type_oid >= FIRST_USER_OID)
-        {
+    /// Refuses a key or a unique column that the server [cannot compare](is_undefined_function).
+    async fn check_key_order(
+        &self,
+        live: &LiveTable,
+        columns: &ColumnMatch,
+    ) -> Result<(), Obstacle> {
+        const UNIQUE_COLUMNS: &str = "SELECT a.attname::text FROM pg_catalog.pg_index AS i
+            JOIN pg_catalog.pg_attribute AS a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1])
+            WHERE i.indisunique AND i.indrelid = $1";
+        let unique = self.session.query(UNIQUE_COLUMNS, &[&live.oid.0]).await?;
+        let unique: Vec<String> = unique.iter().map(|row| row.get(0)).collect();
+        for (place, column) in columns.columns.iter().enumerate() {
+            let is_compared =
+                columns.projection.key.contains(&place) || unique.contains(&column.name);
+            let may_have_parts =
+                column.type_name.ends_with("[]") || column.type_oid >= FIRST_USER_OID;
+            if !is_compared || !may_have_parts {
+                continue;
+            }
             let mut types = self.list_range_subtypes(&column.type_name).await?;
             types.push(column.type_name.clone());
             let sort =
