@@ -413,7 +413,7 @@ impl TableRestore {
         }
         moves.sort_by_key(|(place, _)| *place);
         sql.extend(moves.into_iter().map(|(_, statement)| statement));
-        for (_, stage) in &self.stages {
+        for stage in self.stages.values() {
             sql += &format!("DROP SCHEMA IF EXISTS {};\n", quote(stage));
         }
         sql += &self.work_db.marks.drop_statement();
