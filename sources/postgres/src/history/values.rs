@@ -260,7 +260,7 @@ pub(super) fn number_column(name: &str) -> Column {
 pub(super) async fn describe_unreadable(session: &Session, fault: Fault) -> Result<String, Fault> {
     const DATA_EXCEPTION: &str = "22";
     match sql_state(&fault) {
-        // The input of a range compares its bounds.
+        // A range can have bounds that the server cannot compare.
         Some(state) if state.starts_with(DATA_EXCEPTION) || is_undefined_function(&fault) => {
             session.execute("ROLLBACK").await?;
             Ok(format!(

@@ -206,8 +206,8 @@ pub(super) fn spare_name(restore: &LoggedRestore, name: &str) -> Option<String> 
     may_differ.then(|| format!("{name}_restored_{}", restore.job))
 }
 
-/// Creates all roles in one transaction, and then each tablespace. If a tablespace fails, for
-/// example because its directory is missing, the default one is used.
+/// Creates all roles in one transaction, then grants their privileges on parameters, and then creates
+/// each tablespace. If that fails, for example because its directory is missing, the default one is used.
 async fn make_globals(
     session: &Session,
     statements: Vec<GlobalStatement>,
