@@ -74,30 +74,23 @@ async fn a_follower_keeps_the_timeout_of_the_server_and_gives_way_to_a_copy() {
 }
 
 #[tokio::test]
-async fn a_followed_database_can_be_dropped() {
+async fn a_followed_database_can_be_dropped_in_the_middle_of_a_round() {
     let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
-    let follower = scene.follow().await;
-    // Stop it between two rounds, so that the statement cannot fall into one.
-    let rests = "SELECT count(*) FROM pg_locks WHERE locktype = 'object' AND classid = 'pg_database'::regclass
-        AND pid IN (SELECT pid FROM pg_stat_activity WHERE state = 'idle in transaction' AND query LIKE '%get_object_address%')";
-    eventually("the follower rests", || async {
-        follower.freeze(true);
-        let is_resting = scene.sql(rests) == "1";
-        follower.freeze(is_resting);
-        is_resting.then_some(())
-    })
-    .await;
+    let _follower = scene.follow().await;
+    // The round cannot end while this catalog is locked. The session leaves once the statement waits.
+    let holds_up_the_round = "BEGIN; LOCK pg_catalog.pg_largeobject_metadata;
+        DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'object' AND mode = 'AccessExclusiveLock')
+            AND clock_timestamp() < now() + interval '30 s' LOOP PERFORM pg_sleep(0.05); END LOOP; END $$";
+    // Its transaction id makes the next round look at the catalogs.
+    let waiting =
+        "SELECT count(*) FROM pg_locks WHERE relation = 'pg_largeobject_metadata'::regclass
+        AND NOT granted AND (SELECT pg_current_xact_id()) IS NOT NULL";
     std::thread::scope(|threads| {
-        let dropping = threads.spawn(|| scene.server.try_psql("postgres", "DROP DATABASE shop"));
-        let waits = || {
-            scene.server.psql(
-                "postgres",
-                "SELECT count(*) FROM pg_locks WHERE NOT granted",
-            ) == "1"
-        };
-        while !waits() && !dropping.is_finished() {}
-        follower.freeze(false);
-        dropping.join().expect("no panic").expect("dropped");
+        let holding = threads.spawn(|| scene.sql(holds_up_the_round));
+        while scene.server.psql("postgres", waiting) == "0" {
+            assert!(!holding.is_finished(), "no round began");
+        }
+        scene.server.psql("postgres", "DROP DATABASE shop");
     });
     let slots = "SELECT count(*) FROM pg_replication_slots";
     assert_eq!(scene.server.psql("postgres", slots), "0");

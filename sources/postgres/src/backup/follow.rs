@@ -11,8 +11,8 @@ mod kept_tables;
 mod last_changes;
 mod observer;
 mod partition_watch;
-mod rest;
 pub(super) mod seats;
+mod stream_guard;
 pub(super) mod summaries;
 mod unreadable_tables;
 mod visibility;
@@ -27,7 +27,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::rest::rest;
 use super::PostgresMember;
 use super::point::DatabasePoints;
 use crate::layer::catalog::{DatabaseCatalog, split_relation_id, to_json};
@@ -54,7 +53,7 @@ use window_writer::RoundSummary;
 /// gone, because that table's last changes may follow the end that it chose before.
 const MAX_READS: u32 = 3;
 
-/// How often a seated follower looks whether a shutdown waits for it.
+/// How often a seated follower looks whether a shutdown waits for it, and renews its lock.
 const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The tables of [`Description::unusable`], which a follower shares with its maker of points.
@@ -476,8 +475,9 @@ impl LogFollower for Follower {
             self.probed_at = now;
             let probing = Box::pin(self.server.check_running());
             self.feed.keep_alive_during(probing).await??;
+            self.feed.renew_lock(&seated.session).await?;
         }
-        rest(&seated.session, &mut self.feed, duration).await
+        self.feed.rest(&seated.session, duration).await
     }
 
     async fn confirm(&mut self, end: u64) -> Result<(), Fault> {

@@ -68,7 +68,9 @@ async fn unpublish_keyless_tables(
     database: &str,
     names: &HoldNames,
 ) -> Result<(), Fault> {
-    let session = control.connect_another(member.control(database)).await?;
+    let session = control
+        .unless_database_wanted(member.control(database))
+        .await?;
     for table in hold::unpublish_unidentified(&session, &names.publication).await? {
         tracing::warn!(
             database,

@@ -69,7 +69,7 @@ pub(crate) async fn advance(
         }
         let moving = async {
             let own = session
-                .connect_another(member.control(&database.name))
+                .unless_database_wanted(member.control(&database.name))
                 .await?;
             hold::advance(&own, &names.slot, upto).await
         };
@@ -134,7 +134,7 @@ async fn release_one(
         return hold::drop_slot(session, &names.slot).await;
     }
     let released = match session
-        .connect_another(member.control(&database.name))
+        .unless_database_wanted(member.control(&database.name))
         .await
     {
         Ok(session) => hold::release(&session, &names).await,

@@ -7,6 +7,7 @@
 use super::window_writer::{RoundSummary, WindowWriter};
 use crate::server::plugin::Plugin;
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt;
 use holdfast_source::LogSink;
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeSet;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use super::followed_server::FollowedServer;
 use super::last_changes::LastChanges;
+use super::stream_guard::{StreamGuard, end_stream};
 use crate::layer::catalog::DatabaseCatalog;
 use crate::log::changes::{
     MessageFilter, SlotMessages, TextDecoder, WindowRequest, wait_until_free,
@@ -50,12 +52,6 @@ WHERE slot_name::pg_catalog.text = $1 AND NOT failover";
 const FREE_SENDERS: &str = "SELECT pg_catalog.current_setting('max_wal_senders')::int8 - count(*)
 FROM pg_catalog.pg_stat_replication";
 
-/// Ends the WAL sender of a follower. It spares a backup that reads the slot, because backups use
-/// SQL.
-const END_FOLLOWER: &str = "SELECT pg_catalog.pg_terminate_backend(r.pid)
-FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid
-WHERE s.slot_name::pg_catalog.text = $1";
-
 /// Uses a slot without moving it, if the server invalidates idle slots. A slot that is read through
 /// SQL is otherwise unused for as long as the server writes no WAL.
 const KEEP_ACTIVE: &str =
@@ -69,6 +65,7 @@ enum Transport {
         stream: LogStream,
         /// The first message of a transaction after the previous window.
         ahead: Option<Bytes>,
+        guard: StreamGuard,
     },
     Sql(Session),
     /// Like `Sql`, over a session that is opened for each window.
@@ -105,7 +102,7 @@ impl Feed {
         let (slot, name) = (names.slot.as_str(), base.facts.name.as_str());
         let (dsn, plugin) = (member.dsn.with_database(name), base.plugin());
         let connecting = ReplicationSession::connect(&member.env, &dsn);
-        let mut sender = control.connect_another(connecting).await?;
+        let mut sender = control.unless_database_wanted(connecting).await?;
         let now = sender.identify().await?;
         let then = SystemIdentity {
             system_id: base.system_id,
@@ -121,7 +118,7 @@ impl Feed {
             return Err(give_up(control, slot, start, now.flushed).await);
         }
         // A former follower may not have noticed the end of its lease.
-        control.query(END_FOLLOWER, &[&slot]).await?;
+        end_stream(control, slot).await?;
         enable_failover(&mut sender, control, slot).await?;
         let free: i64 = control.query_one(FREE_SENDERS, &[]).await?.get(0);
         let transport = if !server.is_seated() {
@@ -129,8 +126,11 @@ impl Feed {
         } else if free < SPARE_SENDERS || matches_all(control).await? {
             drop(sender);
             let connecting = Session::connect(&member.env, &dsn, Purpose::Data);
-            Transport::Sql(control.connect_another(connecting).await?)
+            Transport::Sql(control.unless_database_wanted(connecting).await?)
         } else {
+            let connecting = Session::connect(&member.env, &dsn, Purpose::Control);
+            let guard =
+                StreamGuard::start(control.unless_database_wanted(connecting).await?, slot).await?;
             wait_until_free(control, slot).await?;
             let stream = LogStream::start(
                 sender,
@@ -150,6 +150,7 @@ impl Feed {
             Transport::Stream {
                 stream,
                 ahead: None,
+                guard,
             }
         };
         Ok(Self {
@@ -197,7 +198,7 @@ impl Feed {
         let request = WindowRequest::of(&self.names, self.plugin, writer.window.clone());
         let reading = async {
             match &mut self.transport {
-                Transport::Stream { stream, ahead } => {
+                Transport::Stream { stream, ahead, .. } => {
                     if matches_all(control).await? {
                         let message = "synchronous_standby_names now matches every WAL sender";
                         return Err(Fault::unavailable(message));
@@ -210,25 +211,12 @@ impl Feed {
                     control.query(KEEP_ACTIVE, &[&self.names.slot]).await?;
                 }
                 Transport::Sql(session) => {
-                    writer
-                        .take_sql(
-                            open_window(session, control, &request)
-                                .await?
-                                .decoded_by(decoder, control),
-                        )
-                        .await?;
+                    read_by_sql(session, control, &request, decoder, &mut writer).await?;
                 }
                 Transport::Visiting(server) => {
-                    let session = control
-                        .connect_another(server.connect(Purpose::Data))
-                        .await?;
-                    writer
-                        .take_sql(
-                            open_window(&session, control, &request)
-                                .await?
-                                .decoded_by(decoder, control),
-                        )
-                        .await?;
+                    let connecting = server.connect(Purpose::Data);
+                    let session = control.unless_database_wanted(connecting).await?;
+                    read_by_sql(&session, control, &request, decoder, &mut writer).await?;
                 }
             }
             writer.finish().await
@@ -249,16 +237,38 @@ impl Feed {
             if let Ok(done) = tokio::time::timeout(KEEP_ALIVE_INTERVAL, &mut work).await {
                 return Ok(done);
             }
-            if let Transport::Stream { stream, .. } = &mut self.transport {
+            if let Transport::Stream { stream, guard, .. } = &mut self.transport {
+                guard.check().await?;
                 stream.keep_alive().await?;
             }
         }
     }
 
-    /// Ends the stream, and waits until the slot is free. The feed is unusable afterwards.
-    pub(super) async fn release_slot(&mut self, control: &Session) -> Result<(), Fault> {
-        control.query(END_FOLLOWER, &[&self.names.slot]).await?;
-        wait_until_free(control, &self.names.slot).await
+    /// Waits between two rounds.
+    ///
+    /// # Errors
+    /// `Unavailable` if the follower must disconnect. That includes a shutdown of the server, which
+    /// waits for the WAL sender.
+    pub(super) async fn rest(
+        &mut self,
+        control: &Session,
+        duration: Duration,
+    ) -> Result<(), Fault> {
+        let pause = tokio::time::sleep(duration);
+        if let Transport::Stream { guard, .. } = &mut self.transport {
+            guard.check().await?;
+            return self.keep_alive_during(pause).await;
+        }
+        control.check_database_unwanted().await?;
+        control.unless_database_wanted(pause.map(Ok)).await
+    }
+
+    /// See [`StreamGuard::renew`].
+    pub(super) async fn renew_lock(&mut self, control: &Session) -> Result<(), Fault> {
+        match &self.transport {
+            Transport::Stream { guard, .. } => guard.renew(control).await,
+            Transport::Sql(_) | Transport::Visiting(_) => Ok(()),
+        }
     }
 
     /// Advances the slot.
@@ -270,23 +280,33 @@ impl Feed {
         match &mut self.transport {
             Transport::Stream { stream, .. } => stream.confirm(upto).await,
             Transport::Sql(_) | Transport::Visiting(_) => {
-                hold::advance(control, &self.names.slot, upto)
-                    .await
-                    .map(drop)
+                let advancing = hold::advance(control, &self.names.slot, upto);
+                control.with_database_locked(advancing).await.map(drop)
             }
         }
     }
 }
 
-/// Starts to read a window through SQL.
-async fn open_window<'a>(
+/// Reads a window through SQL.
+async fn read_by_sql(
     session: &Session,
     control: &Session,
     request: &WindowRequest,
-) -> Result<SlotMessages<'a>, Fault> {
-    let messages = SlotMessages::open_checked(session, control, request).await?;
-    // A new layer may have moved the slot. The next attempt starts at that layer.
-    messages.ok_or_else(|| Fault::unavailable("the replication slot has moved past the follower"))
+    decoder: Option<&mut TextDecoder>,
+    writer: &mut WindowWriter<'_>,
+) -> Result<(), Fault> {
+    let reading = async {
+        let opening = SlotMessages::open_checked(session, control, request);
+        // A new layer may have moved the slot. The next attempt starts at that layer.
+        let messages = control
+            .unless_database_wanted(opening)
+            .await?
+            .ok_or_else(|| {
+                Fault::unavailable("the replication slot has moved past the follower")
+            })?;
+        writer.take_sql(messages.decoded_by(decoder, control)).await
+    };
+    session.with_database_locked(Box::pin(reading)).await
 }
 
 /// Makes the slot a failover slot, if the server has them. The chain then survives the promotion of

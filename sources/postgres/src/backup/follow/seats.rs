@@ -11,7 +11,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::server::throttle::Connections;
 
-/// The connections of a seated follower: for its rounds, for its changes and for its points.
+/// The connections of a seated follower: for its rounds, for its points, and for its changes or the
+/// guard of their stream.
 const SEAT_CONNECTIONS: i64 = 3;
 
 /// There is one seat for this many of the server's connections.

@@ -315,7 +315,7 @@ async fn a_session_gives_way_if_another_must_wait_behind_a_copy_of_the_database(
         let lock = "SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.objid
             WHERE l.mode = 'ShareLock' AND d.datname = current_database()";
         while first.query(lock, &[]).await.expect("locks").is_empty() {}
-        let second = first.connect_another(connect(&database)).await;
+        let second = first.unless_database_wanted(connect(&database)).await;
         drop(first);
         second
     };
