@@ -50,7 +50,7 @@ pub struct JobOptions {
     pub uses_log: bool,
     /// For a restore, the collected log to apply after the newest layer.
     pub log_point: Option<LogPoint>,
-    /// For a restore of the newest state, the newer parts of the collection that it cannot reach.
+    /// For a restore, what it is asked for and cannot give, such as newer parts of the collection.
     /// Each becomes a problem of the job.
     pub shortfalls: Vec<String>,
     /// The share of one of a member's cores that its complete points may use, in percent.

@@ -1,5 +1,6 @@
 //! The submission of restores.
 
+mod departed_tables;
 mod export;
 mod fallback;
 mod free_names;
@@ -19,6 +20,7 @@ use holdfast_types::{
 };
 use std::collections::BTreeSet;
 
+use self::departed_tables::find_departed_tables;
 pub(crate) use self::export::export_spec;
 use self::fallback::find_fallback;
 use self::free_names::free_names;
@@ -301,7 +303,16 @@ async fn resolve(
     let newest = newest_layer(&found.chain, &plan)?;
     let exclude = parsed.job_options.exclude.read()?;
     check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
-    let shortfalls = Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?;
+    let mut shortfalls = Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?;
+    if log_point.is_none() {
+        shortfalls.extend(find_departed_tables(
+            core,
+            parsed,
+            &found.chain,
+            &plan,
+            newest,
+        )?);
+    }
     let fallback = find_fallback(core, parsed, &found, (newest, plan.at), log_point.as_ref());
     let fallback = Box::pin(fallback).await?;
     let mut spec = resolve_in(core, parsed, &found.chain, plan, found.encryption)?;

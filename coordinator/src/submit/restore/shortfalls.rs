@@ -53,15 +53,33 @@ pub(super) async fn find_shortfalls(
     if let Some(later) = &found.later_chain {
         reasons.extend(describe_unreachable_log(&later.runs, time.wall));
     }
-    reasons.truncate(MAX_SHORTFALLS);
     let older = format!("the state as of {} is not the newest one", reached.wall);
-    if !reasons.is_empty() && (parsed.job_options.strict || !core.replica.decodes(LEVEL)) {
-        let message = format!("{older}: {}", reasons.join("; "));
-        return Err(Fault::new(ErrorCode::NotCovered, message).hint(format!(
-            "complete the collection from its original, or accept that state: restore AS OF {}",
-            reached.wall
-        )));
+    let hint = format!(
+        "complete the collection from its original, or accept that state: restore AS OF {}",
+        reached.wall
+    );
+    accept_shortfalls(core, parsed, &older, reasons, hint)
+}
+
+/// Returns the problems of a restore that has a `lack` for each of these reasons.
+///
+/// # Errors
+/// `NotCovered` if there is one, and the restore is strict or the cluster cannot record it.
+pub(super) fn accept_shortfalls(
+    core: &Core,
+    parsed: &RestoreRequest,
+    lack: &str,
+    mut reasons: Vec<String>,
+    hint: String,
+) -> Result<Vec<String>, Fault> {
+    if reasons.len() > MAX_SHORTFALLS {
+        let more = reasons.split_off(MAX_SHORTFALLS - 1).len();
+        reasons.push(format!("and {more} more"));
     }
-    let describe = |reason| format!("{older}: {reason}");
+    if !reasons.is_empty() && (parsed.job_options.strict || !core.replica.decodes(LEVEL)) {
+        let message = format!("{lack}: {}", reasons.join("; "));
+        return Err(Fault::new(ErrorCode::NotCovered, message).hint(hint));
+    }
+    let describe = |reason| format!("{lack}: {reason}");
     Ok(reasons.into_iter().map(describe).collect())
 }

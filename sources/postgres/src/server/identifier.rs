@@ -74,6 +74,13 @@ pub fn literal(text: &str) -> String {
     }
 }
 
+/// Returns the expression that reads the expression `text` with a type's input function.
+#[must_use]
+pub fn parse_as(text: &str, type_name: &str) -> String {
+    // `text` has its own cast to `regclass`, which rejects a dropped table's number.
+    format!("{text}::pg_catalog.bpchar::{type_name}")
+}
+
 /// Builds a comma-separated list of quoted names, for example for `pgoutput`'s publication names.
 #[must_use]
 pub fn identifier_list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {

@@ -10,7 +10,7 @@ use crate::history::difference::{LEADING_COLUMNS, Side};
 use crate::history::values::number_column;
 use crate::log::fold::{Entry, Op};
 use crate::restore::{LoadTarget, LoadableValues, RowBlock, copy};
-use crate::server::identifier::quote;
+use crate::server::identifier::{parse_as, quote};
 use crate::server::layout::Column;
 use crate::server::session::Session;
 use crate::server::text_row::{LONG_DEADLINE, ask_within, run};
@@ -70,10 +70,12 @@ impl UndoTable {
     /// not come back from that exactly.
     pub(super) fn text_of_live(&self) -> String {
         let select = |column: &Column| {
-            let cast = column
-                .as_text
-                .then(|| format!("::text::{}", column.type_name));
-            format!("l.{}{}", quote(&column.name), cast.unwrap_or_default())
+            let value = format!("l.{}", quote(&column.name));
+            if column.as_text {
+                parse_as(&format!("{value}::text"), &column.type_name)
+            } else {
+                value
+            }
         };
         format!(
             "ROW({})::text",

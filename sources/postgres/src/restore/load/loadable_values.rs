@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use holdfast_types::Fault;
 
 use crate::server::copy::rows_of;
-use crate::server::identifier::literal;
+use crate::server::identifier::{literal, parse_as};
 use crate::server::layout::Column;
 use crate::server::tuple::{Field, Tuple, fields_of};
 use crate::server::value_shape::{ScalarKind, ValueForm, ValueShape, convert_row};
@@ -28,11 +28,9 @@ pub(crate) enum Detour {
 impl Detour {
     /// Returns the expression that gives the value of the temporary table's column `name`.
     pub(crate) fn convert(&self, name: &str, type_name: &str) -> String {
-        // `text` has its own cast to `regclass`, which rejects a dropped table's number.
-        let parse = |text: &str| format!("{text}::pg_catalog.bpchar::{type_name}");
         match self {
             Self::None => name.to_owned(),
-            Self::Text => parse(name),
+            Self::Text => parse_as(name, type_name),
             Self::Placeholders(placeholders) => {
                 let text = format!("{name}::pg_catalog.text");
                 let cleaned = placeholders.iter().fold(text.clone(), |text, placeholder| {
@@ -42,7 +40,7 @@ impl Detour {
                     format!("{cleaned} OPERATOR(pg_catalog.=) {text} COLLATE pg_catalog.\"C\"");
                 format!(
                     "(CASE WHEN {is_clean} THEN {name} ELSE {} END)",
-                    parse(&cleaned)
+                    parse_as(&cleaned, type_name)
                 )
             }
         }
