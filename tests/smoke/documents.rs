@@ -414,5 +414,5 @@ fn address() -> String {
 #[test]
 fn the_tour_runs() {
     let addresses = [("HOLDFAST_COORDINATOR", address()), ("MEMBER", address())];
-    run("docs/guides/TOUR.md", TOUR, &addresses);
+    run("docs/internals/TOUR.md", TOUR, &addresses);
 }
