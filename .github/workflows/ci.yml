@@ -1,0 +1,28 @@
+# The checks that every change must pass. CONTRIBUTING.md describes them.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  ci:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    container:
+      # The checks install the packages of Debian 12.
+      image: rust:1.95-bookworm
+      # Two tests mount a file system.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - run: rustup component add clippy rustfmt
+      - run: .ci/run
