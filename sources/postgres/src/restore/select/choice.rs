@@ -161,6 +161,7 @@ fn choose_tables<'a>(
     let exclude = restore.job_options.exclude.read()?;
     let mut taken: BTreeSet<(Oid, Oid)> = BTreeSet::new();
     let names: BTreeSet<&TableName> = names.iter().collect();
+    let patterns = Vec::from_iter(names.iter().filter(|name| name.is_pattern()));
     let mut databases: BTreeMap<Oid, Names<'a>> = BTreeMap::new();
     for requested in &names {
         let (oid, layer) = named(&requested.database)?;
@@ -205,9 +206,6 @@ fn choose_tables<'a>(
                 groups.entry((oid, database)).or_default().push(staged);
             }
         }
-        if requested.is_pattern() {
-            continue;
-        }
         // A partitioned table includes its partitions, which are separate tables.
         for parent in found {
             let unread = known.partitions.unread(parent.layout.oid);
@@ -218,7 +216,9 @@ fn choose_tables<'a>(
                 .filter(|partition| !is_excluded(partition))
             {
                 let name = name_of(&requested.database, entry);
-                if !names.contains(&name) && taken.insert((oid, entry.layout.oid)) {
+                let is_requested =
+                    names.contains(&name) || patterns.iter().any(|it| it.covers(&name));
+                if !is_requested && taken.insert((oid, entry.layout.oid)) {
                     let (database, parent) = place_table(restore, &requested.database, parent)?;
                     let staged = beside_parent(&entry.layout, &parent);
                     groups.entry((oid, database)).or_default().push(staged);
