@@ -193,11 +193,22 @@ impl Play<'_> {
     }
 
     fn start(&mut self, job: Job, name: Option<&MarkName>) -> Result<()> {
-        let mark = match name {
-            Some(name) => Some((name.clone(), self.read_mark(name, None)?)),
-            None => None,
+        let started = Instant::now();
+        let (mark, output) = loop {
+            let mark = match name {
+                Some(name) => Some((name.clone(), self.read_mark(name, None)?)),
+                None => None,
+            };
+            let output = self.cluster.submit(job)?;
+            if !cluster::is_busy(&output) || started.elapsed() > cluster::PATIENCE {
+                break (mark, output);
+            }
+            // The follower's own incremental is running, and may wait for the script's transactions.
+            if started.elapsed() > TRANSACTION_WAIT {
+                self.application.commit_oldest()?;
+            }
+            std::thread::sleep(POLL * 3);
         };
-        let output = self.cluster.submit(job)?;
         // The follower's own backups decide how long the chain is.
         if job == Job::Compaction && output.stderr.contains("nothing to compact") {
             return Ok(());

@@ -52,6 +52,7 @@ const ACCEPTED: [Acceptance; 7] = [
         reason: "an undo needs rows that the server can read back and compare",
         texts: &[
             "one of its own values: SQLSTATE 22009",
+            "one of its own values: SQLSTATE 22021",
             "one of its own values: SQLSTATE 22023",
             "one of its own values: SQLSTATE 42883",
             "cannot compare the values of its key column",
@@ -62,7 +63,7 @@ const ACCEPTED: [Acceptance; 7] = [
     },
     Acceptance {
         reason: "tables are named as in the last backup",
-        texts: &["has no table \""],
+        texts: &["has no table \"", "is in the chain, but not as of"],
         applies: |it, group| it.reader == Reader::Tables && it.has_ddl(group),
     },
     Acceptance {

@@ -15,7 +15,7 @@ use crate::script::{Job, Setup};
 use crate::servers::DATABASE;
 
 /// How long the process may take to start, and a job to make room for another.
-const PATIENCE: Duration = Duration::from_secs(90);
+pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 
 const RETRY: Duration = Duration::from_millis(50);
 
@@ -135,7 +135,7 @@ impl<'a> Cluster<'a> {
         self.process = None;
     }
 
-    /// Submits a job. The output's document has its number.
+    /// Submits a job, unless another is in its way. The output's document has its number.
     pub(crate) fn submit(&mut self, job: Job) -> Result<Output> {
         self.start()?;
         let backup = ["backup", DATABASE, "--database", DATABASE, "--into"];
@@ -152,10 +152,7 @@ impl<'a> Cluster<'a> {
         if job != Job::Compaction {
             command.args(&self.setup.backup_options);
         }
-        // The follower's own incremental may be running.
-        let is_busy =
-            |it: &Output| it.ending == Ending::Exit(NOT_NOW) && it.stderr.contains("job ");
-        self.repeat(&mut command, is_busy)
+        program::run(&mut command)
     }
 
     /// Starts a command that ends with a job.
@@ -190,4 +187,9 @@ impl Drop for Cluster<'_> {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// Whether a submission was refused because of another job.
+pub(super) fn is_busy(output: &Output) -> bool {
+    output.ending == Ending::Exit(NOT_NOW) && output.stderr.contains("job ")
 }
