@@ -65,23 +65,62 @@ impl ControlService {
 /// A job stream that counts against the watch limit for as long as it is read.
 type WatchStream = BoxStream<'static, Result<v1::Job, Status>>;
 
-/// Implements the service from a table of its unary calls:
-///
-/// `name(Request) -> Response: CallKind, time limit;`
-///
-/// The request goes unchanged to the [`ControlApi`] method of the same name, unless a closure after
-/// the time limit makes the call.
-macro_rules! control_service {
-    (@work $name:ident) => {
-        |api, request| api.$name(request)
+/// A field of a request, as a method of [`ControlApi`] takes it.
+trait Argument<'a> {
+    type Lent;
+
+    fn lend(&'a self) -> Self::Lent;
+}
+
+impl<'a> Argument<'a> for String {
+    type Lent = &'a str;
+
+    fn lend(&'a self) -> &'a str {
+        self
+    }
+}
+
+impl Argument<'_> for u64 {
+    type Lent = u64;
+
+    fn lend(&self) -> u64 {
+        *self
+    }
+}
+
+macro_rules! call_kind {
+    (Read) => {
+        CallKind::Repeatable
     };
-    (@work $name:ident |$api:ident, $request:pat_param| $call:expr) => {
-        |$api, $request| Box::pin(async move { $call })
+    ($change:ident) => {
+        CallKind::Mutation
     };
-    ($(
-        $name:ident($request:ident) -> $response:ident: $kind:ident, $limit:ident
-        $(, |$api:ident, $argument:pat_param| $call:expr)?;
-    )*) => {
+}
+
+/// Implements the service from the table of calls in `holdfast_client`.
+macro_rules! implement_service {
+    (
+        required { $(
+            $(#[$call_doc:meta])*
+            $call:ident($call_request:ident) -> $call_response:ident:
+                $call_kind:ident, $call_limit:ident $(, needs calendars if $test:ident)?;
+        )* }
+        added { $(
+            $(#[$added_doc:meta])*
+            $added:ident($added_request:ident) -> $added_response:ident:
+                $added_kind:ident, $added_limit:ident, else $lack:literal;
+        )* }
+        queries { $(
+            $(#[$query_doc:meta])*
+            $query:ident($query_request:ident { $($query_field:ident: $query_type:ty),* })
+                -> $query_response:ident: $query_kind:ident, $query_limit:ident;
+        )* }
+        orders { $(
+            $(#[$order_doc:meta])*
+            $order:ident($order_request:ident { $($order_field:ident: $order_type:ty),* })
+                -> $order_response:ident: $order_kind:ident, $order_limit:ident;
+        )* }
+    ) => {
         #[tonic::async_trait]
         impl Control for ControlService {
             type WatchJobStream = WatchStream;
@@ -93,113 +132,56 @@ macro_rules! control_service {
                 self.watch(request).await
             }
 
-            $(async fn $name(
+            $(async fn $call(
                 &self,
-                request: Request<v1::$request>,
-            ) -> Result<Response<v1::$response>, Status> {
+                request: Request<v1::$call_request>,
+            ) -> Result<Response<v1::$call_response>, Status> {
+                let kind = call_kind!($call_kind);
                 self.requests
-                    .unary(
-                        request,
-                        CallKind::$kind,
-                        self.limits.$limit,
-                        control_service!(@work $name $(|$api, $argument| $call)?),
-                    )
+                    .unary(request, kind, self.limits.$call_limit, |api, it| api.$call(it))
+                    .await
+            })*
+
+            $(async fn $added(
+                &self,
+                request: Request<v1::$added_request>,
+            ) -> Result<Response<v1::$added_response>, Status> {
+                let kind = call_kind!($added_kind);
+                self.requests
+                    .unary(request, kind, self.limits.$added_limit, |api, it| api.$added(it))
+                    .await
+            })*
+
+            $(async fn $query(
+                &self,
+                request: Request<v1::$query_request>,
+            ) -> Result<Response<v1::$query_response>, Status> {
+                let kind = call_kind!($query_kind);
+                self.requests
+                    .unary(request, kind, self.limits.$query_limit, |api, it| {
+                        let v1::$query_request { $($query_field),* } = it;
+                        Box::pin(async move { api.$query($($query_field.lend()),*).await })
+                    })
+                    .await
+            })*
+
+            $(async fn $order(
+                &self,
+                request: Request<v1::$order_request>,
+            ) -> Result<Response<v1::$order_response>, Status> {
+                let kind = call_kind!($order_kind);
+                self.requests
+                    .unary(request, kind, self.limits.$order_limit, |api, it| {
+                        let v1::$order_request { $($order_field),* } = it;
+                        Box::pin(async move {
+                            api.$order($($order_field.lend()),*).await?;
+                            Ok(v1::$order_response {})
+                        })
+                    })
                     .await
             })*
         }
     };
 }
 
-control_service! {
-    submit_backup(SubmitBackupRequest) -> SubmitJobResponse: Mutation, long;
-    submit_restore(SubmitRestoreRequest) -> SubmitJobResponse: Mutation, long;
-    submit_verify(SubmitVerifyRequest) -> SubmitJobResponse: Mutation, long;
-    create_point(CreatePointRequest) -> NamedPoints: Repeatable, long;
-    list_points(ListPointsRequest) -> NamedPoints: Repeatable, long;
-    expire_backups(ExpireBackupsRequest) -> ExpireBackupsResponse: Mutation, long;
-    get_job(GetJobRequest) -> Job: Repeatable, short,
-        |api, request| api.get_job(request.job).await;
-    list_jobs(ListJobsRequest) -> ListJobsResponse: Repeatable, short;
-    control_job(ControlJobRequest) -> ControlJobResponse: Mutation, short;
-    register_source(RegisterSourceRequest) -> Source: Mutation, short;
-    update_source(RegisterSourceRequest) -> Source: Mutation, short;
-    drop_source(DropSourceRequest) -> DropSourceResponse: Mutation, short,
-        |api, request| api.drop_source(&request.name).await.map(|()| v1::DropSourceResponse {});
-    list_sources(ListSourcesRequest) -> ListSourcesResponse: Repeatable, short,
-        |api, _| api.list_sources().await;
-    check_source(CheckSourceRequest) -> CheckSourceResponse: Repeatable, long;
-    check_restore(SubmitRestoreRequest) -> CheckRestoreResponse: Repeatable, long;
-    show_definitions(ShowBackupRequest) -> ShowDefinitionsResponse: Repeatable, long;
-    list_changes(ListChangesRequest) -> ListChangesResponse: Repeatable, long;
-    show_row(ShowRowRequest) -> ShowRowResponse: Repeatable, long;
-    plan_undo(UndoRequest) -> UndoPlan: Repeatable, long;
-    submit_undo(UndoRequest) -> SubmitJobResponse: Mutation, long;
-    pin_backup(PinBackupRequest) -> PinBackupResponse: Mutation, long;
-    list_trends(ListTrendsRequest) -> ListTrendsResponse: Repeatable, short;
-    acknowledge_warning(Acknowledgement) -> Acknowledgement: Mutation, short;
-    submit_copy(SubmitCopyRequest) -> SubmitJobResponse: Mutation, long;
-    open_export(OpenExportRequest) -> OpenExportResponse: Repeatable, long;
-    read_export(ReadExportRequest) -> ExportChunk: Repeatable, long;
-    put_connection(PutConnectionRequest) -> Connection: Mutation, short;
-    drop_connection(DropConnectionRequest) -> DropConnectionResponse: Mutation, long,
-        |api, request| api.drop_connection(&request.name)
-            .await
-            .map(|()| v1::DropConnectionResponse {});
-    list_connections(ListConnectionsRequest) -> ListConnectionsResponse: Repeatable, short,
-        |api, request| api.list_connections(&request.name).await;
-    put_channel(PutChannelRequest) -> NotificationChannel: Mutation, short;
-    drop_channel(DropChannelRequest) -> DropChannelResponse: Mutation, short,
-        |api, request| api.drop_channel(&request.name).await.map(|()| v1::DropChannelResponse {});
-    list_channels(ListChannelsRequest) -> ListChannelsResponse: Repeatable, short,
-        |api, _| api.list_channels().await;
-    test_channel(TestChannelRequest) -> TestChannelResponse: Mutation, long,
-        |api, request| api.test_channel(&request.name).await;
-    put_user(PutUserRequest) -> User: Mutation, short;
-    drop_user(DropUserRequest) -> DropUserResponse: Mutation, short,
-        |api, request| api.drop_user(&request.name).await.map(|()| v1::DropUserResponse {});
-    list_users(ListUsersRequest) -> ListUsersResponse: Repeatable, short,
-        |api, _| api.list_users().await;
-    check_connection(CheckConnectionRequest) -> CheckConnectionResponse: Repeatable, long;
-    check_residency(CheckResidencyRequest) -> CheckResidencyResponse: Repeatable, long;
-    drop_hold(DropHoldRequest) -> DropHoldResponse: Mutation, short;
-    create_schedule(CreateScheduleRequest) -> CreateScheduleResponse: Mutation, long;
-    alter_schedule(AlterScheduleRequest) -> ListSchedulesResponse: Mutation, short;
-    control_schedule(ControlScheduleRequest) -> ControlScheduleResponse: Mutation, short;
-    list_schedules(ListSchedulesRequest) -> ListSchedulesResponse: Repeatable, short,
-        |api, _| api.list_schedules().await;
-    list_backups(ListBackupsRequest) -> ListBackupsResponse: Repeatable, long;
-    show_backup(ShowBackupRequest) -> ShowBackupResponse: Repeatable, long;
-    show_keys(ShowKeysRequest) -> ChainKeys: Repeatable, long;
-    change_keys(ChangeKeysRequest) -> ChangeKeysResponse: Mutation, long;
-    cluster_status(ClusterStatusRequest) -> ClusterStatusResponse: Repeatable, short,
-        |api, _| api.cluster_status().await;
-    init_cluster(InitClusterRequest) -> InitClusterResponse: Mutation, long;
-    add_member(AddMemberRequest) -> MembersResponse: Mutation, long;
-    remove_member(RemoveMemberRequest) -> MembersResponse: Mutation, long;
-    remove_worker(RemoveWorkerRequest) -> RemoveWorkerResponse: Mutation, short,
-        |api, request| api.remove_worker(&request.worker)
-            .await
-            .map(|()| v1::RemoveWorkerResponse {});
-    set_setting(SetSettingRequest) -> SetSettingResponse: Mutation, short,
-        |api, request| api.set_setting(&request.name, request.value)
-            .await
-            .map(|()| v1::SetSettingResponse {});
-    grant_role(RoleRequest) -> RoleResponse: Mutation, short;
-    revoke_role(RoleRequest) -> RoleResponse: Mutation, short;
-    list_grants(ListGrantsRequest) -> ListGrantsResponse: Repeatable, short;
-    create_token(CreateTokenRequest) -> NewToken: Mutation, short;
-    list_tokens(ListTokensRequest) -> ListTokensResponse: Repeatable, short,
-        |api, _| api.list_tokens().await;
-    revoke_token(RevokeTokenRequest) -> RevokeTokenResponse: Mutation, short,
-        |api, request| api.revoke_token(&request.name).await.map(|()| v1::RevokeTokenResponse {});
-    login(LoginRequest) -> NewToken: Mutation, short;
-    who_am_i(WhoAmIRequest) -> Caller: Repeatable, short,
-        |api, _| api.who_am_i().await;
-    allow_store(AllowedStore) -> AllowStoreResponse: Mutation, short;
-    disallow_store(AllowedStore) -> AllowStoreResponse: Mutation, short;
-    list_allowed_stores(ListAllowedStoresRequest) -> ListAllowedStoresResponse: Repeatable, short,
-        |api, _| api.list_allowed_stores().await;
-    list_audit(ListAuditRequest) -> ListAuditResponse: Repeatable, short;
-    security_status(SecurityStatusRequest) -> SecurityStatusResponse: Repeatable, short,
-        |api, _| api.security_status().await;
-}
+holdfast_client::control_calls!(implement_service);

@@ -10,6 +10,7 @@
 
 mod access;
 mod api;
+mod calls;
 pub mod changes;
 mod cron;
 mod grpc;
