@@ -2,7 +2,7 @@
 //!
 //! An export writes nothing, so it is no job. It lives in the leader's memory and in that of one worker.
 
-use holdfast_proto::{CheckWhat, ExportOrder, v1};
+use holdfast_proto::{ExportOrder, WorkerRequest, v1};
 use holdfast_types::{AsOf, Digest, ErrorCode, ExportPart, Fault, JobSpec, RestoreSpec, Target};
 use parking_lot::Mutex;
 use prost::Message;
@@ -13,8 +13,8 @@ use std::time::Duration;
 use crate::core::Core;
 use crate::location::for_worker;
 use crate::submit::export_spec;
+use crate::worker_requests::ask_worker;
 use crate::worker_requests::member_checks::no_leader;
-use crate::worker_requests::{ask_member, too_old};
 
 /// How long an export stays open without being read.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -95,19 +95,9 @@ pub(crate) async fn read(
         chunk: request.chunk,
     };
     let member = &spec.members.first().ok_or_else(is_closed)?.member;
-    let (worker, outcome) = ask_member(
-        core,
-        &term,
-        spec.kind,
-        member,
-        CheckWhat::Export(Box::new(order)),
-    )
-    .await;
-    let report = outcome?.report;
-    // A chunk always has its fraction.
-    if report.is_empty() {
-        return Err(too_old(&worker, "export"));
-    }
+    let request = WorkerRequest::Export(Box::new(order));
+    // A chunk is never empty, because it has its fraction.
+    let report = ask_worker(core, &term, &member.locality, request, "export").await?;
     v1::ExportChunk::decode(report)
-        .map_err(|_| Fault::internal(format!("cannot read the chunk of worker {worker}")))
+        .map_err(|_| Fault::internal("cannot read a worker's chunk of an export"))
 }

@@ -1,11 +1,13 @@
-//! Queries members through a worker near them.
+//! Asks workers: about a member near them, or for work on a collection.
 
 pub(crate) mod member_checks;
 pub(crate) mod outstanding;
 
-use holdfast_proto::{CheckOrder, CheckWhat, from_json, v1};
+use bytes::Bytes;
+use holdfast_proto::{CheckOrder, CheckWhat, WorkerRequest, from_json, v1};
 use holdfast_types::{
-    Fault, Incarnation, MemberLimits, MemberName, MemberRecord, SourceKind, SourceName, WorkerId,
+    Fault, Incarnation, Locality, MemberLimits, MemberName, MemberRecord, SourceKind, SourceName,
+    WorkerId,
 };
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -27,15 +29,15 @@ pub(crate) async fn ask_member(
     member: &MemberRecord,
     what: CheckWhat,
 ) -> (String, CheckOutcome) {
-    let nearest = core.replica.read(|ledger| match what {
-        // The worker that has begun the answer must get the next order too.
-        CheckWhat::Changes(_) | CheckWhat::CopyLog(_) | CheckWhat::Export(_) => {
-            term.nearest_by(ledger, &member.locality, |_| 0)
-        }
-        _ => term.nearest(ledger, &member.locality),
-    });
+    let nearest = core
+        .replica
+        .read(|ledger| term.nearest(ledger, &member.locality));
     let Some((worker, incarnation)) = nearest else {
-        return (String::new(), Err(nobody(member)));
+        let fault = nobody(
+            &member.locality,
+            &format!("for member {}, which is in", member.name),
+        );
+        return (String::new(), Err(fault));
     };
     let question = term.checks.register(&worker);
     let order = CheckOrder {
@@ -44,40 +46,50 @@ pub(crate) async fn ask_member(
         member: member.clone(),
         what,
     };
-    let body = v1::leader_message::Body::CheckOrder((&order).into());
-    let outcome = match term.sessions.send(&worker, incarnation, body) {
-        None => Err(gone(&worker)),
-        Some(_) => wait(term, question, &worker, incarnation).await,
-    };
+    let outcome = send(term, question, (&order).into(), &worker, incarnation).await;
     (worker.to_string(), outcome)
 }
 
-/// Like [`ask_member`], for an order whose report is JSON, or `null` while the worker is still busy.
-/// `verb` says what a worker of an earlier release cannot do.
+/// Sends a request to a worker of a locality, and returns its report. `verb` says what a worker of an
+/// earlier release cannot do.
+pub(crate) async fn ask_worker(
+    core: &Core,
+    term: &LeaderTerm,
+    place: &Locality,
+    request: WorkerRequest,
+    verb: &str,
+) -> Result<Bytes, Fault> {
+    // The worker that has begun the answer must get the next request too, however busy it is.
+    let nearest = core
+        .replica
+        .read(|ledger| term.nearest_by(ledger, place, |_| 0));
+    let (worker, incarnation) = nearest.ok_or_else(|| nobody(place, "in"))?;
+    let question = term.checks.register(&worker);
+    let order = request.into_wire(question.id)?;
+    let report = send(term, question, order, &worker, incarnation)
+        .await?
+        .report;
+    if report.is_empty() {
+        let message = format!("worker {worker} is of a release that cannot {verb}");
+        return Err(Fault::unsupported(message).hint("upgrade it"));
+    }
+    Ok(report)
+}
+
+/// Like [`ask_worker`], for a request whose report is JSON, or `null` while the worker is still busy.
 pub(crate) async fn ask_until_answered<T: DeserializeOwned>(
     core: &Core,
     term: &LeaderTerm,
-    (kind, member): (SourceKind, &MemberRecord),
-    what: CheckWhat,
+    place: &Locality,
+    request: WorkerRequest,
     verb: &str,
 ) -> Result<T, Fault> {
     loop {
-        let (worker, outcome) = ask_member(core, term, kind, member, what.clone()).await;
-        let report = outcome?.report;
-        if report.is_empty() {
-            return Err(too_old(&worker, verb));
-        }
+        let report = ask_worker(core, term, place, request.clone(), verb).await?;
         if let Some(answer) = from_json(&report, "check_done.report")? {
             return Ok(answer);
         }
     }
-}
-
-pub(crate) fn too_old(worker: &str, verb: &str) -> Fault {
-    Fault::unsupported(format!(
-        "worker {worker} is of a release that cannot {verb}"
-    ))
-    .hint("upgrade it")
 }
 
 /// Returns a member without an address, for orders that need only a collection. It has the locality of
@@ -107,12 +119,18 @@ pub(crate) fn unconnected_member(
     }
 }
 
-async fn wait(
+/// Sends an order, and waits for its answer or the end of the worker's stream.
+async fn send(
     term: &LeaderTerm,
     mut question: Question<'_, CheckOutcome>,
+    order: v1::CheckOrder,
     worker: &WorkerId,
     incarnation: Incarnation,
 ) -> CheckOutcome {
+    let body = v1::leader_message::Body::CheckOrder(order);
+    term.sessions
+        .send(worker, incarnation, body)
+        .ok_or_else(|| gone(worker))?;
     loop {
         match tokio::time::timeout(WORKER_POLL_INTERVAL, &mut question.answer).await {
             Ok(Ok(outcome)) => return outcome,
@@ -135,16 +153,11 @@ pub(crate) fn no_worker() -> Fault {
     )
 }
 
-fn nobody(member: &MemberRecord) -> Fault {
-    let place = &member.locality;
+fn nobody(place: &Locality, relation: &str) -> Fault {
     if place.is_empty() {
         return no_worker();
     }
-    Fault::unavailable(format!(
-            "no worker is connected for member {}, which is in {place}",
-            member.name
-        ),
-    )
+    Fault::unavailable(format!("no worker is connected {relation} {place}"))
     .hint(format!(
         "start one there: `holdfast start --role worker --worker-id NAME --locality {place} --join HOST:PORT --key-file FILE`"
     ))

@@ -9,15 +9,16 @@ mod hold;
 mod lease;
 mod options;
 mod report;
+mod worker_request;
 
-pub use check::{
-    ChangeOrder, ChangeQuery, CheckAnswer, CheckOrder, CheckReport, CheckWhat, ExportOrder,
-    LogCopyOrder,
-};
+pub use check::{CheckAnswer, CheckOrder, CheckReport, CheckWhat};
 pub use grant::{Grant, SpanWork, Work, planned_to_wire};
 pub use hold::{HoldAnswer, HoldOrder};
 pub use lease::Lease;
 pub use report::{LeaseReport, LeaseReportBody};
+pub use worker_request::{
+    ChangeOrder, ChangeQuery, ExportOrder, LogCopyOrder, WorkerQuestion, WorkerRequest,
+};
 
 use bytes::Bytes;
 use holdfast_types::{

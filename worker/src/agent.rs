@@ -26,6 +26,7 @@ mod inbound;
 mod link;
 mod long_checks;
 mod messages;
+mod requests;
 mod store_checks;
 
 pub(crate) use agent_actor::Agent;

@@ -1,8 +1,8 @@
 //! Has a worker copy the new segments of a schedule's chains, once per recovery point.
 
 use holdfast_ledger::Ledger;
-use holdfast_proto::{CheckWhat, LogCopyOrder};
-use holdfast_types::{CopySpec, Digest, Fault, JobSpec, MemberLimits, MemberRecord, SourceKind};
+use holdfast_proto::{LogCopyOrder, WorkerRequest};
+use holdfast_types::{CopySpec, Digest, Fault, JobSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -126,14 +126,6 @@ impl LogCopies<'_> {
         let JobSpec::Copy(resolved) = resolved else {
             return Err(Fault::internal("expected the specification of a copy"));
         };
-        // Only its locality matters, which chooses the worker.
-        let member = MemberRecord {
-            name: "copy".parse()?,
-            locality: spec.execution_locality.clone(),
-            address: String::new(),
-            secret: None,
-            limits: MemberLimits::default(),
-        };
         let order = LogCopyOrder {
             id: Digest::of(&core.env.entropy.next_u64().to_be_bytes()),
             spec: resolved,
@@ -141,8 +133,8 @@ impl LogCopies<'_> {
         let asking = ask_until_answered::<bool>(
             core,
             self.term,
-            (SourceKind::Postgres, &member),
-            CheckWhat::CopyLog(Box::new(order)),
+            &spec.execution_locality,
+            WorkerRequest::CopyLog(Box::new(order)),
             "copy",
         );
         // After an error, the key is opened again, because the cluster key may have changed.

@@ -1,16 +1,12 @@
 //! Checks of members, such as how they would be backed up.
 
 use bytes::Bytes;
-use holdfast_types::changes::{ChangeFilter, RowQuery};
 use holdfast_types::check::ScheduleScope;
-use holdfast_types::undo::{LaterChain, Undo};
 use holdfast_types::{
-    CopySpec, Digest, ExportPart, Fault, HoldId, JobOptions, JobSpec, MemberRecord, RestoreSpec,
-    SourceKind, TableName, Target,
+    Fault, HoldId, JobOptions, MemberRecord, RestoreSpec, SourceKind, TableName, Target,
 };
-use serde::{Deserialize, Serialize};
 
-use super::{from_json, to_json};
+use super::{ChangeOrder, ExportOrder, LogCopyOrder, from_json, to_json};
 use crate::fault::{fault_to_wire, wire_to_fault};
 use crate::v1;
 
@@ -49,70 +45,15 @@ pub enum CheckWhat {
     Missing(Target),
     /// The suffixes with which the name of any of these tables is taken.
     TakenEndings(Vec<TableName>, Vec<String>),
-    /// A question about its changes in a chain. Its address is empty if only the chain is to be read.
+    /// The earlier form of [`WorkerRequest::Changes`](super::WorkerRequest::Changes).
+    #[doc(hidden)]
     Changes(Box<ChangeOrder>),
-    /// Nothing of the member, but a copy of a chain's log.
+    /// The earlier form of [`WorkerRequest::CopyLog`](super::WorkerRequest::CopyLog).
+    #[doc(hidden)]
     CopyLog(Box<LogCopyOrder>),
-    /// Nothing of the member, but a chunk of an export.
+    /// The earlier form of [`WorkerRequest::Export`](super::WorkerRequest::Export).
+    #[doc(hidden)]
     Export(Box<ExportOrder>),
-}
-
-/// An order to bring the log of a chain's copy up to date. The report is `true`, or `null` while the
-/// worker is still copying.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogCopyOrder {
-    /// Equal for all orders that wait for the same copy.
-    pub id: Digest,
-    /// It names one chain, and no layers.
-    pub spec: CopySpec,
-}
-
-/// An order for a chunk of an export. The report is the encoded [`v1::ExportChunk`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExportOrder {
-    /// It names the export.
-    pub id: Digest,
-    /// The restore that selects the state. Only the first chunk of a part needs it.
-    pub spec: Option<JobSpec>,
-    /// `None` closes the export.
-    pub part: Option<ExportPart>,
-    /// The number of the chunk within the part.
-    pub chunk: u64,
-}
-
-/// A question about a chain's changes. The report is the JSON of its answer, or `null` while the
-/// worker is still reading.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChangeOrder {
-    /// Equal for all orders that wait for the same answer.
-    pub id: Digest,
-    /// It names the chain's layers, and one member.
-    pub spec: RestoreSpec,
-    /// The question.
-    pub query: ChangeQuery,
-}
-
-/// What is asked about a chain's changes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ChangeQuery {
-    /// Its transactions.
-    List(ChangeFilter),
-    /// The versions of a row.
-    Row(RowQuery),
-    /// The plan of an undo.
-    Plan {
-        /// The undo.
-        undo: Undo,
-        /// Whether the plan includes a script.
-        with_script: bool,
-    },
-    /// A question of which a worker of release 0.3.0 would ignore a part. It cannot decode this one.
-    Extended {
-        /// The question.
-        query: Box<ChangeQuery>,
-        /// For a plan, the chains after that of the order.
-        later_chains: Vec<LaterChain>,
-    },
 }
 
 /// The result of a check on a member.

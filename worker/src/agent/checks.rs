@@ -3,22 +3,25 @@
 use actix::{AsyncContext, Context, Handler};
 use bytes::Bytes;
 use holdfast_proto::v1::worker_message::Body;
-use holdfast_proto::{ChangeOrder, CheckAnswer, CheckOrder, CheckReport, CheckWhat, to_json, v1};
+use holdfast_proto::{
+    CheckAnswer, CheckOrder, CheckReport, CheckWhat, WorkerQuestion, to_json, v1,
+};
 use holdfast_source::{CheckFinding, CheckLevel, HoldStatus, MemberCheck};
-use holdfast_types::{Digest, ErrorCode, Fault, Hlc, PositionKind, TableName};
+use holdfast_types::{ErrorCode, Fault, Hlc, PositionKind, TableName};
 use std::sync::Arc;
 use tracing::debug;
 
 use super::agent_actor::Agent;
 use super::messages::CheckDone;
-use crate::bounds::{ANSWER_BYTES, CHECK_BYTES, CHECK_DEADLINE, CHECKS};
+use super::requests::answer_request;
+use crate::bounds::{CHECK_BYTES, CHECK_DEADLINE, CHECKS};
 use crate::core::Core;
-use crate::task::{answer_change_order, catch_up_logs, check_restore, definitions};
+use crate::task::{check_restore, definitions};
 
 impl Agent {
     pub(super) fn order_check(&mut self, wire: v1::CheckOrder, context: &Context<Self>) {
         let question = wire.question;
-        let admission = match CheckOrder::try_from(wire) {
+        let admission = match WorkerQuestion::try_from(wire) {
             Err(fault) => Err(fault),
             Ok(order) => match Arc::clone(&self.checks).try_acquire_owned() {
                 Ok(permit) => Ok((order, permit)),
@@ -41,7 +44,10 @@ impl Agent {
         let shared = Arc::clone(&self.shared);
         let agent = context.address();
         tokio::task::spawn_local(async move {
-            let outcome = run_check_order(&shared, &order).await;
+            let outcome = match order {
+                WorkerQuestion::Check(order) => run_check_order(&shared, &order).await,
+                WorkerQuestion::Request(request) => answer_request(&shared, request).await,
+            };
             drop(permit);
             let answer = CheckAnswer { question, outcome };
             // If the agent is gone, the result is not needed.
@@ -75,24 +81,10 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
         CheckWhat::AllHolds => format!("checking the holds on member {}", order.member.name),
         CheckWhat::Restore(..) => format!("checking a restore onto member {}", order.member.name),
         CheckWhat::Definitions(..) => "reading the definitions in the backup".to_owned(),
-        CheckWhat::Changes(changes) => return ask_about_changes(shared, changes).await,
-        CheckWhat::CopyLog(order) => {
-            let (core, spec) = (Arc::clone(shared), order.spec.clone());
-            return ask_long(shared, order.id, async move {
-                catch_up_logs(&core, &spec).await.map(|()| to_json(&true))
-            })
-            .await;
-        }
-        CheckWhat::Export(order) => {
-            let chunk = Box::pin(shared.exports.read(shared, order)).await?;
-            return Ok(CheckReport {
-                report: chunk,
-                holds: Vec::new(),
-            });
-        }
         CheckWhat::Missing(_) | CheckWhat::TakenEndings(..) => {
             format!("looking up names on member {}", order.member.name)
         }
+        _ => return Err(no_check()),
     };
     let checking = async {
         if !order.kind.is_logged() {
@@ -122,9 +114,7 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
             }),
             CheckWhat::Hold(hold) => source.look_after_hold(*hold).await.map(standings),
             CheckWhat::AllHolds => source.look_at_holds().await.map(standings),
-            CheckWhat::Changes(_) | CheckWhat::CopyLog(_) | CheckWhat::Export(_) => {
-                Err(Fault::internal("the order is not about the member"))
-            }
+            _ => Err(no_check()),
         }
     };
     match tokio::time::timeout(CHECK_DEADLINE, checking).await {
@@ -136,35 +126,8 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
     }
 }
 
-async fn ask_about_changes(shared: &Arc<Core>, order: &ChangeOrder) -> Result<CheckReport, Fault> {
-    let (core, own) = (Arc::clone(shared), order.clone());
-    ask_long(shared, order.id, async move {
-        answer_change_order(&core, &own).await
-    })
-    .await
-}
-
-/// Starts or continues work that may outlast the order.
-async fn ask_long(
-    shared: &Core,
-    id: Digest,
-    work: impl Future<Output = Result<Bytes, Fault>> + 'static,
-) -> Result<CheckReport, Fault> {
-    let answer = shared
-        .long_checks
-        .ask(id, shared.lifecycle.over.clone(), Box::pin(work))
-        .await?;
-    let report = answer.unwrap_or_else(|| Bytes::from_static(b"null"));
-    if report.len() > ANSWER_BYTES {
-        return Err(
-            Fault::precondition("the answer is too long for one message")
-                .hint("lower the limit, or name tables"),
-        );
-    }
-    Ok(CheckReport {
-        report,
-        holds: Vec::new(),
-    })
+fn no_check() -> Fault {
+    Fault::internal("the order is not about the member")
 }
 
 fn names(names: Vec<TableName>) -> CheckReport {
