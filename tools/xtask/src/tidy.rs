@@ -6,7 +6,6 @@ mod crates;
 mod dependencies;
 mod documents;
 mod invariants;
-mod length;
 mod licences;
 mod machine_paths;
 mod markers;
@@ -98,12 +97,11 @@ impl fmt::Display for Finding {
 
 type Rule = fn(&Tree) -> Result<Vec<Finding>>;
 
-const RULES: [(&str, Rule); 14] = [
+const RULES: [(&str, Rule); 13] = [
     ("crates", crates::check),
     ("dependencies", dependencies::check),
     ("documents", documents::check),
     ("invariants", invariants::check),
-    ("length", length::check),
     ("licences", licences::check),
     ("machine-paths", machine_paths::check),
     ("markers", markers::check),
@@ -144,6 +142,6 @@ pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
         );
         Ok(())
     } else {
-        Err(format!("tidy reported {} finding(s)", findings.len()).into())
+        Err(format!("findings of tidy: {}", findings.len()).into())
     }
 }

@@ -20,7 +20,9 @@ pub(super) fn build(release: &Release) -> Result<()> {
     )?;
     for file in [
         "README.md",
+        "CHANGELOG.md",
         "CONTRIBUTING.md",
+        "SECURITY.md",
         "LICENSE",
         "packaging/holdfast.toml",
     ] {
