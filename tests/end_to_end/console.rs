@@ -7,5 +7,6 @@ mod guards;
 mod history;
 mod notifications;
 mod pages;
+mod pictures;
 mod sessions;
 mod setup;
