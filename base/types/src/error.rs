@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+use crate::cause::Cause;
 use crate::party::Party;
 
 /// A stable error code. `docs/reference/ERRORS.md` describes each one.
@@ -163,6 +164,9 @@ pub struct Fault {
     /// The responsible party, if known. It is not stored with the error.
     #[serde(skip)]
     pub party: Option<Party>,
+    /// What caused it. Code decides by this, and never by the message.
+    #[serde(skip)]
+    pub cause: Cause,
 }
 
 impl Fault {
@@ -173,6 +177,7 @@ impl Fault {
             message: message.into(),
             hint: None,
             party: None,
+            cause: Cause::default(),
         }
     }
 
@@ -222,6 +227,13 @@ impl Fault {
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
+        self
+    }
+
+    /// Sets the cause.
+    #[must_use]
+    pub fn caused_by(mut self, cause: Cause) -> Self {
+        self.cause = cause;
         self
     }
 

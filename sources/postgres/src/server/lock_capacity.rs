@@ -3,7 +3,7 @@
 use holdfast_types::{ErrorCode, Fault};
 
 use crate::server::provider::Provider;
-use crate::server::session::{Session, sql_state};
+use crate::server::session::{ServerError, Session};
 use crate::server::text_row::query_rows;
 
 /// The SQLSTATE for exhausted memory, which usually means the lock table.
@@ -69,10 +69,15 @@ impl LockCapacity {
 }
 
 /// Whether the lock table was full. The same SQLSTATE also covers a backend that ran out of its own
-/// memory.
+/// memory. pg_dump reports only text, with the setting in the server's hint.
 fn is_lock_table_full(fault: &Fault) -> bool {
-    let is_of_memory = sql_state(fault) == Some(OUT_OF_MEMORY);
-    is_of_memory && !fault.message.contains("out of memory") || fault.message.contains(SETTING)
+    match fault.cause.get::<ServerError>() {
+        Some(error) => {
+            let is_of_locks = error.routine.as_ref().is_some_and(|it| it.contains("Lock"));
+            error.state.code() == OUT_OF_MEMORY && is_of_locks
+        }
+        None => fault.message.contains(SETTING),
+    }
 }
 
 /// Adds a remedy to `fault` if the server could not lock `tables` tables. Returns other errors
@@ -90,28 +95,18 @@ pub(crate) async fn explain(session: &Session, fault: Fault, tables: usize) -> F
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::session::server_fault;
 
     #[test]
     fn a_server_without_room_for_locks_is_told_of_with_a_larger_value() {
-        let fault = |message: &str| Fault::new(ErrorCode::ResourceExhausted, message);
-        for (message, expected) in [
-            ("cannot publish: out of shared memory (53200)", true),
-            ("cannot publish: Speicher aufgebraucht (53200)", true),
-            (
-                "pg_dump failed: ERROR:  out of shared memory\nHINT:  You might need to increase \"max_locks_per_transaction\".",
-                true,
-            ),
-            (
-                "cannot publish: out of memory: Failed on request of size 8 (53200)",
-                false,
-            ),
-            (
-                "cannot publish: relation \"t\" does not exist (42P01)",
-                false,
-            ),
-        ] {
-            assert_eq!(is_lock_table_full(&fault(message)), expected, "{message}");
-        }
+        let fault = |state, routine| {
+            server_fault(ServerError::new(state, routine), "Speicher aufgebraucht")
+        };
+        assert!(is_lock_table_full(&fault("53200", "LockAcquireExtended")));
+        assert!(!is_lock_table_full(&fault("53200", "MemoryContextAlloc")));
+        assert!(!is_lock_table_full(&fault("42P01", "LockTableCommand")));
+        let of_dump = "pg_dump failed: ERROR:  out of shared memory\nHINT:  You might need to increase \"max_locks_per_transaction\".";
+        assert!(is_lock_table_full(&Fault::precondition(of_dump)));
         // The default settings: 64 locks for each of 100 transactions.
         let capacity = LockCapacity {
             locks: 6400,
@@ -121,11 +116,11 @@ mod tests {
         for (tables, value, passes) in
             [(3000, 161, true), (5000, 161, false), (50_000, 1251, false)]
         {
-            let told = capacity.too_small(fault("out of shared memory (53200)"), tables);
+            let told = capacity.too_small(fault("53200", "LockAcquireExtended"), tables);
             assert_eq!(told.is_retryable(), passes, "{tables} tables");
             let hint = told.hint.clone().unwrap_or_default();
             assert!(hint.contains(&format!("{SETTING} = {value};")), "{hint}");
-            assert!(told.message.contains("out of shared memory"), "{told}");
+            assert!(told.message.contains("Speicher aufgebraucht"), "{told}");
         }
     }
 }

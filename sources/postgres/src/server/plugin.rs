@@ -42,9 +42,12 @@ impl Plugin {
 
     /// Returns the plugin that the server lacks or forbids, if an error from a slot says so.
     pub(crate) fn refused_by(fault: &Fault) -> Option<Self> {
-        let is_of_server = sql_state(fault).is_some();
+        sql_state(fault).and(Self::named_in(&fault.message))
+    }
+
+    pub(crate) fn named_in(message: &str) -> Option<Self> {
         let mut all = [Self::TestDecoding, Self::Pgoutput].into_iter();
-        all.find(|plugin| is_of_server && fault.message.contains(plugin.name()))
+        all.find(|plugin| message.contains(plugin.name()))
     }
 
     /// Whether an error says that `output_plugin_libraries` forbids a plugin.
@@ -61,7 +64,7 @@ impl Plugin {
             "the server no longer allows the chain's plugin: {}",
             fault.message
         );
-        Fault::new(ErrorCode::HistoryGone, message).hint(
+        Fault::new(ErrorCode::HistoryGone, message).caused_by(fault.cause).hint(
             "add it to output_plugin_libraries, or take a full backup: it starts a chain with what is allowed",
         )
     }
@@ -70,6 +73,7 @@ impl Plugin {
     /// exceeds the server's limit of 1 GiB, or a new column's type has a part without a binary form.
     pub(crate) fn cannot_print(self, fault: &Fault) -> bool {
         let is_too_large = match sql_state(fault) {
+            // The server translates no internal error.
             Some("XX000") => fault.message.contains("invalid memory alloc request size"),
             state => state == Some("54000"),
         };

@@ -17,8 +17,10 @@ mod transport;
 
 pub use cancel::Canceller;
 pub use copy_out::CopyOut;
+pub(crate) use error::{
+    ServerError, is_permanent_read_error, is_undefined_function, server_fault, sql_state,
+};
 pub use error::{describe, fault, is_password_missing};
-pub(crate) use error::{is_permanent_read_error, is_undefined_function, server_fault, sql_state};
 pub(crate) use locks::{LockBackoff, is_lock_timeout, name_holders};
 pub use pinned_settings::Purpose;
 pub(crate) use pinned_settings::data_settings;

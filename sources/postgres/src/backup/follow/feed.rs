@@ -342,10 +342,12 @@ fn explain_unprintable(plugin: Plugin, fault: Fault) -> Fault {
         plugin.name(),
         fault.message
     );
-    Fault::new(ErrorCode::HistoryGone, message).hint(format!(
-        "take a full backup; {}",
-        plugin.advise_on_printing()
-    ))
+    Fault::new(ErrorCode::HistoryGone, message)
+        .caused_by(fault.cause)
+        .hint(format!(
+            "take a full backup; {}",
+            plugin.advise_on_printing()
+        ))
 }
 
 fn several_servers() -> Fault {

@@ -17,7 +17,7 @@ use crate::server::dsn::Dsn;
 use crate::server::identifier::quote;
 use crate::server::layout::Layout;
 use crate::server::lock_capacity::LockCapacity;
-use crate::server::session::{Purpose, Session};
+use crate::server::session::{Purpose, Session, sql_state};
 
 pub(super) async fn check_database(
     env: &Env,
@@ -50,7 +50,7 @@ pub(super) async fn check_database(
     match inside(env, &dsn, database, request, &mut report).await {
         Ok(session) => reuse(session),
         // This SQLSTATE is the only sign of catalog names that are not UTF-8, before they are read.
-        Err(fault) if fault.message.contains("22021") => report.findings.push(
+        Err(fault) if sql_state(&fault) == Some("22021") => report.findings.push(
             Finding::new(
                 Severity::Blocks,
                 about,

@@ -165,7 +165,8 @@ fn describe(column: &tokio_postgres::Column) -> QueryColumn {
 pub(super) fn rejected(error: &tokio_postgres::Error) -> Fault {
     let fault = session_fault(error);
     match error.as_db_error().filter(|_| !fault.is_retryable()) {
-        Some(error) => Fault::invalid(format!("{} ({})", error.message(), error.code().code())),
+        Some(error) => Fault::invalid(format!("{} ({})", error.message(), error.code().code()))
+            .caused_by(fault.cause),
         None => fault,
     }
 }

@@ -134,7 +134,7 @@ impl WorkDatabase {
         let may_be_missing = refusal == StepFallback::MissingWithRows && is_rejection(&fault);
         if step.holds_rows && !may_be_missing {
             return Err(if fault.is_retryable() {
-                Fault::precondition(fault.message)
+                Fault::precondition(fault.message).caused_by(fault.cause)
             } else {
                 fault
             });

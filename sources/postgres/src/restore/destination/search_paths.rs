@@ -6,7 +6,7 @@ use crate::schema::{Step, Uses};
 use crate::server::identifier::literal;
 use crate::server::session::{Session, hide_row_values, sql_state};
 use crate::server::text_row::{query_rows, run};
-use holdfast_types::Fault;
+use holdfast_types::{Cause, Fault};
 
 /// The first major version that builds indexes and refreshes materialised views under its own
 /// search path.
@@ -124,14 +124,15 @@ async fn make_under(
     if uses.is_met_by(&uses_in_current_transaction(session).await?) {
         return run(session, context, "COMMIT").await;
     }
-    Err(Fault::precondition(format!("{context}: {CHANGED}"))
+    let why = "no search path resolves its definition to the operators that it used on the source";
+    Err(Fault::precondition(format!("{context}: {why}"))
+        .caused_by(Cause::new(OtherOperators))
         .hint("create it manually, with the statement from SHOW BACKUP SCHEMAS"))
 }
 
-/// The message for an object whose text does not name its operators, and that would resolve to
+/// The cause for an object whose text does not name its operators, and that would resolve to
 /// different ones.
-const CHANGED: &str =
-    "no search path resolves its definition to the operators that it used on the source";
+struct OtherOperators;
 
 /// Builds the statement that sets the search path for the current transaction.
 pub(crate) fn set_path(path: &str) -> String {
@@ -146,7 +147,7 @@ pub(crate) fn set_path(path: &str) -> String {
 pub(crate) fn is_of_names(fault: &Fault) -> bool {
     // SQLSTATE class 42, except insufficient privilege.
     let is_of_names = |state: &str| state.starts_with("42") && state != "42501";
-    sql_state(fault).is_some_and(is_of_names) || fault.message.ends_with(CHANGED)
+    sql_state(fault).is_some_and(is_of_names) || fault.cause.get::<OtherOperators>().is_some()
 }
 
 impl Marks {

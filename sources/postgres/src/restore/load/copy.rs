@@ -447,5 +447,5 @@ pub(crate) fn without_values(fault: Fault) -> Fault {
         _ => return hide_row_values(fault),
     };
     let place = fault.message.split(':').next().unwrap_or_default();
-    Fault::precondition(format!("{place}: {why} ({state})"))
+    Fault::precondition(format!("{place}: {why} ({state})")).caused_by(fault.cause)
 }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_postgres::error::SqlState;
 
 use crate::server::dsn::Dsn;
-use crate::server::session::{Channel, Stream, open, server_fault};
+use crate::server::session::{Channel, ServerError, Stream, open, server_fault};
 
 /// The maximum message length, in bytes. The commands used here return one short row.
 const LONGEST_MESSAGE: usize = 1 << 20;
@@ -170,16 +170,20 @@ impl Wire {
 }
 
 fn server_error(mut fields: ErrorFields<'_>) -> Fault {
-    let (mut state, mut message) = (String::new(), String::new());
+    let mut state = String::new();
+    let mut message = String::new();
+    let mut routine = None;
     while let Ok(Some(field)) = fields.next() {
         let text = || String::from_utf8_lossy(field.value_bytes()).into_owned();
         match field.type_() {
             b'C' => state = text(),
             b'M' => message = text(),
+            b'R' => routine = Some(text()),
             _ => {}
         }
     }
-    server_fault(&SqlState::from_code(&state), &message)
+    let state = SqlState::from_code(&state);
+    server_fault(ServerError { state, routine }, &message)
 }
 
 pub(super) fn malformed(error: &std::io::Error) -> Fault {

@@ -1,36 +1,69 @@
 //! Converts server errors to `Fault`s, keeping the server's wording but removing anything that
 //! could be a row value.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{Cause, ErrorCode, Fault};
 use std::borrow::Cow;
 use tokio_postgres::error::{DbError, SqlState};
 
 use super::row_values::{OF_USER_CODE, hide_data};
 use crate::server::dsn::Dsn;
+use crate::server::plugin::Plugin;
 
 /// The driver's message for a missing password. There is no other way to detect that case.
 const NO_PASSWORD: &str = "password missing";
 
-/// The message shown to the operator for a missing password.
-const ASKS_FOR_PASSWORD: &str = "the server asks for a password, and none was given";
+/// The functions of the server that find a WAL segment removed.
+const WAL_READERS: [&str; 3] = ["wal_segment_open", "WalSndSegmentOpen", "CheckXLogRemoved"];
+
+/// The cause of a login that failed only because no password was given.
+struct PasswordMissing;
+
+/// The cause of a fault that the server reported: those parts that it does not translate.
+#[derive(Debug, Clone)]
+pub(crate) struct ServerError {
+    pub(crate) state: SqlState,
+    /// The server's C function that raised it. A pooler names none.
+    pub(crate) routine: Option<String>,
+}
+
+impl ServerError {
+    fn of(error: &DbError) -> Self {
+        Self {
+            state: error.code().clone(),
+            routine: error.routine().map(str::to_owned),
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn new(state: &str, routine: &str) -> Self {
+        Self {
+            state: SqlState::from_code(state),
+            routine: Some(routine.to_owned()),
+        }
+    }
+}
 
 /// Converts a server or connection error into a form that is safe to show to an operator.
 #[must_use]
 pub fn fault(error: &tokio_postgres::Error) -> Fault {
     match error.as_db_error() {
-        Some(db) if imitates_data_error(db) => server_fault(db.code(), OF_USER_CODE),
+        Some(db) if imitates_data_error(db) => server_fault(ServerError::of(db), OF_USER_CODE),
         Some(db) => {
             let message = match detail(db) {
                 Some(detail) => Cow::Owned(format!("{}: {detail}", db.message())),
                 None => Cow::Borrowed(db.message()),
             };
-            server_fault(db.code(), &message)
+            server_fault(ServerError::of(db), &message)
         }
         None if error.is_closed() => Fault::unavailable("the connection to the server ended"),
         None => match describe(error) {
-            text if text.ends_with(NO_PASSWORD) => Fault::precondition(ASKS_FOR_PASSWORD).hint(
+            text if text.ends_with(NO_PASSWORD) => Fault::precondition(
+                "the server asks for a password, and none was given",
+            )
+            .hint(
                 "give it in PGPASSWORD or a password file, or write it into the connection string",
-            ),
+            )
+            .caused_by(Cause::new(PasswordMissing)),
             text => Fault::new(code_without_state(error), text),
         },
     }
@@ -39,39 +72,43 @@ pub fn fault(error: &tokio_postgres::Error) -> Fault {
 /// Returns whether a login failed only because no password was given.
 #[must_use]
 pub fn is_password_missing(fault: &Fault) -> bool {
-    fault.message.ends_with(ASKS_FOR_PASSWORD)
+    fault.cause.get::<PasswordMissing>().is_some()
 }
 
-/// Builds a `Fault` from a SQLSTATE and its message.
-pub(crate) fn server_fault(state: &SqlState, message: &str) -> Fault {
+/// Builds a `Fault` from a server's error and its message.
+pub(crate) fn server_fault(error: ServerError, message: &str) -> Fault {
+    let state = &error.state;
     let message = if quotes_values(state) {
         Cow::Owned(hide_data(message))
     } else {
         Cow::Borrowed(message)
     };
-    let (code, hint) = find_lasting(state, &message).unwrap_or((code(state), hint(state)));
+    let (code, hint) = find_lasting(&error, &message).unwrap_or((code(state), hint(state)));
     let fault = Fault::new(code, format!("{message} ({})", state.code()));
+    let fault = fault.caused_by(Cause::new(error));
     match hint {
         Some(hint) => fault.hint(hint),
         None => fault,
     }
 }
 
-/// Recognises the errors that no wait can cure, although others with their SQLSTATE pass.
-fn find_lasting(state: &SqlState, message: &str) -> Option<(ErrorCode, Option<&'static str>)> {
-    let (code, hint) = match state.code() {
+/// Recognises the errors that no wait can cure, although others with their SQLSTATE pass. Every
+/// translation of a message keeps the names of settings and plugins, and poolers have no translations.
+fn find_lasting(error: &ServerError, message: &str) -> Option<(ErrorCode, Option<&'static str>)> {
+    let is_of_wal = (error.routine.as_deref()).is_some_and(|it| WAL_READERS.contains(&it));
+    let (code, hint) = match error.state.code() {
         "53400" if message.contains("temp_file_limit") => (
             ErrorCode::FailedPrecondition,
             "raise temp_file_limit for the role",
         ),
-        "58P01" if message.starts_with("requested WAL segment") => (
+        "58P01" if is_of_wal => (
             ErrorCode::HistoryGone,
             "take a full backup: it starts a new chain",
         ),
         "08P01" if message.starts_with("no such database") => {
             (ErrorCode::NotFound, "add the database to the pooler's list")
         }
-        "42501" if message.contains("output plugin") => (
+        "42501" if Plugin::named_in(message).is_some() => (
             ErrorCode::FailedPrecondition,
             "add it to output_plugin_libraries",
         ),
@@ -82,9 +119,8 @@ fn find_lasting(state: &SqlState, message: &str) -> Option<(ErrorCode, Option<&'
 
 /// Returns the SQLSTATE of a server error, or `None` for our own errors and connection errors.
 pub(crate) fn sql_state(fault: &Fault) -> Option<&str> {
-    let (_, state) = fault.message.strip_suffix(')')?.rsplit_once('(')?;
-    let is_state = state.len() == 5 && state.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    is_state.then_some(state)
+    let error = fault.cause.get::<ServerError>()?;
+    Some(error.state.code())
 }
 
 /// Path fragments of the files that hold table rows, the status of the transactions that wrote
@@ -129,7 +165,7 @@ pub(crate) fn is_undefined_function(fault: &Fault) -> bool {
 pub fn describe(error: &tokio_postgres::Error) -> String {
     use std::error::Error;
     match (error.as_db_error(), error.source()) {
-        (Some(db), _) => server_fault(db.code(), db.message()).message,
+        (Some(db), _) => server_fault(ServerError::of(db), db.message()).message,
         // The remaining error sources are sockets, TLS and the protocol.
         (None, Some(source)) => format!("{error}: {source}"),
         (None, None) => error.to_string(),
@@ -222,13 +258,22 @@ mod tests {
     #[test]
     fn values_never_reach_a_message() {
         let secret = "invalid input syntax for type integer: \"s3cret\"";
-        let fault = server_fault(&SqlState::INVALID_TEXT_REPRESENTATION, secret);
+        let fault = server_fault(
+            ServerError::new(SqlState::INVALID_TEXT_REPRESENTATION.code(), ""),
+            secret,
+        );
         let expected = "invalid input syntax for type integer: \"…\" (22P02)";
         assert_eq!(fault.message, expected);
         let odd = "value \"1\"2\" is out of range for type integer";
-        let fault = server_fault(&SqlState::NUMERIC_VALUE_OUT_OF_RANGE, odd);
+        let fault = server_fault(
+            ServerError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE.code(), ""),
+            odd,
+        );
         assert!(fault.message.starts_with("value \"…\" is out of range"));
-        let fault = server_fault(&SqlState::UNDEFINED_TABLE, "relation \"t\" does not exist");
+        let fault = server_fault(
+            ServerError::new(SqlState::UNDEFINED_TABLE.code(), ""),
+            "relation \"t\" does not exist",
+        );
         assert_eq!(fault.code, ErrorCode::NotFound);
         assert!(fault.message.contains("relation \"t\""));
     }
@@ -249,7 +294,7 @@ mod tests {
                 "invalid value for parameter \"work_mem\": \"x\"",
             ),
         ] {
-            let fault = server_fault(&state, message);
+            let fault = server_fault(ServerError::new(state.code(), ""), message);
             assert_eq!(fault.message, format!("{message} ({})", state.code()));
         }
     }
@@ -257,17 +302,23 @@ mod tests {
     #[test]
     fn the_servers_code_can_be_read_back() {
         for state in [SqlState::UNIQUE_VIOLATION, SqlState::DIVISION_BY_ZERO] {
-            let fault = server_fault(&state, "could not do it (at all)").context("a step");
+            let fault = server_fault(
+                ServerError::new(state.code(), ""),
+                "could not do it (at all)",
+            )
+            .context("a step");
             assert_eq!(sql_state(&fault), Some(state.code()), "{fault}");
         }
         let ended = Fault::unavailable("the connection to the server ended");
         assert_eq!(sql_state(&ended), None);
+        let own = Fault::precondition("the key of t is (email)");
+        assert_eq!(sql_state(&own), None);
     }
 
     #[test]
     fn permanent_read_errors_differ_from_transient_ones() {
         let lasts = |state: &str, message: &str| {
-            let fault = server_fault(&SqlState::from_code(state), message);
+            let fault = server_fault(ServerError::new(state, ""), message);
             is_permanent_read_error(&fault.context("public.t"))
         };
         for (state, message) in [
@@ -328,22 +379,34 @@ mod tests {
     }
 
     #[test]
-    fn only_an_outage_is_waited_for() {
-        for (state, message, is_outage) in [
-            ("53400", "all replication slots are in use", true),
+    fn only_an_outage_is_waited_for_in_any_language() {
+        for (state, routine, message, is_outage) in [
             (
                 "53400",
-                "temporary file size exceeds temp_file_limit (1kB)",
+                "ReplicationSlotCreate",
+                "alle Replikations-Slots sind in Benutzung",
+                true,
+            ),
+            (
+                "53400",
+                "FileWrite",
+                "Größe der temporären Datei überschreitet temp_file_limit (1kB)",
                 false,
             ),
-            ("58030", "could not read block 0: Input/output error", true),
+            (
+                "58030",
+                "mdread",
+                "could not read block 0: Input/output error",
+                true,
+            ),
             (
                 "58P01",
-                "requested WAL segment 0000000100000000 has already been removed",
+                "wal_segment_open",
+                "das angeforderte WAL-Segment wurde schon entfernt",
                 false,
             ),
         ] {
-            let fault = server_fault(&SqlState::from_code(state), message);
+            let fault = server_fault(ServerError::new(state, routine), message);
             assert_eq!(fault.is_retryable(), is_outage, "{message}");
         }
     }

@@ -74,6 +74,8 @@ fn hide_quoted(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::session::ServerError;
+    use holdfast_types::Cause;
 
     #[test]
     fn no_language_shows_a_value() {
@@ -94,7 +96,15 @@ mod tests {
     #[test]
     fn a_statement_on_rows_shows_only_the_names_of_objects() {
         let hide = |message: &str| {
-            let fault = Fault::precondition(message).context("index i1");
+            let state = message
+                .rsplit_once('(')
+                .expect("a state")
+                .1
+                .trim_end_matches(')');
+            let cause = Cause::new(ServerError::new(state, ""));
+            let fault = Fault::precondition(message)
+                .caused_by(cause)
+                .context("index i1");
             hide_row_values(fault).message
         };
         for message in [
