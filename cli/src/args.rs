@@ -160,7 +160,7 @@ pub enum Command {
     #[command(subcommand, alias = "points", after_help = help::POINT)]
     Point(PointCommand),
     /// Manage the keys of an encrypted chain
-    #[command(subcommand, alias = "key")]
+    #[command(subcommand, alias = "key", after_help = help::KEYS)]
     Keys(KeysCommand),
     /// Run a coordinator, a worker, or both
     Start(StartArgs),
@@ -191,10 +191,10 @@ pub enum Command {
     #[command(subcommand, alias = "schedules", after_help = help::SCHEDULE)]
     Schedule(ScheduleCommand),
     /// Inspect and control jobs
-    #[command(subcommand, alias = "jobs")]
+    #[command(subcommand, alias = "jobs", after_help = help::JOB)]
     Job(JobCommand),
     /// Manage the holds that retain history on sources
-    #[command(subcommand, alias = "holds")]
+    #[command(subcommand, alias = "holds", after_help = help::HOLD)]
     Hold(HoldCommand),
     /// Manage external connections (stored URIs of stores)
     #[command(subcommand, alias = "connections")]
@@ -219,7 +219,7 @@ pub enum Command {
     /// Show who did what
     #[command(after_help = help::AUDIT)]
     Audit(AuditArgs),
-    /// Add, change and drop users
+    /// Add, change and remove users
     #[command(subcommand, alias = "users")]
     User(UserCommand),
     /// Add, remove and list coordinators
@@ -506,6 +506,37 @@ mod tests {
             let error = parse(line).expect_err(line);
             assert_ne!(error.kind(), ErrorKind::DisplayHelp, "{line}");
             assert_eq!(error.exit_code(), 2, "{line}");
+        }
+    }
+
+    #[test]
+    fn one_word_adds_changes_and_removes_and_the_released_ones_are_hidden() {
+        let root = Cli::command();
+        // The embedded store speaks SQL's words, and a role is granted and revoked.
+        let groups = root.get_subcommands();
+        for group in groups.filter(|it| !["mvcc", "role", "store"].contains(&it.get_name())) {
+            for verb in group.get_subcommands() {
+                let name = verb.get_name();
+                let is_released = ["create", "alter", "drop", "revoke"].contains(&name);
+                assert!(!is_released, "{} {name}", group.get_name());
+            }
+        }
+        for (released, current) in [
+            (
+                "undo shop --transaction 7 --apply",
+                "undo shop --transaction 7 --yes",
+            ),
+            (
+                "backups remove /b LATEST --apply",
+                "backups remove /b LATEST --yes",
+            ),
+            ("point create p", "point add p"),
+            ("token revoke t", "token remove t"),
+            ("schedule drop 7", "schedule remove 7"),
+            ("cluster-key drop", "cluster-key remove"),
+        ] {
+            let read = |words| format!("{:?}", accepted(&format!("holdfast {words}")));
+            assert_eq!(read(released), read(current));
         }
     }
 

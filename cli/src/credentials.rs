@@ -72,9 +72,7 @@ impl CredentialArgs {
                 return Err(Fault::invalid(format!(
                     "this is not a token: tokens begin with {TOKEN_PREFIX}"
                 ))
-                .hint(
-                    "give the secret that `holdfast token create` printed, not the token's name",
-                ));
+                .hint("give the secret that `holdfast token add` printed, not the token's name"));
             }
             return Ok(Some(Credentials::Token(Secret::new(text))));
         }

@@ -158,7 +158,7 @@ pub(crate) fn open_schedule_keys(
     v1::EncryptionKeys::decode(bytes.as_slice()).map_err(|_| {
         // Omit the decoding error, because the bytes are secret.
         Fault::corrupted("the keys of a schedule are not readable")
-            .hint("give the schedule its keys again with `holdfast schedule alter`")
+            .hint("give the schedule its keys again with `holdfast schedule update`")
     })
 }
 

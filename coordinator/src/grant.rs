@@ -44,18 +44,11 @@ pub(crate) fn task_grant(
             start: sealed_to_wire(start),
             end: sealed_to_wire(end),
             frontier: sealed_to_wire(frontier),
-            relation_record: match job.spec().as_ref() {
-                // A verification's spans refer to layers, which the specification lists.
-                JobSpec::Verify(_)
-                | JobSpec::CheckFiles(_)
-                | JobSpec::Expire(_)
-                | JobSpec::Copy(_) => None,
-                JobSpec::Backup(_) | JobSpec::Restore(_) | JobSpec::Follow(_) => {
-                    job.relation_of_task(task.id)
-                }
-            }
-            .map(to_json)
-            .unwrap_or_default(),
+            // Without a source, spans refer to layers, which the specification lists.
+            relation_record: (job.spec().source())
+                .and_then(|_| job.relation_of_task(task.id))
+                .map(to_json)
+                .unwrap_or_default(),
             settles: *settles,
             planned: if *settles {
                 job.planned_with(task.id)

@@ -17,7 +17,6 @@ use holdfast_types::{
     Fault, HoldId, JobId, JobKind, JobOptions, JobSpec, Locality, RequestKey, SourceName, Timestamp,
 };
 
-use crate::api::path_of;
 use crate::core::Core;
 
 pub(crate) use backup::{Additions, identify, is_alone, open_by_any, submit_scheduled, writer};
@@ -87,7 +86,7 @@ pub(crate) fn earlier_job(core: &Core, key: Option<&RequestKey>) -> Option<v1::S
             existed: true,
             path: ledger
                 .job(job)
-                .map(|job| path_of(job.spec()))
+                .map(|job| job.spec().main_path())
                 .unwrap_or_default(),
             notes: Vec::new(),
         })
@@ -121,7 +120,7 @@ pub(crate) async fn propose(
     request: Option<RequestKey>,
     now: Timestamp,
 ) -> Result<v1::SubmitJobResponse, Fault> {
-    let path = path_of(&spec);
+    let path = spec.main_path();
     let mut refusal = None;
     for _ in 0..ID_ATTEMPTS {
         let job = core.ids.next(now);
@@ -161,7 +160,7 @@ fn path_of_job(core: &Core, job: JobId) -> String {
     core.replica.read(|ledger| {
         ledger
             .job(job)
-            .map(|job| path_of(job.spec()))
+            .map(|job| job.spec().main_path())
             .unwrap_or_default()
     })
 }

@@ -370,6 +370,7 @@ impl Action {
     /// The [`COMMAND_LEVEL`] that every coordinator needs before a user may request this.
     #[must_use]
     pub fn level(&self) -> u32 {
+        let option_level = self.job_options().map_or(1, JobOptions::level);
         match self {
             Self::Batch(actions) => actions.iter().map(Self::level).max().unwrap_or(0),
             Self::SetSetting { name, .. } => {
@@ -383,8 +384,7 @@ impl Action {
             {
                 3
             }
-            _ if self.job_options().is_some_and(JobOptions::needs_level_3) => 3,
-            _ if self.job_options().is_some_and(JobOptions::needs_level_2) => 2,
+            _ if option_level > 1 => option_level,
             Self::Access(change) if change.names_undoer() => 2,
             _ if self.has_copy_or_calendar() => 2,
             Self::RecordTrends { .. } | Self::Acknowledge { .. } => 2,

@@ -300,21 +300,8 @@ impl Job {
     /// Returns whether a worker in `locality` may work on a member. Pass `None` for a verification.
     #[must_use]
     pub fn admits(&self, locality: &Locality, member: Option<u32>) -> bool {
-        let member_locality = match (member, self.spec.as_ref()) {
-            (Some(member), JobSpec::Backup(spec) | JobSpec::Follow(spec)) => spec
-                .members
-                .get(member as usize)
-                .map(|member| &member.member.locality),
-            (Some(member), JobSpec::Restore(spec)) => spec
-                .members
-                .get(member as usize)
-                .map(|member| &member.member.locality),
-            (
-                _,
-                JobSpec::Verify(_) | JobSpec::CheckFiles(_) | JobSpec::Expire(_) | JobSpec::Copy(_),
-            )
-            | (None, _) => None,
-        };
+        let member = member.and_then(|index| self.spec.member(index));
+        let member_locality = member.map(|member| &member.locality);
         locality.contains(self.spec.execution_locality())
             && member_locality.is_none_or(|needed| locality.contains(needed))
     }

@@ -9,5 +9,5 @@ holdfast backup shop --into "file://$1"
 holdfast mvcc put shop.prices apple 4
 holdfast restore --from "file://$1" --database shop --new-db-name shop_before
 holdfast mvcc get shop_before.prices apple | grep -w 3
-holdfast source drop shop
+holdfast source remove shop
 kill $!

@@ -4,7 +4,7 @@
 
 use holdfast_ledger::invariants::{Violation, Witness};
 use holdfast_ledger::{Action, Command, Job, Ledger, LogPosition, Outcome, Report, ReportOutcome};
-use holdfast_types::{JobSpec, JobState};
+use holdfast_types::JobState;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,8 +118,8 @@ impl StepChecker {
 /// Returns the data directories of paused backups.
 fn resting(ledger: &Ledger) -> BTreeSet<String> {
     let paused = ledger.jobs().filter(|job| job.state() == JobState::Paused);
-    let directories = |job: &Job| match job.spec().as_ref() {
-        JobSpec::Backup(spec) => {
+    let directories = |job: &Job| match job.spec().as_backup() {
+        Some(spec) => {
             let others = spec.access.localities.iter().map(|store| &store.address);
             let stores = std::iter::once(&spec.collection).chain(others);
             stores
@@ -129,12 +129,7 @@ fn resting(ledger: &Ledger) -> BTreeSet<String> {
                 })
                 .collect()
         }
-        JobSpec::Restore(_)
-        | JobSpec::Verify(_)
-        | JobSpec::Copy(_)
-        | JobSpec::CheckFiles(_)
-        | JobSpec::Expire(_)
-        | JobSpec::Follow(_) => Vec::new(),
+        None => Vec::new(),
     };
     paused.flat_map(directories).collect()
 }

@@ -149,7 +149,7 @@ async fn bad_input_is_named_and_changes_nothing() {
         &["there is no database \"nowhere\" to restore table \"accounts\" into"],
     );
     cli.fails("source add bank --member m0=127.0.0.1:1", 4, &["bank"]);
-    cli.fails("source drop nowhere", 3, &["nowhere"]);
+    cli.fails("source remove nowhere", 3, &["nowhere"]);
     cli.fails("setting set no_such_setting 1", 3, &["no_such_setting"]);
     cli.fails("setting set lease_ttl_ms 1", 2, &["lease_ttl_ms", "500"]);
     cli.fails("init", 4, &["already"]);

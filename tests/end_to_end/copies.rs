@@ -148,7 +148,7 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
     };
     let (first, second) = (cluster.collection(), place.path("away/copy"));
     command(&format!(
-        "schedule create shop INTO {first} --label nightly --database shop --recurring @yearly --first-run now --recovery-point 2s \
+        "schedule add shop INTO {first} --label nightly --database shop --recurring @yearly --first-run now --recovery-point 2s \
          --time-zone Europe/Berlin --keep-monthly 12 --copy-to {second} --copy-keep-yearly 7"
     ));
     let count = |collection: &str| {
@@ -251,7 +251,7 @@ fn a_pin_outweighs_every_rule_and_the_calendar_can_shed() {
     let all = names();
     backups("pin", &[&all[1], "--reason", "the audit"]).assert_ok();
     assert!(backups("list", &[]).stdout.contains("pinned: the audit"));
-    let refused = backups("remove", &[&all[1], "--apply"]);
+    let refused = backups("remove", &[&all[1], "--yes"]);
     assert!(
         refused.code == 4 && refused.stderr.contains("the audit"),
         "{}",
@@ -270,6 +270,6 @@ fn a_pin_outweighs_every_rule_and_the_calendar_can_shed() {
             .stderr
             .contains("nothing was removed")
     );
-    backups("remove", &[&all[1], "--apply"]).assert_ok();
+    backups("remove", &[&all[1], "--yes"]).assert_ok();
     assert_eq!(names(), [0, 3].map(|it| all[it].clone()));
 }

@@ -219,12 +219,12 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
     );
     let id = shown["keys"][1]["id"].as_str().expect("an id");
     cli.fails(
-        &format!("keys drop {at} --id 00000000 --kms-file {new}"),
+        &format!("keys remove {at} --id 00000000 --kms-file {new}"),
         3,
         "00000000",
     );
     cli.succeeds(&format!(
-        "keys drop {at} --id {id} --kms-file {new} --local"
+        "keys remove {at} --id {id} --kms-file {new} --local"
     ));
     cli.fails(
         &format!("verify --from {at} --kms-file {old}"),

@@ -56,7 +56,7 @@ async fn create(cluster: &Cluster, source: &str, options: &str) {
     holdfast(
         cluster,
         &format!(
-            "schedule create {source} INTO {into} --label {source} --recurring @monthly \
+            "schedule add {source} INTO {into} --label {source} --recurring @monthly \
              --full-backup @yearly --first-run now --prove yearly {options}"
         ),
     );
@@ -241,7 +241,7 @@ async fn the_embedded_store_is_tested_with_former_keys_and_never_on_an_older_bac
     create(&cluster, "bank", &options).await;
     let file = passphrase_file(&cluster, "second");
     let keys = format!("--new-passphrase-file {file} --new-kdf pbkdf2-sha256");
-    holdfast(&cluster, &format!("schedule alter bank {keys}"));
+    holdfast(&cluster, &format!("schedule update bank {keys}"));
     let result = prove(&cluster, "bank").await;
     assert!(result.passed && result.rows >= 500, "{result:?}");
     assert_eq!(databases(member).await, before);

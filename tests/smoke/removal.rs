@@ -71,7 +71,7 @@ fn a_chain_neither_expires_nor_sheds_while_the_newer_one_lacks_a_file() {
 async fn a_followed_chain_is_not_removed_and_a_follower_without_its_chain_starts_anew() {
     let shop = ShopServer::create();
     let mut follower = shop.follow().await;
-    let refused = shop.backups("remove", &["LATEST", "--apply"]);
+    let refused = shop.backups("remove", &["LATEST", "--yes"]);
     assert_ends(&refused, 4, "follows its log");
 
     let lose_chains = |name: &str| fs::rename(&shop.first, shop.place.path(name)).expect("moved");

@@ -172,7 +172,7 @@ fn snapshot_length(directory: &Path) -> u64 {
 impl SpansView {
     fn text(&self) -> String {
         format!(
-            "{} spans, {} coordinator(s), {:.1} s, {:.1} s of it planning\n\
+            "{} spans, a cluster of {}, {:.1} s, {:.1} s of it planning\n\
              checkpoints     {:.0}/s, {:.2} times what is asked for\n\
              acknowledged    p50 {:.1} ms, p99 {:.1} ms after they were sent\n\
              raft            {} commits, p50 {:.1} ms, p99 {:.1} ms\n\

@@ -220,7 +220,7 @@ impl ClusterKey {
             }
             SealPurpose::ScheduleKeys => (
                 "the keys of a schedule".to_owned(),
-                "give them again with `holdfast schedule alter`",
+                "give them again with `holdfast schedule update`",
             ),
             SealPurpose::Verifier(user) => (
                 format!("the password of user {user}"),

@@ -89,12 +89,15 @@ pub enum HintAction {
 
 const PROGRAM: &str = "holdfast ";
 
-/// The commands, without the program's name. The first one that matches counts.
-const ACTIONS: [(&str, HintAction); 27] = [
+/// The commands, without the program's name. The first one that matches counts. Stored hints may
+/// have the spellings of earlier releases.
+const ACTIONS: [(&str, HintAction); 31] = [
     ("backups list", HintAction::ListBackups),
     ("backups show", HintAction::ShowBackup),
+    ("connection update", HintAction::AlterConnection),
     ("connection alter", HintAction::AlterConnection),
     ("connection show", HintAction::ListConnections),
+    ("hold remove", HintAction::DropHold),
     ("hold drop", HintAction::DropHold),
     ("hold list", HintAction::ListHolds),
     ("job list", HintAction::ListJobs),
@@ -102,7 +105,9 @@ const ACTIONS: [(&str, HintAction); 27] = [
     ("member add", HintAction::AddCoordinator),
     ("role grant", HintAction::GrantRole),
     ("role list", HintAction::ListRoles),
+    ("schedule update", HintAction::AlterSchedule),
     ("schedule alter", HintAction::AlterSchedule),
+    ("schedule add", HintAction::CreateSchedule),
     ("schedule create", HintAction::CreateSchedule),
     ("schedule list", HintAction::ListSchedules),
     ("schedule resume", HintAction::ResumeSchedule),

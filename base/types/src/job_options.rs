@@ -21,8 +21,8 @@ const MAX_PATTERNS: usize = 1000;
 /// Options of a backup, a restore or a schedule, beside those that their specifications have fields
 /// for.
 ///
-/// To add one, add a field here, a variant at the end of `StoredOption`, a line in each of the two
-/// conversions, and a row to [`JobOption::ALL`](crate::JobOption::ALL).
+/// To add one, add a field here, a variant at the end of `StoredOption`, its level, a line in each of
+/// the two conversions, and a row to [`JobOption::ALL`](crate::JobOption::ALL).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<StoredOption>", into = "Vec<StoredOption>")]
 pub struct JobOptions {
@@ -78,6 +78,26 @@ pub struct JobOptions {
     pub first_tables: Vec<String>,
 }
 
+/// What a job that reads a state is for. All three are stored as restores, which released versions
+/// expect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestorePurpose<'a> {
+    /// It creates databases or tables.
+    Restore,
+    /// It loads scratch databases, never publishes them, and drops them at its end.
+    Test(ScratchMark),
+    /// It creates nothing, and sets rows of the live database back.
+    Undo(&'a Undo),
+}
+
+impl RestorePurpose<'_> {
+    /// Returns whether this is a restore test.
+    #[must_use]
+    pub fn is_test(self) -> bool {
+        matches!(self, Self::Test(_))
+    }
+}
+
 /// Exclusion patterns, in the syntax of [`NamePattern`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -131,6 +151,37 @@ pub(crate) enum StoredOption {
     NextFull(Box<NextFull>),
     LaterChains(Vec<LaterChain>),
     NeedsNewWorker,
+}
+
+impl StoredOption {
+    /// Returns the command level that brought the option.
+    fn level(&self) -> u32 {
+        match self {
+            Self::Strict
+            | Self::ExcludeDatabases(_)
+            | Self::ExcludeSchemas(_)
+            | Self::ExcludeTables(_)
+            | Self::GlobalsOnly
+            | Self::NoGlobals
+            | Self::GiveUpAfter(_)
+            | Self::NameEnding(_)
+            | Self::Description(_)
+            | Self::Scratch(_)
+            | Self::RecoveryPoint(_)
+            | Self::UsesLog
+            | Self::LogPoint(_) => 1,
+            Self::Undo(undo) if undo.needs_level_3() => 3,
+            Self::Shortfalls(_)
+            | Self::PointBudget(_)
+            | Self::Fallback(_)
+            | Self::Publication
+            | Self::AlertRows(_)
+            | Self::Condition(_)
+            | Self::Undo(_)
+            | Self::FirstTables(_) => 2,
+            Self::Compare | Self::NextFull(_) | Self::LaterChains(_) | Self::NeedsNewWorker => 3,
+        }
+    }
 }
 
 impl From<JobOptions> for Vec<StoredOption> {
@@ -221,27 +272,27 @@ impl JobOptions {
         *self == Self::default()
     }
 
+    /// Returns the command level of the first release that can decode these options.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        let stored = Vec::<StoredOption>::from(self.clone());
+        stored.iter().map(StoredOption::level).fold(1, u32::max)
+    }
+
     /// Returns whether an option is set that releases before 0.3.0 cannot decode.
     #[must_use]
     pub fn needs_level_2(&self) -> bool {
-        !self.shortfalls.is_empty()
-            || self.point_budget.is_some()
-            || self.fallback.is_some()
-            || self.publication
-            || self.alert_rows.is_some()
-            || !self.condition.is_empty()
-            || self.undo.is_some()
-            || !self.first_tables.is_empty()
+        self.level() >= 2
     }
 
-    /// Whether coordinators of release 0.3.0 cannot decode these options.
+    /// Returns what a restore with these options is for.
     #[must_use]
-    pub fn needs_level_3(&self) -> bool {
-        self.compare
-            || self.next_full.is_some()
-            || !self.later_chains.is_empty()
-            || self.needs_new_worker
-            || self.undo.as_deref().is_some_and(Undo::needs_level_3)
+    pub fn purpose(&self) -> RestorePurpose<'_> {
+        match (&self.undo, self.scratch) {
+            (Some(undo), _) => RestorePurpose::Undo(undo),
+            (None, Some(mark)) => RestorePurpose::Test(mark),
+            (None, None) => RestorePurpose::Restore,
+        }
     }
 
     /// Parses [`Self::first_tables`].
@@ -268,7 +319,7 @@ impl JobSpec {
     /// Returns whether the job is the restore of a restore test.
     #[must_use]
     pub fn is_restore_test(&self) -> bool {
-        matches!(self, Self::Restore(spec) if spec.job_options.scratch.is_some())
+        matches!(self, Self::Restore(spec) if spec.job_options.purpose().is_test())
     }
 }
 

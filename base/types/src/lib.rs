@@ -86,7 +86,7 @@ pub use ids::{
 };
 pub use interval::parse_interval;
 pub use job::{ControlVerb, EventOutcome, IllegalTransition, JobEvent, JobKind, JobState, Phase};
-pub use job_options::{ExclusionPatterns, Exclusions, Globals, JobOptions};
+pub use job_options::{ExclusionPatterns, Exclusions, Globals, JobOptions, RestorePurpose};
 pub use keep::{Age, Calendar, CalendarChange, Keep, KeepChange};
 pub use layer_path::{LayerPath, full_subdir, incremental_subdir};
 pub use locality::{Locality, LocalityError, Tier};
@@ -127,6 +127,6 @@ pub use spec::{
 };
 pub use target_index::TargetIndex;
 pub use time::{ParseTimeError, Timestamp};
-pub use units::{ByteCount, Millis, RowCount};
+pub use units::{ByteCount, Millis, RowCount, count_of};
 pub use user::{UserName, UserRecord};
 pub use verifier::ScramVerifier;

@@ -348,6 +348,49 @@ impl JobSpec {
         }
     }
 
+    /// Returns the specification of a backup or a compaction.
+    #[must_use]
+    pub fn as_backup(&self) -> Option<&BackupSpec> {
+        match self {
+            Self::Backup(spec) => Some(spec),
+            _ => None,
+        }
+    }
+
+    /// Returns the kind of the source that is read or written, if any.
+    #[must_use]
+    pub fn source_kind(&self) -> Option<SourceKind> {
+        match self {
+            Self::Backup(spec) | Self::Follow(spec) => Some(spec.kind),
+            Self::Restore(spec) => Some(spec.kind),
+            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) | Self::Copy(_) => None,
+        }
+    }
+
+    /// Returns the member with this index in [`Self::members`].
+    #[must_use]
+    pub fn member(&self, index: u32) -> Option<&MemberRecord> {
+        let index = index as usize;
+        match self {
+            Self::Backup(spec) | Self::Follow(spec) => Some(&spec.members.get(index)?.member),
+            Self::Restore(spec) => Some(&spec.members.get(index)?.member),
+            Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) | Self::Copy(_) => None,
+        }
+    }
+
+    /// Returns the path of a backup's layer, the chain that a job reads, or the first chain that an
+    /// expiry removes. It is empty for a copy.
+    #[must_use]
+    pub fn main_path(&self) -> String {
+        match self {
+            Self::Backup(spec) | Self::Follow(spec) => spec.path.to_string(),
+            Self::Restore(_) | Self::Verify(_) | Self::CheckFiles(_) | Self::Expire(_) => {
+                self.chains().next().unwrap_or_default().to_owned()
+            }
+            Self::Copy(_) => String::new(),
+        }
+    }
+
     /// Returns the second collection of a copy.
     #[must_use]
     pub fn copy_target(&self) -> Option<&CopyTarget> {

@@ -48,6 +48,15 @@ count! {
     Millis
 }
 
+/// Writes a number with its noun: `1 layer`, `2 layers`. The noun's plural must end with `s`.
+#[must_use]
+pub fn count_of(number: impl fmt::Display, noun: &str) -> String {
+    match number.to_string().as_str() {
+        "1" => format!("1 {noun}"),
+        number => format!("{number} {noun}s"),
+    }
+}
+
 impl Millis {
     /// Formats the duration in the largest exact unit: `30d`, `36h`, `90min`, `1500ms`.
     #[must_use]

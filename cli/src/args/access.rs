@@ -46,9 +46,9 @@ pub struct LoginArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a token, and print its secret once
-    #[command(alias = "add")]
-    Create {
+    /// Add a token, and print its secret once
+    #[command(alias = "create")]
+    Add {
         /// Its name; generated if left out
         name: Option<String>,
         /// viewer, operator, restorer or admin; may be repeated
@@ -67,9 +67,9 @@ pub enum TokenCommand {
         /// The token's name
         name: Option<String>,
     },
-    /// Revoke a token; it stops working at once
-    #[command(aliases = ["drop", "rm", "remove", "delete"])]
-    Revoke {
+    /// Remove a token; it stops working at once
+    #[command(aliases = ["revoke", "drop", "rm", "delete"])]
+    Remove {
         /// The token's name
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         name: String,

@@ -96,8 +96,8 @@ pub struct RemoveArgs {
     #[arg(long, value_name = "URI")]
     pub also: Vec<CollectionArg>,
     /// Remove the chain, after showing it. Without this, a terminal is asked
-    #[arg(long)]
-    pub apply: bool,
+    #[arg(long, short = 'y', alias = "apply")]
+    pub yes: bool,
     #[command(flatten)]
     pub keys: KeyArgs,
 }
@@ -161,7 +161,7 @@ pub enum BackupsCommand {
     #[command(alias = "forget")]
     Expire(Box<ExpireArgs>),
     /// Remove one chain, after a dry run
-    #[command(alias = "rm")]
+    #[command(aliases = ["drop", "rm", "delete"])]
     Remove(Box<RemoveArgs>),
     /// Keep a chain, whatever the rules say, until it is unpinned
     Pin {

@@ -84,10 +84,10 @@ pub struct ChangesArgs {
 #[command(group(ArgGroup::new("changes").args(["transaction", "since", "dropped_column"]).required(true).multiple(true)))]
 pub struct UndoArgs {
     /// Write the rows, after showing the plan. Without this, a terminal is asked
-    #[arg(long)]
-    pub apply: bool,
+    #[arg(long, short = 'y', alias = "apply")]
+    pub yes: bool,
     /// Instead, write a script for review and for psql; - is standard output
-    #[arg(long, value_name = "FILE", conflicts_with = "apply", value_hint = ValueHint::FilePath)]
+    #[arg(long, value_name = "FILE", conflicts_with = "yes", value_hint = ValueHint::FilePath)]
     pub sql: Option<String>,
     /// Bring back the values of this dropped column of --table; may be repeated
     #[arg(long, value_name = "NAME", requires = "table")]
@@ -116,10 +116,10 @@ pub struct UndoArgs {
     #[arg(long, value_name = "SOURCE", help_heading = CLUSTER)]
     pub into_source: Option<String>,
     /// Repeating a request with the same key gives the same job
-    #[arg(long, value_name = "KEY", requires = "apply", help_heading = CLUSTER)]
+    #[arg(long, value_name = "KEY", requires = "yes", help_heading = CLUSTER)]
     pub request_key: Option<String>,
     /// Return as soon as the job is accepted
-    #[arg(long, requires = "apply", help_heading = CLUSTER)]
+    #[arg(long, requires = "yes", help_heading = CLUSTER)]
     pub detach: bool,
     #[command(flatten, next_help_heading = None)]
     pub scope: ScopeArgs,

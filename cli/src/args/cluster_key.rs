@@ -28,7 +28,8 @@ pub enum ClusterKeyCommand {
         force: bool,
     },
     /// Step 3: remove the old key from the key file
-    Drop {
+    #[command(aliases = ["drop", "rm", "delete"])]
+    Remove {
         /// If the old key may still be needed, lock its holders out and keep it only for decrypting
         #[arg(long)]
         force: bool,

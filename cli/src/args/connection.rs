@@ -7,14 +7,14 @@ use super::CollectionArg;
 #[derive(Debug, Subcommand)]
 pub enum ConnectionCommand {
     /// Store a URI and its secrets under a name, for use as external://NAME/path
-    #[command(alias = "add")]
-    Create(ConnectionArgs),
+    #[command(alias = "create")]
+    Add(ConnectionArgs),
     /// Change the URI. Secrets can change at any time, the destination only while no job uses it
-    #[command(alias = "update")]
-    Alter(ConnectionArgs),
+    #[command(alias = "alter")]
+    Update(ConnectionArgs),
     /// Remove a connection; the data in its store is kept
-    #[command(aliases = ["rm", "remove", "delete"])]
-    Drop {
+    #[command(aliases = ["drop", "rm", "delete"])]
+    Remove {
         /// The connection's name
         name: String,
     },

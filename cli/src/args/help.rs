@@ -126,6 +126,8 @@ Examples:
     holdfast restore /backups/shop --to postgres://postgres@localhost/shop_copy
   Everything, with roles, onto an empty server:
     holdfast restore FROM /backups/all --to postgres://postgres@localhost
+  One table as it was this morning, beside the live one:
+    holdfast restore /backups/shop --table orders --as-of 06:00 --to postgres://postgres@localhost/shop
   Only see what would happen:
     holdfast restore /backups/shop --to postgres://postgres@localhost --dry-run";
 
@@ -138,11 +140,11 @@ Examples:
   holdfast changes shop --table orders --key id=42";
 
 pub(super) const UNDO: &str = "\
-Nothing is written without --apply or a confirmation.
+Nothing is written without --yes or a confirmation.
 
 Examples:
   holdfast undo shop --transaction 88123
-  holdfast undo /backups/shop --transaction 88123 --to postgres://app@localhost/shop --apply
+  holdfast undo /backups/shop --transaction 88123 --to postgres://app@localhost/shop --yes
   holdfast undo shop --table orders --since 14:00 --until 14:05 --sql undo.sql";
 
 pub(super) const QUERY: &str = "\
@@ -206,10 +208,29 @@ Examples:
 
 pub(super) const POINT: &str = "\
 Examples:
-  holdfast point create before-deploy
-  holdfast point create before-deploy /backups/shop
+  holdfast point add before-deploy
+  holdfast point add before-deploy /backups/shop
   holdfast point list /backups/shop
   holdfast restore /backups/shop --as-of before-deploy --to postgres://localhost/shop_before";
+
+pub(super) const KEYS: &str = "\
+Examples:
+  holdfast keys show /backups/shop
+  holdfast keys add /backups/shop --passphrase-file old.txt --new-passphrase-file new.txt";
+
+pub(super) const JOB: &str = "\
+Examples:
+  holdfast job list
+  holdfast job watch 42
+  holdfast job pause 42 --reason 'the server is too busy' --wait
+  holdfast job resume 42";
+
+pub(super) const HOLD: &str = "\
+If a hold fills a server's disk with WAL, remove it. The next backup is then a full.
+
+Examples:
+  holdfast hold list
+  holdfast hold remove 7 --force";
 
 pub(super) const CONFIG: &str = "\
 Examples:
@@ -238,9 +259,9 @@ Examples:
 
 pub(super) const SCHEDULE: &str = "\
 Examples:
-  holdfast schedule create shop INTO 's3://bucket/shop?AUTH=implicit' --recurring @hourly
+  holdfast schedule add shop INTO 's3://bucket/shop?AUTH=implicit' --recurring @hourly
   holdfast schedule list
-  holdfast schedule alter nightly --prove weekly --prove-into staging";
+  holdfast schedule update nightly --prove weekly --prove-into staging";
 
 pub(super) const LOGIN: &str = "\
 Every command takes these options, which override the profile:
@@ -275,9 +296,9 @@ pub(super) const TOKEN: &str = "\
 A program gives its token in HOLDFAST_TOKEN, or in the file HOLDFAST_TOKEN_FILE.
 
 Examples:
-  holdfast token create nightly --role operator --source shop --expires 90d
+  holdfast token add nightly --role operator --source shop --expires 90d
   holdfast token list
-  holdfast token revoke nightly";
+  holdfast token remove nightly";
 
 pub(super) const STORE: &str = "\
 Examples:
@@ -345,7 +366,7 @@ mod tests {
         let texts = [
             START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
             ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT, PROTECT, CHANGES, UNDO, QUERY, OPEN, EXPORT,
-            COPY, UNPROTECT,
+            COPY, UNPROTECT, KEYS, JOB, HOLD,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

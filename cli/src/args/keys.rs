@@ -82,8 +82,8 @@ pub enum KeysCommand {
         further: NewKeyArgs,
     },
     /// Remove a key from a chain, using a key that currently opens it
-    #[command(aliases = ["rm", "remove", "delete"])]
-    Drop {
+    #[command(aliases = ["drop", "rm", "delete"])]
+    Remove {
         #[command(flatten)]
         chain: ChainArgs,
         /// The id of the key to remove, as listed by `keys show`; may be repeated

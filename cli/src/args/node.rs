@@ -248,8 +248,8 @@ pub enum SourceCommand {
         name: Option<String>,
     },
     /// Remove a source; its backups are kept
-    #[command(aliases = ["rm", "remove", "delete"])]
-    Drop {
+    #[command(aliases = ["drop", "rm", "delete"])]
+    Remove {
         /// The source's name
         name: String,
     },
@@ -265,12 +265,12 @@ pub enum HoldCommand {
         /// The hold to show
         hold: Option<u64>,
     },
-    /// Drop the hold of a chain; no more incrementals can be appended to that chain
-    #[command(aliases = ["rm", "remove", "delete"])]
-    Drop {
-        /// The hold to drop
+    /// Remove the hold of a chain; no more incrementals can be appended to that chain
+    #[command(aliases = ["drop", "rm", "delete"])]
+    Remove {
+        /// The hold to remove
         hold: u64,
-        /// Drop it even if a schedule needs it; that schedule's next backup is then a full
+        /// Remove it even if a schedule needs it; that schedule's next backup is then a full
         #[arg(long)]
         force: bool,
     },

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand, ValueHint};
 
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
-    /// Create a channel, or replace one
+    /// Add a channel, or replace one
     #[command(alias = "create")]
     Add(Box<ChannelArgs>),
     /// List the channels without their secrets, and the open notifications
@@ -16,8 +16,8 @@ pub enum NotifyCommand {
         name: String,
     },
     /// Remove a channel, and discard its undelivered messages
-    #[command(aliases = ["rm", "remove", "delete"])]
-    Drop {
+    #[command(aliases = ["drop", "rm", "delete"])]
+    Remove {
         /// The channel's name
         name: String,
     },

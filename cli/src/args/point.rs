@@ -9,7 +9,8 @@ use super::{CollectionArg, KeyArgs};
 #[derive(Debug, Subcommand)]
 pub enum PointCommand {
     /// Have a complete point made, and return when it is durable
-    Create(Box<CreatePointArgs>),
+    #[command(alias = "create")]
+    Add(Box<CreatePointArgs>),
     /// List the named points of a collection; this needs no key
     #[command(alias = "ls")]
     List {

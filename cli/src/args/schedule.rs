@@ -11,9 +11,9 @@ use super::{
 /// The subcommands of `schedule`.
 #[derive(Debug, Subcommand)]
 pub enum ScheduleCommand {
-    /// Create a schedule for recurring backups of a source
-    #[command(alias = "add")]
-    Create(Box<CreateScheduleArgs>),
+    /// Add a schedule for recurring backups of a source
+    #[command(alias = "create")]
+    Add(Box<CreateScheduleArgs>),
     /// List all schedules, newest first; within a pair, the incremental schedule comes first
     #[command(alias = "ls")]
     List,
@@ -23,8 +23,11 @@ pub enum ScheduleCommand {
         schedule: Option<String>,
     },
     /// Change a schedule, including the settings that it shares with its pair
-    #[command(alias = "update")]
-    Alter(Box<AlterScheduleArgs>),
+    #[command(
+        alias = "alter",
+        override_usage = "holdfast schedule update <SCHEDULE> <OPTIONS>..."
+    )]
+    Update(Box<AlterScheduleArgs>),
     /// Stop running a schedule until it is resumed. In a pair, a number pauses one half and the
     /// label pauses both
     Pause {
@@ -49,14 +52,14 @@ pub enum ScheduleCommand {
     },
     /// Remove a schedule; removing a full schedule also removes its incremental schedule. Jobs
     /// continue, and backups are kept
-    #[command(aliases = ["rm", "remove", "delete"])]
-    Drop {
+    #[command(aliases = ["drop", "rm", "delete"])]
+    Remove {
         /// The schedule's number, or its label
         schedule: String,
     },
 }
 
-/// Arguments of `schedule create`.
+/// Arguments of `schedule add`.
 #[derive(Debug, Args)]
 pub struct CreateScheduleArgs {
     /// The registered source, and the collection unless it is given with --into
@@ -231,9 +234,9 @@ mod tests {
     #[test]
     fn options_that_are_not_given_stay_and_empty_patterns_take_back() {
         let altered = |line: &str| {
-            let line = format!("holdfast schedule alter 7 {line}");
+            let line = format!("holdfast schedule update 7 {line}");
             let cli = Cli::try_parse_from(line.split(' ')).expect("understood");
-            let Command::Schedule(ScheduleCommand::Alter(arguments)) = cli.command else {
+            let Command::Schedule(ScheduleCommand::Update(arguments)) = cli.command else {
                 panic!("another command");
             };
             let mut before = JobOptions {

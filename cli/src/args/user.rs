@@ -18,14 +18,14 @@ pub struct UserArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
-    /// Create a user; `holdfast role grant` gives it rights
+    /// Add a user; `holdfast role grant` gives it rights
     #[command(alias = "create")]
     Add(UserArgs),
     /// Change a user's password, which ends the user's logins and sessions
     Password(UserArgs),
-    /// Drop a user, which ends the user's logins and sessions
-    #[command(aliases = ["rm", "remove", "delete"])]
-    Drop {
+    /// Remove a user, which ends the user's logins and sessions
+    #[command(aliases = ["drop", "rm", "delete"])]
+    Remove {
         /// The user's name
         name: String,
     },

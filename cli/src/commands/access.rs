@@ -13,7 +13,7 @@ use crate::views::{allowed_stores_text, audit_text, grants_text, security_text, 
 pub(super) async fn token(context: &Context, command: TokenCommand) -> Result<Exit, Fault> {
     let (api, output) = (context.client()?, context.output);
     match command {
-        TokenCommand::Create {
+        TokenCommand::Add {
             name,
             role,
             source,
@@ -48,7 +48,7 @@ pub(super) async fn token(context: &Context, command: TokenCommand) -> Result<Ex
             let tokens = only(all, "token", name, |token| token.name.clone())?;
             output.result(&json!({ "tokens": tokens }), || tokens_text(&tokens));
         }
-        TokenCommand::Revoke { name } => {
+        TokenCommand::Remove { name } => {
             api.revoke_token(&name).await?;
             output.result(&json!({ "revoked": name }), || {
                 format!("token {name} is revoked")

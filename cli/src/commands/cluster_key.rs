@@ -4,7 +4,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Disk;
 use holdfast_node::{KeyFile, KeyState};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, count_of};
 use serde::Serialize;
 use std::io;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -68,9 +68,9 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
         }
         ClusterKeyCommand::Add { force } => file.add(context.env.entropy.as_ref()).map(|()| force),
         ClusterKeyCommand::Promote { force } => file.promote().map(|()| force),
-        ClusterKeyCommand::Drop { force } => file.drop_old().map(|()| force),
+        ClusterKeyCommand::Remove { force } => file.drop_old().map(|()| force),
     }?;
-    let is_drop = matches!(command, ClusterKeyCommand::Drop { .. });
+    let is_drop = matches!(command, ClusterKeyCommand::Remove { .. });
     let cluster = fetch_keys(context).await;
     match cluster.and_then(|cluster| check_ready(&before, &cluster, is_drop, path)) {
         Ok(()) => {}
@@ -135,7 +135,7 @@ fn old_needs(file: &KeyFile, cluster: &v1::ClusterKeys) -> Option<String> {
 }
 
 fn describe(need: &v1::KeyNeed) -> String {
-    let secrets = (need.secrets > 0).then(|| format!("{} stored secret(s)", need.secrets));
+    let secrets = (need.secrets > 0).then(|| count_of(need.secrets, "stored secret"));
     let jobs = need.jobs.iter().map(|job| format!("job {job}"));
     let users = some_of(&secrets.into_iter().chain(jobs).collect::<Vec<_>>());
     match need.key.as_str() {
@@ -204,7 +204,7 @@ impl Step {
                     "{needs}: secrets are resealed within seconds; a job must end or be cancelled"
                 )
             }
-            Self::Drop => "run `holdfast cluster-key drop`".to_owned(),
+            Self::Drop => "run `holdfast cluster-key remove`".to_owned(),
             Self::None => "none; `holdfast cluster-key add` begins a change of the key".to_owned(),
         }
     }
@@ -331,7 +331,7 @@ mod tests {
             jobs: (1..=6).collect(),
         });
         let fault = check_ready(&promoted, &cluster, true, "k").expect_err("needed");
-        let expected = "2 stored secret(s), job 1, job 2, job 3, job 4 and 2 more";
+        let expected = "2 stored secrets, job 1, job 2, job 3, job 4 and 2 more";
         assert!(fault.message.contains(expected), "{fault}");
     }
 

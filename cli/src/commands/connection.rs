@@ -18,9 +18,9 @@ struct DroppedView {
 pub(super) async fn run(context: &Context, command: ConnectionCommand) -> Result<Exit, Fault> {
     let api = context.client()?;
     match command {
-        ConnectionCommand::Create(arguments) => put(context, &api, arguments, false).await?,
-        ConnectionCommand::Alter(arguments) => put(context, &api, arguments, true).await?,
-        ConnectionCommand::Drop { name } => {
+        ConnectionCommand::Add(arguments) => put(context, &api, arguments, false).await?,
+        ConnectionCommand::Update(arguments) => put(context, &api, arguments, true).await?,
+        ConnectionCommand::Remove { name } => {
             api.drop_connection(&name).await?;
             let view = DroppedView { dropped: name };
             context

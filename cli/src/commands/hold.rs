@@ -14,7 +14,7 @@ pub(super) async fn run(context: &Context, command: HoldCommand) -> Result<Exit,
     let hold = match command {
         HoldCommand::List => None,
         HoldCommand::Show { hold } => hold.map(|hold| hold.to_string()),
-        HoldCommand::Drop { hold, force } => {
+        HoldCommand::Remove { hold, force } => {
             let request = v1::DropHoldRequest { hold, force };
             let view = DroppedHoldView::new(hold, api.drop_hold(request).await?);
             context.output.result(&view, || view.text());
@@ -52,7 +52,7 @@ pub(super) async fn note_unscheduled(context: &Context, api: &dyn ControlApi, so
     };
     for hold in kept.iter().filter(|hold| !is_ending(hold)) {
         context.output.note(format!(
-            "source {source} keeps its log for incrementals of the chain {}, and no schedule takes them; to end that: holdfast hold drop {}",
+            "source {source} keeps its log for incrementals of the chain {}, and no schedule takes them; to end that: holdfast hold remove {}",
             hold.chain, hold.id
         ));
     }

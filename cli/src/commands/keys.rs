@@ -13,7 +13,7 @@ use crate::views::KeysView;
 pub(super) async fn run(context: &Context, command: KeysCommand) -> Result<Exit, Fault> {
     let (chain, access) = match &command {
         KeysCommand::Show { chain } => (chain.clone(), AccessMode::Read),
-        KeysCommand::Add { chain, .. } | KeysCommand::Drop { chain, .. } => {
+        KeysCommand::Add { chain, .. } | KeysCommand::Remove { chain, .. } => {
             (chain.clone(), AccessMode::Write)
         }
     };
@@ -48,7 +48,7 @@ async fn run_on_chain(
             add: keys::further(context, &further).await?,
             ..change
         },
-        KeysCommand::Drop { id, keys, .. } => v1::ChangeKeysRequest {
+        KeysCommand::Remove { id, keys, .. } => v1::ChangeKeysRequest {
             old: keys::read_keys(context, &keys, None, false).await?,
             drop: id,
             ..change

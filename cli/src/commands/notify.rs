@@ -38,7 +38,7 @@ pub(super) async fn run(context: &Context, command: NotifyCommand) -> Result<Exi
             );
             return Ok(error.map_or(Exit::Ok, |_| Exit::Failed));
         }
-        NotifyCommand::Drop { name } => {
+        NotifyCommand::Remove { name } => {
             api.drop_channel(&name).await?;
             output.result(&json!({ "dropped": name }), || {
                 format!("channel {name} dropped")

@@ -14,7 +14,7 @@ use crate::output::Table;
 
 pub(super) async fn run(context: &Context, command: PointCommand) -> Result<Exit, Fault> {
     let points = match command {
-        PointCommand::Create(arguments) => create(context, *arguments).await?,
+        PointCommand::Add(arguments) => create(context, *arguments).await?,
         PointCommand::List { collection, local } => {
             let collection = [collection];
             let api = CollectionApi::choose(context, &collection, local, AccessMode::Read).await?;

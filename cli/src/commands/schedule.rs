@@ -22,7 +22,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<Exit, Fault> {
     let api = context.client()?;
     let (name, verb) = match command {
-        ScheduleCommand::Create(arguments) => {
+        ScheduleCommand::Add(arguments) => {
             let first_run = arguments.first_run.as_deref();
             let first_run = first_run.and_then(|time| time.parse().ok());
             print_resolved_time(context, "first run at", first_run);
@@ -71,7 +71,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             }
             return Ok(Exit::Ok);
         }
-        ScheduleCommand::Alter(arguments) => {
+        ScheduleCommand::Update(arguments) => {
             let encryption = keys::further(context, &arguments.keys).await?;
             let found = fetch_schedules(&api, &arguments.schedule).await?;
             let prove = arguments.prove.clone();
@@ -92,7 +92,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         ScheduleCommand::Resume { schedule } => (schedule, "resume"),
         ScheduleCommand::Run { schedule } => (schedule, "run"),
         ScheduleCommand::Prove { schedule } => (schedule, "test"),
-        ScheduleCommand::Drop { schedule } => (schedule, "drop"),
+        ScheduleCommand::Remove { schedule } => (schedule, "drop"),
     };
     let found = fetch_schedules(&api, &name).await?;
     let chosen: Vec<&v1::Schedule> = match verb {
@@ -163,7 +163,7 @@ fn check_restore_test_kept(prove: Option<&str>, schedules: &[v1::Schedule]) -> R
         Some(full) if is_requested && full.restore_test.is_none() => {
             let message = format!("schedule {} was saved without its restore test", full.id);
             Err(Fault::unsupported(message)
-                .hint("upgrade the coordinators, then add it with `holdfast schedule alter`"))
+                .hint("upgrade the coordinators, then add it with `holdfast schedule update`"))
         }
         _ => Ok(()),
     }

@@ -53,7 +53,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
         }
         SourceCommand::List => list(context, &api, None).await?,
         SourceCommand::Show { name } => list(context, &api, name).await?,
-        SourceCommand::Drop { name } => {
+        SourceCommand::Remove { name } => {
             api.drop_source(&name).await?;
             let view = DroppedView { dropped: name };
             context

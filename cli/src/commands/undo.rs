@@ -80,7 +80,7 @@ async fn plan_and_submit(
     let mut plan = plan_undo(api, request.clone()).await?;
     check_release(&request, &plan)?;
     let obstacle = find_obstacle(&plan, arguments.on_conflict);
-    let will_run = arguments.apply && obstacle.is_none() && !plan.tables.is_empty();
+    let will_run = arguments.yes && obstacle.is_none() && !plan.tables.is_empty();
     // Standard output has one document: the script, the job, or else the plan.
     if arguments.sql.as_deref() == Some("-") || will_run && output.is_json() {
         output.note(undo_plan_text(&plan));
@@ -105,7 +105,7 @@ async fn plan_and_submit(
         count_rows(&plan)
     );
     if !will_run && !context.confirm(question).await {
-        output.note("nothing was changed: add --apply to undo this, or --sql FILE for a script");
+        output.note("nothing was changed: add --yes to undo this, or --sql FILE for a script");
         return Ok(Progress::Ended(Exit::Ok));
     }
     pin_to_plan(&mut request, &plan);

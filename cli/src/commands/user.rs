@@ -22,7 +22,7 @@ pub(super) async fn run(context: &Context, command: UserCommand) -> Result<Exit,
     match command {
         UserCommand::Add(arguments) => put(context, &api, arguments, false).await?,
         UserCommand::Password(arguments) => put(context, &api, arguments, true).await?,
-        UserCommand::Drop { name } => {
+        UserCommand::Remove { name } => {
             api.drop_user(&name).await?;
             let view = DroppedView { dropped: name };
             context

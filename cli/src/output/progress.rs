@@ -1,5 +1,4 @@
-//! A job's progress on stderr: a bar weighted by bytes on a terminal, otherwise a line whenever the
-//! state changes.
+//! A job's progress on stderr: a bar weighted by bytes on a terminal, otherwise a few lines.
 
 use holdfast_client::changes::is_undo;
 use holdfast_client::v1::{FollowedDatabase, Job, TaskStep};
@@ -7,6 +6,7 @@ use holdfast_postgres::export::ScratchProgress;
 use holdfast_types::{ByteCount, JobState, OPEN_EARLY};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;
+use tokio::time::Instant;
 
 use super::Output;
 use crate::views::step_text;
@@ -14,12 +14,17 @@ use crate::views::step_text;
 /// The number of steps in the bar, enough for a wide terminal.
 const BAR_STEPS: u64 = 10_000;
 
+/// How often a job that just goes on gets a line, without a terminal.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
+
 /// Shows the progress of one job.
 #[derive(Debug)]
 pub struct ProgressDisplay {
     output: Output,
     bar: ProgressBar,
+    /// The [`situation`] of the last line, and its time.
     last: String,
+    printed_at: Instant,
     /// The lines that have been printed above the bar.
     news: Vec<String>,
 }
@@ -30,6 +35,7 @@ impl ProgressDisplay {
             output,
             bar: create_bar(output),
             last: String::new(),
+            printed_at: Instant::now(),
             news: Vec::new(),
         }
     }
@@ -45,19 +51,20 @@ impl ProgressDisplay {
         if self.output.shows_bars() {
             return;
         }
-        let state = match step(job) {
-            Some(step) => format!("{}, {}", state_text(job), step.phase),
-            None => state_text(job),
-        };
-        // Report an outage only once, even though its error text may vary.
-        let shown = match job.waits.first() {
-            Some(wait) => format!("{} {} {}", wait.party, wait.name, wait.since),
-            None => state.clone(),
-        };
-        if shown != self.last {
-            self.output.note(format!("{}: {state}", title(job)));
-            self.last = shown;
+        let now = Instant::now();
+        let situation = situation(job);
+        let is_due = now.duration_since(self.printed_at) >= REMINDER_INTERVAL;
+        if situation != self.last {
+            self.output
+                .note(format!("{}: {}", title(job), state_text(job)));
+        } else if is_due {
+            let line = format!("{}: {}", title(job), moving_text(job));
+            self.output.note(holdfast_types::printable(&line));
+        } else {
+            return;
         }
+        self.last = situation;
+        self.printed_at = now;
     }
 
     /// Prints what cannot wait for the job's end.
@@ -76,6 +83,15 @@ impl ProgressDisplay {
     /// Clears the bar.
     pub fn finish(&self) {
         self.bar.finish_and_clear();
+    }
+}
+
+/// Returns what must change for a new line. Steps do not count, because a large restore has thousands.
+/// An outage counts once, even though its error text may vary.
+fn situation(job: &Job) -> String {
+    match job.waits.first() {
+        Some(wait) => format!("{} {} {}", wait.party, wait.name, wait.since),
+        None => state_text(job),
     }
 }
 

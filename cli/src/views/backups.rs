@@ -1,7 +1,7 @@
 //! Collections: chains and layers.
 
 use holdfast_client::v1;
-use holdfast_types::ByteCount;
+use holdfast_types::{ByteCount, count_of};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -121,8 +121,11 @@ impl ExpiryView {
         let what = match (&self.job, self.dry_run) {
             (Some(job), _) => format!("job {job} is removing the expired chains"),
             (None, true) => match self.chains.iter().filter(|chain| chain.sheds).count() {
-                0 => format!("{going} chain(s) would be removed"),
-                shed => format!("{going} chain(s) would be removed, and {shed} cut to the full"),
+                0 => format!("{} would be removed", count_of(going, "chain")),
+                shed => format!(
+                    "{} would be removed, and {shed} cut to the full",
+                    count_of(going, "chain")
+                ),
             },
             (None, false) => "nothing to remove".to_owned(),
         };
@@ -292,7 +295,7 @@ SUBDIR                END                   LAYERS  EXPIRES  REASON
 2026/11/23-190800.00  2026-11-23T19:08:00Z  2       yes      -
 2026/11/24-190800.00  2026-11-23T19:08:00Z  2       -        it is the newest
 
-1 chain(s) would be removed"
+1 chain would be removed"
         );
         let begun = ExpiryView::new(answer(7), false).text();
         assert!(

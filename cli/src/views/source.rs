@@ -1,7 +1,7 @@
 //! Sources.
 
 use holdfast_client::v1;
-use holdfast_types::ByteCount;
+use holdfast_types::{ByteCount, count_of};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(crate) struct SourceView {
 /// Describes the member's resource limits for backups, if any are set.
 fn limits(member: &v1::Member) -> String {
     let size = |bytes: u64| ByteCount(bytes).to_string();
-    let streams = member.streams.map(|streams| format!("{streams} stream(s)"));
+    let streams = member.streams.map(|streams| count_of(streams, "stream"));
     let rate = member
         .bytes_per_second
         .map(|rate| format!("{}/s", size(rate)));
@@ -44,10 +44,10 @@ impl From<v1::Source> for SourceView {
 impl SourceView {
     pub(crate) fn text(&self) -> String {
         format!(
-            "source {} ({}), {} member(s)",
+            "source {} ({}), {}",
             self.source.name,
             self.source.kind,
-            self.source.members.len()
+            count_of(self.source.members.len(), "member")
         )
     }
 }

@@ -7,7 +7,7 @@
 use futures::future::LocalBoxFuture;
 use holdfast_collection::{CollectionStore, ExpiryMark, ExpiryReport};
 use holdfast_ledger::{Action, ExpiredChain};
-use holdfast_types::{CollectionAccess, Fault, JobId, JobSpec};
+use holdfast_types::{CollectionAccess, Fault, JobId, JobSpec, count_of};
 use std::sync::Arc;
 
 use super::effect_runner::{EffectError, EffectHandler};
@@ -158,7 +158,7 @@ async fn check_still_free(core: &Core, store: &CollectionStore, full: &str) -> R
 fn note(chain: &str, report: &ExpiryReport) -> Option<String> {
     let why = report.refusal.as_ref()?;
     Some(format!(
-        "chain {chain} has expired, but the store refused to delete {} object(s); the next expiry tries again: {why}",
-        report.refused
+        "chain {chain} has expired, but the store refused to delete {}; the next expiry tries again: {why}",
+        count_of(report.refused, "object")
     ))
 }

@@ -10,9 +10,7 @@ use futures::future::LocalBoxFuture;
 use holdfast_collection::{CollectionStore, LayerScope, PartName};
 use holdfast_format::{Layer, Manifest};
 use holdfast_ledger::{Action, Job, PartRef};
-use holdfast_types::{
-    BackupSpec, ChainKey, CollectionAccess, Fault, JobId, JobSpec, JobState, LayerPath,
-};
+use holdfast_types::{BackupSpec, ChainKey, CollectionAccess, Fault, JobId, JobState, LayerPath};
 use std::sync::Arc;
 
 use super::effect_runner::{EffectError, EffectHandler};
@@ -108,15 +106,7 @@ fn running_backup<T>(
         if job.state() != JobState::Running {
             return None;
         }
-        match job.spec().as_ref() {
-            JobSpec::Backup(spec) => look(job, spec),
-            JobSpec::Restore(_)
-            | JobSpec::Verify(_)
-            | JobSpec::Copy(_)
-            | JobSpec::CheckFiles(_)
-            | JobSpec::Expire(_)
-            | JobSpec::Follow(_) => None,
-        }
+        look(job, job.spec().as_backup()?)
     })
 }
 

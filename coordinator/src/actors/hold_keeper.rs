@@ -156,18 +156,7 @@ fn find_member(ledger: &Ledger, key: &MemberHold) -> Option<(SourceKind, MemberR
             .members()
             .into_iter()
             .find(|member| member.name == key.member)?;
-        let kind = match spec.as_ref() {
-            holdfast_types::JobSpec::Backup(spec) | holdfast_types::JobSpec::Follow(spec) => {
-                spec.kind
-            }
-            holdfast_types::JobSpec::Restore(spec) => spec.kind,
-            holdfast_types::JobSpec::Verify(_)
-            | holdfast_types::JobSpec::Copy(_)
-            | holdfast_types::JobSpec::CheckFiles(_)
-            | holdfast_types::JobSpec::Expire(_) => {
-                return None;
-            }
-        };
+        let kind = spec.source_kind()?;
         Some((kind, member.clone()))
     })
 }

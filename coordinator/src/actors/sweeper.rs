@@ -9,7 +9,7 @@
 use futures::future::LocalBoxFuture;
 use holdfast_collection::{Claim, CollectionStore};
 use holdfast_ledger::{Action, Setting};
-use holdfast_types::{BackupSpec, ErrorCode, Fault, JobId, JobSpec, JobState, Millis};
+use holdfast_types::{BackupSpec, ErrorCode, Fault, JobId, JobState, Millis};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,15 +96,8 @@ async fn sweep(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(), Ef
     let found = core.replica.read(|ledger| {
         let cluster = ledger.cluster()?;
         let found = ledger.job(job)?;
-        match found.spec().as_ref() {
-            JobSpec::Backup(spec) => Some((cluster, spec.clone(), found.is_committed())),
-            JobSpec::Restore(_)
-            | JobSpec::Verify(_)
-            | JobSpec::Copy(_)
-            | JobSpec::CheckFiles(_)
-            | JobSpec::Expire(_)
-            | JobSpec::Follow(_) => None,
-        }
+        let spec = found.spec().as_backup()?;
+        Some((cluster, spec.clone(), found.is_committed()))
     });
     let Some((cluster, spec, committed)) = found else {
         return Ok(());

@@ -111,7 +111,7 @@ fn check_schedules(ledger: &Ledger, id: HoldId) -> Result<(), Fault> {
             ),
         )
         .hint(format!(
-            "to drop it anyway, run `holdfast hold drop {id} --force`; the schedule's next backup is then a full backup"
+            "to drop it anyway, run `holdfast hold remove {id} --force`; the schedule's next backup is then a full backup"
         ))),
     }
 }

@@ -5,7 +5,7 @@ use holdfast_ledger::{
 };
 use holdfast_proto::{fault_to_wire, v1};
 use holdfast_types::{
-    JobKind, JobSpec, JobState, Millis, OPEN_EARLY, RestoreSpec, Target, Timestamp,
+    JobKind, JobSpec, JobState, Millis, OPEN_EARLY, RestorePurpose, RestoreSpec, Target, Timestamp,
 };
 
 use super::follow_view::{followed, following_status};
@@ -77,17 +77,13 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
         waiting,
         hold: hold.map_or(0, |hold| hold.id.0),
         hold_age_seconds: hold.map_or(0.0, |hold| seconds(context.now.since(hold.created_at))),
-        path: path_of(spec),
+        path: spec.main_path(),
         collection: spec.collection().to_owned(),
         source: spec.source().map(ToString::to_string).unwrap_or_default(),
         as_of: match spec.as_ref() {
             JobSpec::Backup(spec) => job.end(spec).to_string(),
             JobSpec::Restore(spec) => spec.as_of.to_string(),
-            JobSpec::Verify(_)
-            | JobSpec::Copy(_)
-            | JobSpec::CheckFiles(_)
-            | JobSpec::Expire(_)
-            | JobSpec::Follow(_) => String::new(),
+            _ => String::new(),
         },
         tasks_total: u64::from(counters.spans_total),
         tasks_done: u64::from(counters.spans_done),
@@ -136,8 +132,11 @@ fn restored_total(target: &Target) -> u64 {
 /// Returns the named objects of a restore, with their new names.
 pub(super) fn restored(spec: &RestoreSpec) -> Vec<v1::RestoredObject> {
     let object = |name: String, new_name: String| v1::RestoredObject { name, new_name };
+    match spec.job_options.purpose() {
+        RestorePurpose::Restore | RestorePurpose::Test(_) => {}
+        RestorePurpose::Undo(_) => return Vec::new(),
+    }
     match &spec.target {
-        _ if spec.job_options.undo.is_some() => Vec::new(),
         Target::Source => Vec::new(),
         Target::Databases(names) => (names.iter().take(RESTORED))
             .map(|name| object(name.clone(), spec.renamed.get(name).unwrap_or(name).clone()))
@@ -154,24 +153,6 @@ fn expired_view((subdir, removed): (&String, &ExpiredChain)) -> v1::ExpiredChain
         objects: removed.objects,
         bytes: removed.bytes.0,
         refused: removed.refused,
-    }
-}
-
-/// Returns the path of a backup's layer, the chain that a job reads, or the first chain that an
-/// expiry removes.
-pub(crate) fn path_of(spec: &JobSpec) -> String {
-    let head = |layers: &[(holdfast_types::LayerPath, holdfast_types::Digest)]| {
-        layers
-            .first()
-            .map(|(path, _)| path.full.clone())
-            .unwrap_or_default()
-    };
-    match spec {
-        JobSpec::Backup(spec) | JobSpec::Follow(spec) => spec.path.to_string(),
-        JobSpec::Restore(spec) => head(&spec.layers),
-        JobSpec::Verify(spec) | JobSpec::CheckFiles(spec) => head(&spec.layers),
-        JobSpec::Copy(_) => String::new(),
-        JobSpec::Expire(spec) => spec.chains.first().cloned().unwrap_or_default(),
     }
 }
 

@@ -94,7 +94,7 @@ pub(super) fn holder_of(ledger: &Ledger, hold: HoldId) -> Option<String> {
     let labels = labels_of(ledger, hold, &chain.collection);
     Some(if labels.is_empty() {
         format!(
-            "held by the chain {} in {}; to release it: holdfast hold drop {}",
+            "held by the chain {} in {}; to release it: holdfast hold remove {}",
             chain.layer.full, chain.collection, hold.id
         )
     } else {

@@ -3,7 +3,7 @@
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
 use holdfast_format::ManifestMember;
-use holdfast_proto::{ChangeOrder, ChangeQuery, CheckWhat, to_json};
+use holdfast_proto::{ChangeOrder, ChangeQuery, WorkerRequest, to_json};
 use holdfast_types::{
     Digest, Fault, JobOptions, JobSpec, Locality, MemberName, RestoreMember, RestoreOptions,
     RestoreSpec, SourceName, Target, Timestamp,
@@ -43,7 +43,7 @@ impl ChainMember {
     fn extend(&self, query: &ChangeQuery) -> ChangeQuery {
         let options = &self.spec.job_options;
         let has_new_filter = matches!(query, ChangeQuery::List(it) if it.needs_level_3());
-        if !has_new_filter && !options.needs_level_3() {
+        if !has_new_filter && options.level() < 3 {
             return query.clone();
         }
         ChangeQuery::Extended {
@@ -331,17 +331,14 @@ impl<'a> ChainSearch<'a> {
             member.name(),
             query,
         );
-        let (id, kind, record) = (
-            Digest::of(&to_json(&question)),
-            spec.kind,
-            spec.members[0].member.clone(),
-        );
-        let what = CheckWhat::Changes(Box::new(ChangeOrder {
+        let id = Digest::of(&to_json(&question));
+        let place = spec.members[0].member.locality.clone();
+        let request = WorkerRequest::Changes(Box::new(ChangeOrder {
             id,
             spec,
             query: member.extend(query),
         }));
-        ask_until_answered(core, &present.term, (kind, &record), what, "read changes").await
+        ask_until_answered(core, &present.term, &place, request, "read changes").await
     }
 
     pub(super) async fn ask_all<T: DeserializeOwned>(

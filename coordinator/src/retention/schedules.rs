@@ -233,6 +233,6 @@ fn kept_for_ever(by: ScheduleId) -> Fault {
         ),
     )
     .hint(format!(
-        "give that schedule a retention too, or another collection: holdfast schedule alter {by}"
+        "give that schedule a retention too, or another collection: holdfast schedule update {by}"
     ))
 }

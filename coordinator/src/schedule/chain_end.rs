@@ -126,19 +126,13 @@ impl<'a> ChainEnds<'a> {
     pub(crate) fn is_full_under_way(&self, record: &ScheduleRecord) -> bool {
         let template = &record.template;
         let mut jobs = self.ledger.open_jobs();
-        jobs.any(|job| match job.spec().as_ref() {
-            JobSpec::Backup(spec) => {
+        jobs.any(|job| {
+            job.spec().as_backup().is_some_and(|spec| {
                 !job.state().is_terminal()
                     && spec.parent.is_none()
                     && spec.source == template.source
                     && spec.collection == template.collection
-            }
-            JobSpec::Restore(_)
-            | JobSpec::Verify(_)
-            | JobSpec::Copy(_)
-            | JobSpec::CheckFiles(_)
-            | JobSpec::Expire(_)
-            | JobSpec::Follow(_) => false,
+            })
         })
     }
 

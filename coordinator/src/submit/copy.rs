@@ -2,7 +2,7 @@
 
 use holdfast_collection::{ChainCopier, CollectionStore};
 use holdfast_proto::v1;
-use holdfast_types::{CopySpec, CopyTarget, Fault, JobSpec};
+use holdfast_types::{CopySpec, CopyTarget, Fault, JobSpec, count_of};
 
 use super::{catch_up, earlier_job, execution_locality, own_key, propose};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
@@ -100,10 +100,13 @@ pub(crate) async fn submit_copy(
     // The job's last task copies the others, one after the other.
     spec.layers.truncate(CopySpec::MOST_LAYERS);
     if removed > 0 {
-        notes.push(format!("{removed} chain(s) are left out, because the target has removed them: name a chain to copy it again"));
+        notes.push(format!(
+            "the copy leaves out {} that the target has removed: name a chain to copy it again",
+            count_of(removed, "chain")
+        ));
     }
     if unchecked > 0 {
-        notes.push(format!("{unchecked} chain(s) hide their digests, so their objects cannot be compared with their manifests: verify the copy with a key"));
+        notes.push(format!("the digests of {} are hidden, so the objects cannot be compared with their manifests: verify the copy with a key", count_of(unchecked, "chain")));
     }
     let submitted = propose(core, JobSpec::Copy(spec), key, core.env.clock.now()).await?;
     Ok(v1::SubmitJobResponse { notes, ..submitted })

@@ -47,7 +47,7 @@ fn a_chain_is_compacted_and_goes_on() {
         let job = done(&scene, compaction()).await;
         assert_eq!((job.kind.as_str(), job.hold), ("BACKUP", 0));
         assert!(
-            job.description.starts_with("COMPACT 3 layer(s) FROM"),
+            job.description.starts_with("COMPACT 3 layers FROM"),
             "{}",
             job.description
         );
@@ -69,7 +69,7 @@ fn a_chain_is_compacted_and_goes_on() {
         };
         let verify = scene.api.submit_verify(verify).await.expect("accepted");
         let both = scene.job_in(verify.job, "succeeded").await.description;
-        assert!(both.starts_with("VERIFY 2 layer(s)"), "{both}");
+        assert!(both.starts_with("VERIFY 2 layers"), "{both}");
 
         let next = done(&scene, incremental()).await;
         let specs = std::mem::take(&mut worker.seen.borrow_mut().specs);
@@ -82,7 +82,7 @@ fn a_chain_is_compacted_and_goes_on() {
         assert_eq!(parent, original, "{} continues what was backed up", next.id);
         let job = done(&scene, compaction()).await;
         assert!(
-            job.description.starts_with("COMPACT 2 layer(s) FROM"),
+            job.description.starts_with("COMPACT 2 layers FROM"),
             "{}",
             job.description
         );
@@ -148,7 +148,7 @@ fn a_schedule_has_its_chain_compacted() {
             let jobs = v1::ListJobsRequest::default();
             let jobs = scene.api.list_jobs(jobs).await.expect("a list").jobs;
             jobs.into_iter()
-                .find(|job| job.description.starts_with("COMPACT 2 layer(s)"))
+                .find(|job| job.description.starts_with("COMPACT 2 layers"))
         })
         .await;
         scene.job_in(job.id, "succeeded").await;

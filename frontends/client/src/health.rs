@@ -254,7 +254,7 @@ impl Health {
                 schedule.next_run, schedule.id
             ),
             None => format!(
-                "holdfast schedule create {source} INTO URI --recurring @daily; if it needs none: holdfast source drop {source}"
+                "holdfast schedule add {source} INTO URI --recurring @daily; if it needs none: holdfast source remove {source}"
             ),
         }
     }
@@ -354,7 +354,7 @@ impl Health {
             if !hold.left_on.is_empty() && hold.age_seconds > LEFT_BEHIND_SECONDS {
                 found.warning(
                     format!("hold {id} cannot be released on {}", hold.left_on),
-                    format!("holdfast hold drop {id}, if that server is gone"),
+                    format!("holdfast hold remove {id}, if that server is gone"),
                 );
             }
             for member in &hold.missing_on {
@@ -661,7 +661,7 @@ mod tests {
                 |it| it.sources[0].protection.clear(),
                 Level::Warning,
                 "source bank has no backup",
-                "holdfast schedule create bank",
+                "holdfast schedule add bank",
             ),
             (
                 |it| {
@@ -797,7 +797,7 @@ mod tests {
                 },
                 Level::Warning,
                 "hold 5 cannot be released on m=old:1",
-                "holdfast hold drop 5",
+                "holdfast hold remove 5",
             ),
             (
                 |it| it.status.holds[0].missing_on = vec!["m".to_owned()],

@@ -5,7 +5,7 @@ mod existing;
 
 use holdfast_proto::{v1, wire_to_fault};
 use holdfast_types::check::{DatabaseSize, Lack, MemberCheck, Need};
-use holdfast_types::{ByteCount, DEFAULT_POINT_BUDGET, ErrorCode, Fault};
+use holdfast_types::{ByteCount, DEFAULT_POINT_BUDGET, ErrorCode, Fault, count_of};
 
 pub use self::alarms::Alarms;
 pub use self::existing::ExistingBackups;
@@ -227,9 +227,10 @@ impl Protection {
         }
         let tables: u64 = review.databases.iter().map(|it| it.tables).sum();
         let size = ByteCount(review.databases.iter().map(|it| it.bytes).sum());
-        review
-            .costs
-            .insert(0, format!("each full reads {size} in {tables} table(s)"));
+        review.costs.insert(
+            0,
+            format!("each full reads {size} in {}", count_of(tables, "table")),
+        );
         if self.recovery_point.is_some() {
             review.costs.push(format!("the log is decoded all the time, and complete points take up to {DEFAULT_POINT_BUDGET}% of a core"));
         }
@@ -304,7 +305,7 @@ pub async fn keep_store(api: &dyn ControlApi, source: &str, uri: &str) -> Result
         }) {
             let message = format!("connection {source} already leads to another store");
             return Err(Fault::precondition(message).hint(format!(
-                "use external://{source}, or drop it with `holdfast connection drop {source}`"
+                "use external://{source}, or drop it with `holdfast connection remove {source}`"
             )));
         }
         api.put_connection(v1::PutConnectionRequest {

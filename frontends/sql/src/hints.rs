@@ -84,11 +84,11 @@ mod tests {
                 "list the jobs with SHOW JOBS",
             ),
             (
-                "release it first: holdfast hold drop 7",
+                "release it first: holdfast hold remove 7",
                 "release it first: DROP HOLD 7",
             ),
             (
-                "to drop it anyway, run `holdfast hold drop 7 --force`",
+                "to drop it anyway, run `holdfast hold remove 7 --force`",
                 "to drop it anyway, run DROP HOLD 7 FORCE",
             ),
             (

@@ -31,7 +31,7 @@ impl Apply<'_> {
                     ErrorCode::AlreadyExists,
                     format!("connection {name} exists already"),
                 )
-                .hint("choose another name, or change it with `holdfast connection alter`"));
+                .hint("choose another name, or change it with `holdfast connection update`"));
             }
             (Some(before), true) if before.address != connection.address => {
                 self.check_unused(name, "change its destination")?;

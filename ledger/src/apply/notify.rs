@@ -57,7 +57,7 @@ impl Apply<'_> {
         }
         if old.is_none() && state.channels.len() >= MAX_CHANNELS {
             let message = format!("a cluster has at most {MAX_CHANNELS} notification channels");
-            return Err(Fault::precondition(message).hint("drop one with `holdfast notify drop`"));
+            return Err(Fault::precondition(message).hint("drop one with `holdfast notify remove`"));
         }
         let mut queue = old.map(|old| old.queue.clone()).unwrap_or_default();
         queue.retain(|message| {

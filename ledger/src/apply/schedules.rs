@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use holdfast_types::{
-    Cadence, CopyChange, ErrorCode, Fault, JobId, JobSpec, JobState, NewSchedule, OnPrevious,
-    Pairing, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer, ScheduledRun,
-    SourceName, Timestamp,
+    Cadence, CopyChange, ErrorCode, Fault, JobId, JobState, NewSchedule, OnPrevious, Pairing,
+    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, ScheduledLayer, ScheduledRun, SourceName,
+    Timestamp,
 };
 
 use super::Apply;
@@ -361,15 +361,7 @@ impl Apply<'_> {
                 Fault::new(ErrorCode::Cancelled, format!("job {id} was {state}"))
             })),
         };
-        let collection = match job.spec.as_ref() {
-            JobSpec::Backup(spec) => Some(spec.collection.clone()),
-            JobSpec::Restore(_)
-            | JobSpec::Verify(_)
-            | JobSpec::CheckFiles(_)
-            | JobSpec::Expire(_)
-            | JobSpec::Copy(_)
-            | JobSpec::Follow(_) => None,
-        };
+        let collection = job.spec.as_backup().map(|spec| spec.collection.clone());
         let Some(record) = self.ledger.schedules.get_mut(&run.schedule) else {
             return;
         };
@@ -406,7 +398,7 @@ impl Apply<'_> {
                 schedule.id
             ))
             .hint(format!(
-                "drop the schedule first: holdfast schedule drop {}",
+                "drop the schedule first: holdfast schedule remove {}",
                 schedule.id
             ))),
         }

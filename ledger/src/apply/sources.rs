@@ -134,7 +134,10 @@ impl Apply<'_> {
                     "member {gone} of source {} keeps history for a chain of backups (hold {})",
                     source.name, hold.id
                 ))
-                .hint(format!("release it first: holdfast hold drop {}", hold.id)));
+                .hint(format!(
+                    "release it first: holdfast hold remove {}",
+                    hold.id
+                )));
             }
         }
         Ok(())
@@ -150,7 +153,10 @@ impl Apply<'_> {
                 "source {name} keeps history for a chain of backups (hold {})",
                 hold.id
             ))
-            .hint(format!("release it first: holdfast hold drop {}", hold.id))),
+            .hint(format!(
+                "release it first: holdfast hold remove {}",
+                hold.id
+            ))),
         }
     }
 

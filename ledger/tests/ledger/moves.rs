@@ -86,7 +86,7 @@ fn a_member_and_a_source_that_go_leave_nothing() {
     let mut one = source(&world);
     one.members.retain(|member| member.name.as_str() == "us");
     let fault = world.refused(change(one.clone()));
-    assert!(fault.hint.is_some_and(|hint| hint.contains("hold drop")));
+    assert!(fault.hint.is_some_and(|hint| hint.contains("hold remove")));
     world.done(Action::DropHold { hold });
     // Neither server has answered yet.
     world.done(change(one));

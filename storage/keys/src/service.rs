@@ -158,7 +158,7 @@ impl KeyService {
                 ErrorCode::ResourceExhausted,
                 format!("a chain can have at most {MAX_PASSPHRASES} passphrases"),
             )
-            .hint("drop one with `holdfast keys drop`"));
+            .hint("drop one with `holdfast keys remove`"));
         }
         next(key, info, wraps)
     }

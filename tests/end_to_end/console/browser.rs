@@ -92,11 +92,11 @@ pub(crate) async fn shop(options: &str) -> (Node, Server) {
         server.dsn("postgres")
     ));
     node.holdfast(&format!(
-        "connection create vault {}",
+        "connection add vault {}",
         node.collection("vault")
     ));
     node.holdfast(&format!(
-        "schedule create shop INTO external://vault/shop --label nightly --recurring '{}' \
+        "schedule add shop INTO external://vault/shop --label nightly --recurring '{}' \
          --full-backup '{}' --first-run now {options}",
         distant_cadence("1,2"),
         distant_cadence("1"),
@@ -122,7 +122,7 @@ async fn the_overview_shows_the_true_state_and_every_page_is_accessible() {
     node.holdfast(&format!("backup bank INTO {}", node.collection("bank")));
     node.add_user("ann", "viewer");
     let cadence = distant_cadence("1");
-    node.holdfast(&format!("schedule alter nightly --prove '{cadence}'"));
+    node.holdfast(&format!("schedule update nightly --prove '{cadence}'"));
     node.holdfast("schedule prove nightly");
     eventually("the restore test passes", || async {
         let schedules = client(&node).list_schedules().await.ok()?.schedules;

@@ -70,7 +70,7 @@ async fn a_session_lasts_through_a_restart_and_ends_with_its_token() {
     is_logged_out(&copy).await;
 
     let visitor = node.log_in("ann").await;
-    node.holdfast("user drop ann");
+    node.holdfast("user remove ann");
     is_logged_out(&visitor).await;
     assert!(!node.process.log().contains("canary"));
 }

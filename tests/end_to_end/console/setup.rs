@@ -181,7 +181,7 @@ async fn chosen_databases_get_a_heartbeat_and_their_old_backups_are_taken_up() {
     let first = ann.act(&schedule, &[key, choices].concat()).await;
     shows(&ann, &first, "shop is protected").await;
     assert!(node.holdfast("notify list").contains("shop-heartbeat"));
-    node.holdfast("schedule alter shop --keep 30d");
+    node.holdfast("schedule update shop --keep 30d");
     node.holdfast("unprotect shop --yes");
     assert!(!node.holdfast("notify list").contains("shop-heartbeat"));
 

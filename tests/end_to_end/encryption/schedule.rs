@@ -76,7 +76,7 @@ async fn an_encrypted_schedule_goes_on_after_a_restart_and_with_other_keys() {
     let at = cluster.collection();
     // No scheduled time occurs during the test.
     let create = format!(
-        "schedule create bank INTO {at} --recurring @monthly --full-backup @yearly --first-run now --label nightly"
+        "schedule add bank INTO {at} --recurring @monthly --full-backup @yearly --first-run now --label nightly"
     );
 
     let cli = Cli(&cluster);
@@ -146,7 +146,7 @@ async fn an_encrypted_schedule_goes_on_after_a_restart_and_with_other_keys() {
     cluster.succeeded(by_hand.job).await;
 
     // A key change reports an unreachable KMS and changes nothing.
-    let alter = format!("schedule alter {incremental}");
+    let alter = format!("schedule update {incremental}");
     let refused = cli.run(&format!("{alter} --new-kms-file {kms}"));
     assert_ne!(refused.code, 0, "{}", refused.stdout);
     assert_eq!(keys_of(&cli, &full)["passphrase"], true);
@@ -209,7 +209,7 @@ async fn a_run_that_is_due_waits_for_the_kms() {
     let (cli, at) = (Cli(&cluster), cluster.collection());
     let made = cli
         .succeeds(&format!(
-            "schedule create bank INTO {at} --recurring @monthly --full-backup @yearly --first-run now --kms-file {} --json",
+            "schedule add bank INTO {at} --recurring @monthly --full-backup @yearly --first-run now --kms-file {} --json",
             file.display()
         ))
         .json();

@@ -27,7 +27,7 @@ fn filters_neither_take_nor_lose_what_good_transactions_did() {
         .assert_ok();
     let filters = format!("--since {since} --until {until} --table t --where 'v = old.v * 100'");
     let undone = scene.types(&format!(
-        "holdfast undo ./c --to $SERVER/shop {filters} --on-conflict merge --apply"
+        "holdfast undo ./c --to $SERVER/shop {filters} --on-conflict merge --yes"
     ));
     assert_ends(
         &undone,
@@ -79,7 +79,7 @@ fn transactions_on_both_sides_of_a_new_full_are_undone_together() {
     assert_eq!(Vec::from_iter(listed.map(|it| it["id"].clone())), numbers);
 
     let undo = format!(
-        "undo ./c --to $SERVER/shop --transaction {} --apply",
+        "undo ./c --to $SERVER/shop --transaction {} --yes",
         numbers.join(",")
     );
     assert_ends(
@@ -108,9 +108,9 @@ async fn a_bad_migration_of_a_busy_table_is_repaired() {
         "BEGIN; ALTER TABLE t ADD w int DEFAULT 5; UPDATE t SET v = -1, w = 6 WHERE id > 2; SELECT pg_current_xact_id(); COMMIT;
         UPDATE t SET v = 2 WHERE id IN (2, 4)",
     );
-    scene.types("holdfast point create first ./c").assert_ok();
+    scene.types("holdfast point add first ./c").assert_ok();
     let accident = Accident { scene, number };
-    assert_eq!(accident.undo("--on-conflict skip --apply").code, 8);
+    assert_eq!(accident.undo("--on-conflict skip --yes").code, 8);
     assert_eq!(
         accident.rows("t"),
         "(1,0,1,5) (2,2,2,5) (3,0,3,5) (4,2,4,6)"
@@ -121,9 +121,9 @@ async fn a_bad_migration_of_a_busy_table_is_repaired() {
         "BEGIN; UPDATE t SET note = 'last' WHERE id = 1; INSERT INTO t VALUES (5, 0, 'new'); ALTER TABLE t DROP note;
         DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (6); COMMIT",
     );
-    scene.types("holdfast point create second ./c").assert_ok();
+    scene.types("holdfast point add second ./c").assert_ok();
     let undo = || {
-        scene.types("holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict merge --apply")
+        scene.types("holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict merge --yes")
     };
     let addition = r#"ALTER TABLE public.t ADD COLUMN "note" text;"#;
     assert_ends(&undo(), 4, addition);
@@ -152,7 +152,7 @@ fn a_dropped_value_from_before_the_last_write_of_its_row_is_a_conflict() {
     );
     let undo = |way: &str| {
         scene.types(&format!(
-            "holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict {way} --apply"
+            "holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict {way} --yes"
         ))
     };
     let read_rows = || scene.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t");
@@ -234,16 +234,16 @@ async fn a_plain_full_does_not_hide_the_log_and_no_transaction_goes_untested_in_
         .assert_ok();
     let since = scene.now();
     scene.sql("UPDATE t SET price = 0, note = 'new' WHERE id = 1");
-    scene.types("holdfast point create first ./c").assert_ok();
+    scene.types("holdfast point add first ./c").assert_ok();
     scene.sql("ALTER TABLE t DROP note");
-    scene.types("holdfast point create second ./c").assert_ok();
+    scene.types("holdfast point add second ./c").assert_ok();
     scene.sql("ALTER TABLE t ADD note text, ADD is_gift bool DEFAULT false");
     scene.wait_for_log().await;
-    scene.types("holdfast point create third ./c").assert_ok();
+    scene.types("holdfast point add third ./c").assert_ok();
     scene.sql("UPDATE t SET price = 0 WHERE id = 2");
     let undo = |more: &str| {
         scene.types(&format!(
-            "holdfast undo ./c --to $SERVER/shop --since {since} {more} --apply"
+            "holdfast undo ./c --to $SERVER/shop --since {since} {more} --yes"
         ))
     };
     let filter = format!(

@@ -70,7 +70,7 @@ async fn more_databases_than_seats_are_followed_exactly() {
         (scene.sql(&behind) == "0").then_some(())
     })
     .await;
-    scene.types("holdfast point create written ./c").assert_ok();
+    scene.types("holdfast point add written ./c").assert_ok();
     for name in names {
         let line = format!(
             "holdfast restore ./c --database {name} --to $SERVER/back_{name} --as-of latest"
@@ -95,7 +95,7 @@ async fn a_table_that_cannot_be_read_is_told_until_it_is_backed_up_again() {
     scene.wait_for_log().await;
     scene.sql("ALTER TABLE orders ENABLE ROW LEVEL SECURITY");
     let loss = "public.orders in database shop is not protected";
-    assert_ends(&scene.types("holdfast point create lost ./c"), 8, loss);
+    assert_ends(&scene.types("holdfast point add lost ./c"), 8, loss);
     eventually("the follower tells", || async {
         follower.log().contains("BYPASSRLS").then_some(())
     })
@@ -106,7 +106,7 @@ async fn a_table_that_cannot_be_read_is_told_until_it_is_backed_up_again() {
         (scene.types(line).stdout == "id\n1\n").then_some(())
     })
     .await;
-    scene.types("holdfast point create found ./c").assert_ok();
+    scene.types("holdfast point add found ./c").assert_ok();
 }
 
 #[tokio::test]
@@ -219,7 +219,7 @@ async fn a_new_database_that_is_closed_to_the_role_is_told_until_it_is_backed_up
         scene.server.psql("postgres", sql);
     }
     scene.server.psql("tenant", ORDERS);
-    let point = scene.types("holdfast point create lost ./c");
+    let point = scene.types("holdfast point add lost ./c");
     assert_ends(&point, 8, "database tenant is not protected");
     scene.sql("GRANT CONNECT ON DATABASE tenant TO backup");
     eventually("the database is backed up", || async {

@@ -14,7 +14,7 @@ async fn a_manual_backup_joins_an_encrypted_schedule_or_stands_aside() {
     let (into, key) = (scene.directory.path("c"), scene.directory.path("key"));
     let command = |line: String| cluster.command(&line.split(' ').collect::<Vec<_>>());
     command(format!(
-        "schedule create fleet INTO {into} --database shop --recurring @monthly --full-backup @yearly \
+        "schedule add fleet INTO {into} --database shop --recurring @monthly --full-backup @yearly \
          --first-run now --recovery-point 1s --passphrase-file {key}"
     ))
     .assert_ok();
@@ -44,8 +44,7 @@ async fn a_recovery_point_that_snapshot_mode_cannot_keep_is_warned_of() {
     let cluster = Cluster::start(SMALL).await;
     register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
     let into = scene.directory.path("c");
-    let line =
-        format!("schedule create fleet INTO {into} --recurring @monthly --recovery-point 1s");
+    let line = format!("schedule add fleet INTO {into} --recurring @monthly --recovery-point 1s");
     let created = cluster.command(&line.split(' ').collect::<Vec<_>>());
     assert_ends(&created, 0, "keeps no recovery point");
 }

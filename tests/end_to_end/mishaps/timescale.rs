@@ -1,5 +1,4 @@
-//! TimescaleDB, on the server that `HOLDFAST_TIMESCALE_SERVER` names. No package that the tests may
-//! install has the extension.
+//! TimescaleDB, on the server that `HOLDFAST_TIMESCALE_SERVER` names. No step installs it.
 
 use holdfast_tests::{TestDirectory, type_line};
 

@@ -97,11 +97,7 @@ fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
     let conflicts = plan["conflicts"].as_array().expect("a list").iter();
     let keys = Vec::from_iter(conflicts.map(|it| it["key"].clone()));
     assert_eq!(keys, ["id=1"; CONSTRAINTS.len()], "{plan}");
-    assert_ends(
-        &accident.undo("--on-conflict skip --apply"),
-        8,
-        "not undone",
-    );
+    assert_ends(&accident.undo("--on-conflict skip --yes"), 8, "not undone");
     for table in &tables {
         let ids = accident
             .scene
@@ -129,7 +125,7 @@ fn keys_that_have_moved_are_set_back_with_all_that_depends_on_them() {
         "ALTER TABLE items ADD price int; UPDATE items SET price = 5;
         ALTER TABLE added ADD price int DEFAULT 1; UPDATE added SET price = NULL WHERE id = 7",
     );
-    let undone = accident.undo("--on-conflict overwrite --apply");
+    let undone = accident.undo("--on-conflict overwrite --yes");
     assert_ends(
         &undone,
         8,
@@ -174,7 +170,7 @@ fn a_row_that_has_moved_is_neither_lost_nor_doubled_nor_mixed_up() {
     scene
         .types("holdfast backup $SERVER/shop INTO ./c --append --revision-history")
         .assert_ok();
-    let undone = accident.undo("--on-conflict merge --apply");
+    let undone = accident.undo("--on-conflict merge --yes");
     assert_ends(
         &undone,
         8,
@@ -199,7 +195,7 @@ fn a_row_that_was_replaced_after_the_next_full_is_not_taken_for_the_old_one() {
     scene
         .types(&format!("{backup} --append --revision-history"))
         .assert_ok();
-    let undone = accident.undo("--on-conflict merge --apply");
+    let undone = accident.undo("--on-conflict merge --yes");
     assert_ends(
         &undone,
         8,
@@ -219,7 +215,7 @@ fn a_merge_keeps_every_later_write() {
     accident.scene.sql(
         "UPDATE t SET c = 'later' WHERE id = 2; UPDATE t SET a = 'mended' WHERE id = 3; DELETE FROM t WHERE id = 4",
     );
-    let stopped = accident.undo("--apply");
+    let stopped = accident.undo("--yes");
     assert!(
         stopped.code != 0 && stopped.stderr.contains("--on-conflict merge"),
         "{}",
@@ -236,7 +232,7 @@ fn a_merge_keeps_every_later_write() {
     assert_eq!(accident.rows("t"), wrong);
 
     assert_ends(
-        &accident.undo("--on-conflict merge --apply"),
+        &accident.undo("--on-conflict merge --yes"),
         0,
         "later values are kept in 1 row",
     );
@@ -267,7 +263,7 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
         .server
         .psql("staging", "CREATE TABLE orders (id int PRIMARY KEY)");
     let elsewhere = format!(
-        "holdfast undo ./c --to $SERVER/staging --transaction {} --table orders -T lines -T heir --apply",
+        "holdfast undo ./c --to $SERVER/staging --transaction {} --table orders -T lines -T heir --yes",
         accident.number
     );
     let assert_refused = |output: Output, words: &str| {
@@ -282,18 +278,18 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
         "is not the database shop that was backed up",
     );
     assert_refused(
-        scene.types(&elsewhere.replace("--apply", "--sql -")),
+        scene.types(&elsewhere.replace("--yes", "--sql -")),
         "is not the database shop that was backed up",
     );
     scene
         .types(&format!("{elsewhere} --other-database"))
         .assert_ok();
     assert_refused(
-        accident.undo("--exclude-table lnies --apply"),
+        accident.undo("--exclude-table lnies --yes"),
         "matches lnies",
     );
 
-    let narrow = accident.undo("--table orders --apply");
+    let narrow = accident.undo("--table orders --yes");
     assert_ends(
         &narrow,
         8,
@@ -309,10 +305,10 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
         "ALTER TYPE state RENAME VALUE 'done' TO 'archived'; ALTER TYPE state ADD VALUE 'done'",
     );
     assert_refused(
-        accident.undo("--apply"),
+        accident.undo("--yes"),
         "exactly: public.nested (a label of its enum type was renamed",
     );
-    let rest = accident.undo("--exclude-table nested --apply");
+    let rest = accident.undo("--exclude-table nested --yes");
     assert_eq!(
         accident.rows("tasks"),
         r#"(1,archived,"{open,NULL,archived}")"#
@@ -336,7 +332,7 @@ fn no_cascade_removes_the_rows_that_come_back() {
         INSERT INTO orders VALUES (1, 'a')",
         "DELETE FROM users; INSERT INTO users VALUES (2, 'a')",
     );
-    let undone = accident.undo("--fire-triggers --on-conflict skip --apply");
+    let undone = accident.undo("--fire-triggers --on-conflict skip --yes");
     assert_ends(&undone, 8, "rows of public.orders refer to it");
 }
 
@@ -350,14 +346,14 @@ fn a_trigger_that_fires_does_not_count_twice() {
         INSERT INTO totals VALUES (1, 0); INSERT INTO items VALUES (1), (2)",
         "DELETE FROM items",
     );
-    let twice = accident.undo("--fire-triggers --apply");
+    let twice = accident.undo("--fire-triggers --yes");
     assert!(
         twice.code != 0 && twice.stderr.contains("count twice"),
         "{}",
         twice.stderr
     );
     accident
-        .undo("--fire-triggers --exclude-table totals --apply")
+        .undo("--fire-triggers --exclude-table totals --yes")
         .assert_ok();
     assert_eq!(accident.rows("totals"), "(1,2)");
 }
@@ -372,9 +368,9 @@ async fn a_wrong_backfill_of_a_new_column_is_undone() {
         "ALTER TABLE accounts ADD is_admin bool NOT NULL DEFAULT false;
         BEGIN; UPDATE accounts SET is_admin = true; SELECT pg_current_xact_id(); COMMIT",
     );
-    scene.types("holdfast point create later ./c").assert_ok();
+    scene.types("holdfast point add later ./c").assert_ok();
     let accident = Accident { scene, number };
-    accident.undo("--apply").assert_ok();
+    accident.undo("--yes").assert_ok();
     assert_eq!(accident.rows("accounts"), "(1,f) (2,f)");
 }
 

@@ -162,7 +162,7 @@ fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
         first.take_full();
 
         first
-            .types("holdfast schedule alter shop --keep-monthly 0")
+            .types("holdfast schedule update shop --keep-monthly 0")
             .assert_ok();
 
         first.lose_power();
@@ -185,7 +185,7 @@ fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
     assert_eq!(errors, Vec::<String>::new());
     drop(pool);
     let orders = server.psql("shop", ORDERS);
-    first.types("holdfast point create last").assert_ok();
+    first.types("holdfast point add last").assert_ok();
     first.lose_power();
     server.kill();
 
@@ -299,7 +299,7 @@ fn a_new_machine_takes_up_the_backups_only_with_their_passphrase() {
     second.expect(&format!("{protect} --keep forever"), 0, "changes to");
     second.expect("holdfast schedule show shop", 0, "for ever");
     server.psql("shop", "ALTER TABLE orders ENABLE ROW LEVEL SECURITY");
-    second.expect("holdfast point create lost", 8, "public.orders");
+    second.expect("holdfast point add lost", 8, "public.orders");
     second.expect(&protect, 8, "is not wholly protected");
 
     server.kill();

@@ -65,7 +65,7 @@ async fn the_key_changes_under_a_job_and_a_chain_continues() {
     succeeds(&cluster, &format!("user add ann --password-file {secret}"));
     next_step(&cluster, &edited, "none").await;
     let create = format!(
-        "schedule create shop INTO {into} --database {bank} --recurring @monthly --full-backup \
+        "schedule add shop INTO {into} --database {bank} --recurring @monthly --full-backup \
          @yearly --passphrase-file {secret} --json"
     );
     let made = succeeds(&cluster, &create).json();

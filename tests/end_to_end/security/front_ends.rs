@@ -110,7 +110,7 @@ async fn the_command_line_takes_every_kind_of_credential() {
     node.fails("holdfast --user ann whoami", 2, "holdfast login");
 
     let token = node.ok(&format!(
-        "holdfast token create ci --role operator --source bank {KEY}"
+        "holdfast token add ci --role operator --source bank {KEY}"
     ));
     std::fs::write(node.machine.path("token"), format!("\u{feff}{token}\r\n")).expect("a file");
     let by_token = format!("HOLDFAST_TOKEN={token} HOLDFAST_CA_FILE=ca.crt holdfast");
@@ -131,10 +131,10 @@ async fn the_command_line_takes_every_kind_of_credential() {
         9,
         "",
     );
-    node.fails(&format!("{by_token} token create --role admin"), 9, "admin");
+    node.fails(&format!("{by_token} token add --role admin"), 9, "admin");
     let mut shown = node.ok(&format!("holdfast token show ci {KEY}"));
     assert!(shown.contains("operator on source bank"), "{shown}");
-    node.ok(&format!("holdfast token revoke ci {KEY}"));
+    node.ok(&format!("holdfast token remove ci {KEY}"));
     node.fails(&format!("{by_token} whoami"), 9, "");
 
     let request = v1::CreateTokenRequest {
@@ -252,7 +252,7 @@ async fn a_login_keeps_a_token_for_its_own_cluster_only() {
 async fn psql_and_prometheus_get_tls_without_set_up() {
     let node = Node::start(Machine::new(), "--secure").await;
     node.add_user("ann", Some("viewer"));
-    let token = node.ok(&format!("holdfast token create ci --role viewer {KEY}"));
+    let token = node.ok(&format!("holdfast token add ci --role viewer {KEY}"));
     let ask = |user: &str, password: &str| {
         let tls = "sslmode=verify-full sslrootcert=ca.crt";
         let psql = node.psql(&format!("{tls} user={user} password={password}"));
@@ -286,7 +286,7 @@ async fn psql_and_prometheus_get_tls_without_set_up() {
 
     // An open session loses its rights with its token.
     let psql = node.psql(&format!("user=token password={token}"));
-    let revoke = format!(r#"-c '\! "$HOLDFAST_BIN" token revoke ci {KEY}'"#);
+    let revoke = format!(r#"-c '\! "$HOLDFAST_BIN" token remove ci {KEY}'"#);
     let session = format!("{psql} -v VERBOSITY=sqlstate -c 'SHOW JOBS' {revoke} -c 'SHOW JOBS'");
     node.fails(&session, 1, "28000");
     assert!(scrape("https", &token).starts_with("HTTP/1.1 401"));

@@ -119,7 +119,7 @@ async fn running_coordinators_and_workers_follow_the_switch() {
 
     for name in ["shared", "outside"] {
         let uri = format!("file://{}", machine.path(name));
-        machine.ok(&format!("{holdfast} connection create {name} {uri}"));
+        machine.ok(&format!("{holdfast} connection add {name} {uri}"));
     }
     let create = v1::CreateScheduleRequest {
         source: "allowed".into(),

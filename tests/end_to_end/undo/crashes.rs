@@ -25,7 +25,7 @@ impl Scene {
     fn submit_undo(&self, transaction: &str) -> u64 {
         let submitted = self.undo(
             transaction,
-            &["--apply", "--fire-triggers", "--detach", "--json"],
+            &["--yes", "--fire-triggers", "--detach", "--json"],
         );
         submitted.assert_ok();
         submitted.json()["job"]
@@ -49,7 +49,7 @@ async fn an_undo_is_all_or_nothing_whatever_is_killed() {
             .expect("the lock");
         let job = (victim != "command").then(|| scene.submit_undo(&accident));
         let to = scene.server.dsn(&scene.database);
-        let own = ["--apply", "--fire-triggers", "--member", "m0", "--to", &to];
+        let own = ["--yes", "--fire-triggers", "--member", "m0", "--to", &to];
         let mut command = job.is_none().then(|| {
             let cluster = &scene.followed.world.cluster;
             let collection = cluster.collection();

@@ -11,7 +11,7 @@ async fn a_changed_definition_is_carried_or_refused_by_name() {
     let changes = "ALTER TABLE customers RENAME TO people; ALTER TABLE people RENAME name TO title;
         ALTER TABLE people DROP email, ADD level int NOT NULL DEFAULT 7; ALTER TABLE sales ALTER customer TYPE int8";
     scene.run_to_point(changes).await;
-    let undone = scene.undo(&accident, &["--apply"]);
+    let undone = scene.undo(&accident, &["--yes"]);
     undone.assert_ok();
     assert!(
         undone.stderr.contains("no longer has these columns: email"),
@@ -25,11 +25,11 @@ async fn a_changed_definition_is_carried_or_refused_by_name() {
     scene.run_to_point("").await;
     scene.psql("ALTER TABLE sales ALTER state TYPE int USING 0");
     assert_refused(
-        &scene.undo(&accident, &["--apply"]),
+        &scene.undo(&accident, &["--yes"]),
         "public.sales (its column state was text, and is now integer)",
     );
     scene
-        .undo(&accident, &["--apply", "--exclude-table", "sales"])
+        .undo(&accident, &["--yes", "--exclude-table", "sales"])
         .assert_ok();
     assert_eq!(scene.psql("SELECT count(*) FROM people"), "20");
 }
@@ -50,7 +50,7 @@ async fn a_period_is_undone_in_the_chosen_tables_even_if_only_points_see_them() 
         "{stand_in}"
     );
     let period = [
-        "--since", &since, "--until", &until, "--table", "sales", "--table", "cache", "--apply",
+        "--since", &since, "--until", &until, "--table", "sales", "--table", "cache", "--yes",
     ];
     scene.holdfast("undo", &period).assert_ok();
     assert_eq!(scene.rows(&["sales", "cache"]), before);

@@ -29,7 +29,7 @@ fn an_accident_is_found_in_a_layer_and_undone() {
         "DELETE FROM customers WHERE id <= 10; UPDATE customers SET name = 'x'",
     ));
     psql(good);
-    let undo = format!("undo ./shop --transaction {accident} --to {to} --apply");
+    let undo = format!("undo ./shop --transaction {accident} --to {to} --yes");
     assert_refused(&holdfast(&undo), "revision history");
     holdfast(&format!(
         "backup {to} INTO ./shop --append --revision-history"

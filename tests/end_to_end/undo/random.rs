@@ -302,7 +302,7 @@ async fn play_round(scene: &Scene, workload: &mut Workload) -> bool {
         "a plan writes nothing"
     );
 
-    let undone = scene.undo(&number, &["--apply", "--on-conflict", "skip"]);
+    let undone = scene.undo(&number, &["--yes", "--on-conflict", "skip"]);
     assert_eq!(
         undone.code,
         if conflicts.is_empty() { 0 } else { 8 },

@@ -152,7 +152,7 @@ async fn without_the_transactions_of_a_bug_the_tables_equal_their_twins() {
             };
             let undone = scene.holdfast(
                 "undo",
-                &[choice, &["--on-conflict", "merge", "--apply"]].concat(),
+                &[choice, &["--on-conflict", "merge", "--yes"]].concat(),
             );
             let is_only_replaced = {
                 let mut conflicts = undone

@@ -18,10 +18,10 @@ async fn only_the_accident_is_undone_and_an_undo_is_a_transaction_like_any_other
     let damaged = scene.rows(&BOTH);
     let plan = scene.undo(&accident, &[]);
     plan.assert_ok();
-    assert!(plan.stderr.contains("add --apply"), "{}", plan.stderr);
+    assert!(plan.stderr.contains("add --yes"), "{}", plan.stderr);
     assert_eq!(scene.rows(&BOTH), damaged);
     for _ in 0..2 {
-        scene.undo(&accident, &["--apply"]).assert_ok();
+        scene.undo(&accident, &["--yes"]).assert_ok();
         assert_eq!(scene.rows(&BOTH), expected);
     }
     scene.run("").await;
@@ -29,7 +29,7 @@ async fn only_the_accident_is_undone_and_an_undo_is_a_transaction_like_any_other
         .list(&["--kind", "insert", "--min-rows", "100"])
         .remove(0);
     scene
-        .undo(undo["id"].as_str().expect("a number"), &["--apply"])
+        .undo(undo["id"].as_str().expect("a number"), &["--yes"])
         .assert_ok();
     assert_eq!(scene.rows(&BOTH), damaged);
     let audit = scene.followed.world.cluster.command(&["audit"]);
@@ -42,7 +42,7 @@ async fn only_the_accident_is_undone_and_an_undo_is_a_transaction_like_any_other
 
     // The sequence starts anew, and must not hand out the keys that come back.
     let truncation = scene.commit("TRUNCATE sales RESTART IDENTITY").await;
-    scene.undo(&truncation, &["--apply"]).assert_ok();
+    scene.undo(&truncation, &["--yes"]).assert_ok();
     assert_eq!(scene.rows(&BOTH), damaged);
     assert_eq!(
         scene.psql("SELECT nextval('sales_id_seq') > max(id) FROM sales"),
@@ -58,7 +58,7 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
     };
     let accident = scene.commit("UPDATE sales SET total = 0").await;
     scene.run("UPDATE sales SET total = 9 WHERE id = 1; UPDATE sales SET state = 'paid' WHERE id = 2; DELETE FROM sales WHERE id = 3").await;
-    let stopped = scene.undo(&accident, &["--apply"]);
+    let stopped = scene.undo(&accident, &["--yes"]);
     assert_refused(&stopped, "conflicts stop the undo");
     for reason in [
         "id=1  it was changed again",
@@ -69,12 +69,12 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
     }
     assert_eq!(sales(), "new 9 18, paid 0 0, new 0 0");
     assert_refused(
-        &scene.undo(&accident, &["--apply", "--on-conflict", "skip"]),
+        &scene.undo(&accident, &["--yes", "--on-conflict", "skip"]),
         "succeeded with 3 problems",
     );
     assert_eq!(sales(), "new 9 18, paid 0 0, new 4 8");
     scene
-        .undo(&accident, &["--apply", "--on-conflict", "overwrite"])
+        .undo(&accident, &["--yes", "--on-conflict", "overwrite"])
         .assert_ok();
     assert_eq!(sales(), "new 1 2, paid 2 4, new 3 6, new 4 8");
 
@@ -85,7 +85,7 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
     scene
         .run("INSERT INTO customers VALUES (1, 'other', NULL), (99, 'other', '2@example.org')")
         .await;
-    let skipped = scene.undo(&accident, &["--apply", "--on-conflict", "skip"]);
+    let skipped = scene.undo(&accident, &["--yes", "--on-conflict", "skip"]);
     assert_eq!(skipped.code, 8, "{}", skipped.stderr);
     for reason in [
         "another row has its key",
@@ -112,7 +112,7 @@ async fn triggers_fire_only_on_request_and_missing_rights_are_named() {
     let as_clerk = scene.undo(
         &accident,
         &[
-            "--apply",
+            "--yes",
             "--member",
             "m0",
             "--to",
@@ -130,7 +130,7 @@ async fn triggers_fire_only_on_request_and_missing_rights_are_named() {
         "{}",
         as_clerk.stdout
     );
-    scene.undo(&accident, &["--apply"]).assert_ok();
+    scene.undo(&accident, &["--yes"]).assert_ok();
     assert_eq!(
         (scene.rows(&BOTH), scene.rows(&["trail"])),
         (before.clone(), String::new())
@@ -140,7 +140,7 @@ async fn triggers_fire_only_on_request_and_missing_rights_are_named() {
     scene
         .undo(
             &accident,
-            &["--apply", "--fire-triggers", "--exclude-table", "trail"],
+            &["--yes", "--fire-triggers", "--exclude-table", "trail"],
         )
         .assert_ok();
     assert_eq!(scene.rows(&BOTH), before);

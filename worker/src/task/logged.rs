@@ -46,7 +46,7 @@ pub(super) use notes::noting;
 pub(crate) use restore_check::{check_restore, open_exporter};
 
 use holdfast_proto::Work;
-use holdfast_types::{BackupSpec, Fault, RestoreSpec};
+use holdfast_types::{BackupSpec, Fault, RestorePurpose, RestoreSpec};
 
 use super::context::TaskContext;
 use super::halt::Halt;
@@ -84,8 +84,11 @@ pub(super) async fn restore(
     spec: &RestoreSpec,
     work: &Work,
 ) -> Result<(), Halt> {
-    if let Some(undo) = &spec.job_options.undo {
-        return Box::pin(history::undo(context, spec, undo, work)).await;
+    match spec.job_options.purpose() {
+        RestorePurpose::Restore | RestorePurpose::Test(_) => {}
+        RestorePurpose::Undo(undo) => {
+            return Box::pin(history::undo(context, spec, undo, work)).await;
+        }
     }
     match work {
         Work::Plan { member, .. } => restore_plan::run(context, spec, *member).await,

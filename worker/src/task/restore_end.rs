@@ -30,7 +30,7 @@ pub(super) async fn finish(
             digest: found.digest,
         });
     }
-    if spec.job_options.scratch.is_none() {
+    if !spec.job_options.purpose().is_test() {
         let doing = format!("publishing the tables on member {name}");
         context
             .write(&doing, SOURCE_CALL_DEADLINE, source.publish(job))

@@ -1,7 +1,10 @@
 //! The descriptions of jobs, in the form of their statements.
 
 use super::{JobSpec, RestoreSpec, VerifySpec};
+use crate::job_options::RestorePurpose;
 use crate::position::AsOf;
+use crate::undo::Undo;
+use crate::units::count_of;
 
 impl JobSpec {
     /// Returns a one-line description for job lists.
@@ -9,8 +12,8 @@ impl JobSpec {
     pub fn describe(&self) -> String {
         match self {
             Self::Backup(spec) if spec.is_compaction() => format!(
-                "COMPACT {} layer(s) FROM '{}' IN '{}' INTO '{}'",
-                spec.merged().len(),
+                "COMPACT {} FROM '{}' IN '{}' INTO '{}'",
+                count_of(spec.merged().len(), "layer"),
                 spec.path.full,
                 spec.collection,
                 spec.path
@@ -44,20 +47,14 @@ impl JobSpec {
                     spec.target, spec.source, spec.path, spec.collection
                 )
             }
-            Self::Restore(spec) if spec.job_options.undo.is_some() => spec.describe_undo(),
-            Self::Restore(spec) => format!(
-                "RESTORE {}{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' INTO SOURCE {}{}",
-                spec.job_options.scratch.map_or("", |_| "TEST OF "),
-                spec.target,
-                spec.layers
-                    .first()
-                    .map(|(path, _)| path.full.as_str())
-                    .unwrap_or_default(),
-                spec.collection,
-                AsOf::from(spec.as_of),
-                spec.source,
-                spec.options()
-            ),
+            Self::Restore(spec) => match spec.job_options.purpose() {
+                RestorePurpose::Restore => {
+                    format!("RESTORE {}{}", spec.describe_state(), spec.options())
+                }
+                // The user of a restore test chooses no options.
+                RestorePurpose::Test(_) => format!("RESTORE TEST OF {}", spec.describe_state()),
+                RestorePurpose::Undo(undo) => spec.describe_undo(undo),
+            },
             Self::Follow(spec) => format!(
                 "FOLLOW {} OF SOURCE {} INTO '{}' IN '{}' WITH {}",
                 spec.target,
@@ -67,17 +64,17 @@ impl JobSpec {
                 spec.job_options.given().join(", ")
             ),
             Self::Copy(spec) => format!(
-                "COPY {} layer(s) of {} chain(s) FROM '{}' TO '{}'",
-                spec.layers.len(),
-                spec.chains.len(),
+                "COPY {} of {} FROM '{}' TO '{}'",
+                count_of(spec.layers.len(), "layer"),
+                count_of(spec.chains.len(), "chain"),
                 spec.collection,
                 spec.to.collection
             ),
             Self::Verify(spec) => spec.describe(""),
             Self::CheckFiles(spec) => spec.describe(" WITH check_files"),
             Self::Expire(spec) => format!(
-                "EXPIRE {} chain(s) IN '{}' {}",
-                spec.chains.len(),
+                "EXPIRE {} IN '{}' {}",
+                count_of(spec.chains.len(), "chain"),
                 spec.collection,
                 spec.rule
             ),
@@ -86,10 +83,19 @@ impl JobSpec {
 }
 
 impl RestoreSpec {
-    fn describe_undo(&self) -> String {
-        let Some(undo) = &self.job_options.undo else {
-            return String::new();
-        };
+    fn describe_state(&self) -> String {
+        let full = self.layers.first().map(|(path, _)| path.full.as_str());
+        format!(
+            "{} FROM '{}' IN '{}' AS OF SYSTEM TIME '{}' INTO SOURCE {}",
+            self.target,
+            full.unwrap_or_default(),
+            self.collection,
+            AsOf::from(self.as_of),
+            self.source,
+        )
+    }
+
+    fn describe_undo(&self, undo: &Undo) -> String {
         format!(
             "{undo} FROM '{}' INTO SOURCE {} WITH on_conflict = '{}'{}",
             self.collection,
@@ -105,10 +111,6 @@ impl RestoreSpec {
 
     /// Formats the non-default options for the end of a description.
     fn options(&self) -> String {
-        // The user of a restore test chooses no options.
-        if self.job_options.scratch.is_some() {
-            return String::new();
-        }
         let given = self.options.given().into_iter().map(str::to_owned);
         let given: Vec<String> = given.chain(self.job_options.given()).collect();
         if given.is_empty() {
@@ -123,8 +125,8 @@ impl VerifySpec {
     fn describe(&self, options: &str) -> String {
         let full = self.layers.first().map(|(path, _)| path.full.as_str());
         format!(
-            "VERIFY {} layer(s) FROM '{}' IN '{}'{options}",
-            self.layers.len(),
+            "VERIFY {} FROM '{}' IN '{}'{options}",
+            count_of(self.layers.len(), "layer"),
             full.unwrap_or_default(),
             self.collection
         )

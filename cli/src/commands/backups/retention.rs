@@ -78,7 +78,7 @@ pub(super) async fn remove(
         encryption: keys::read_keys(context, &arguments.keys, None, false).await?,
         ..v1::ExpireBackupsRequest::default()
     };
-    if !arguments.apply {
+    if !arguments.yes {
         let plan = api.api().expire_backups(request.clone()).await;
         let plan = plan.map_err(|fault| api.add_cluster_hint(context, fault))?;
         let going = plan.chains.iter().find(|chain| chain.expires);
@@ -91,7 +91,7 @@ pub(super) async fn remove(
         if !context.confirm("Remove it for good?".to_owned()).await {
             context
                 .output
-                .note("nothing was removed: add --apply to remove it");
+                .note("nothing was removed: add --yes to remove it");
             return Ok(Exit::Ok);
         }
         request.chain = chain;

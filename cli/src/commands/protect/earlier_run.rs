@@ -75,7 +75,7 @@ pub(super) async fn find_schedule(
         known.into
     );
     Err(Fault::precondition(message).hint(format!(
-        "change it with `holdfast schedule alter {name}`, or choose another --name"
+        "change it with `holdfast schedule update {name}`, or choose another --name"
     )))
 }
 
@@ -156,7 +156,7 @@ async fn check_keys(
         "{name} is protected already, and its backups have other keys"
     ))
     .hint(format!(
-        "leave the key out, or change the keys with `holdfast schedule alter {name}`"
+        "leave the key out, or change the keys with `holdfast schedule update {name}`"
     )))
 }
 

@@ -1,8 +1,8 @@
 //! Shows a plan, or what the server lacks for it.
 
 use holdfast_client::setup::{ExistingBackups, Review};
-use holdfast_types::Fault;
 use holdfast_types::check::{Lack, Need};
+use holdfast_types::{Fault, count_of};
 use serde_json::{Map, json};
 
 use super::plan::Plan;
@@ -73,8 +73,8 @@ fn describe_review(review: &Review) -> String {
     }
     if !review.weak_tables.is_empty() {
         text += &format!(
-            "\n{} table(s) are scanned, because the log cannot follow them. The largest:\n",
-            review.weak_tables.len()
+            "\nHoldfast scans {} that the log cannot follow. The largest:\n",
+            count_of(review.weak_tables.len(), "table")
         );
         text.extend(
             review
@@ -120,8 +120,8 @@ pub(super) fn report_missing(context: &Context, missing: &[Lack]) -> Fault {
         );
     }
     Fault::precondition(format!(
-        "the server lacks {} thing(s); nothing was changed",
-        missing.len()
+        "the server does not meet {}; nothing was changed",
+        count_of(missing.len(), "requirement")
     ))
     .hint(hint)
 }

@@ -154,7 +154,7 @@ mod tests {
                 "It is due at noon; to take it now: [/schedules/7|run the schedule]",
             ),
             (
-                "holdfast schedule create a INTO URI",
+                "holdfast schedule add a INTO URI",
                 "[/schedules/new?source=a|Create a schedule]",
             ),
             (
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn any_other_command_is_code_and_text_stays_text() {
         for command in [
-            "holdfast hold drop 5",
+            "holdfast hold remove 5",
             "holdfast status --security",
             "holdfast source check NAME",
         ] {

@@ -1,7 +1,7 @@
 //! What a schedule needs of its server over its whole life, beyond what one backup needs.
 
 use holdfast_types::check::{Lack, MemberCheck, Need, ScheduleScope};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, count_of};
 use std::collections::BTreeSet;
 
 use super::PostgresMember;
@@ -111,8 +111,9 @@ pub(super) async fn add(
     if scope.is_followed {
         lacks.extend(check_slots(&capacity, provider, databases));
         check.costs.push(format!(
-            "{databases} replication slot(s) retain WAL for a moment, and up to their budget in an outage; \
+            "WAL stays in {} for a moment, and up to the budget in an outage; \
              during a full there are {}",
+            count_of(databases, "replication slot"),
             count_slots(databases)
         ));
     }
@@ -172,8 +173,9 @@ fn check_slots(capacity: &Capacity, provider: Provider, databases: i64) -> Vec<L
     let (used, needed) = (capacity.used_slots, count_slots(databases));
     if used + needed > capacity.slots {
         let what = format!(
-            "max_replication_slots: {used} of {} are in use, and {databases} database(s) need {needed} while a new full is taken",
-            capacity.slots
+            "max_replication_slots: {used} of {} are in use, and a new full of {} needs {needed}",
+            capacity.slots,
+            count_of(databases, "database")
         );
         lacks.push(lack(
             Need::Log,
@@ -278,7 +280,7 @@ fn check_owners(report: &Report) -> Vec<Lack> {
     let role = &report.role;
     let describe = |names: &[&str]| {
         format!(
-            "role {role}: it can neither restore nor undo what belongs to the owner(s) {}",
+            "role {role}: it can neither restore nor undo what belongs to {}",
             list(names)
         )
     };

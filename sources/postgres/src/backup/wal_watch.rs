@@ -25,7 +25,7 @@ pub(super) async fn watched<T>(
     restore: &LoggedRestore,
     step: impl Future<Output = Result<T, Fault>> + Unpin,
 ) -> Result<T, Fault> {
-    if restore.job_options.scratch.is_none() {
+    if !restore.job_options.purpose().is_test() {
         return step.await;
     }
     let session = any_database(member).await?;

@@ -100,7 +100,7 @@ impl Restorer {
                 }
                 _ => RelatedObjects::default(),
             };
-            if restore.job_options.scratch.is_none() {
+            if !restore.job_options.purpose().is_test() {
                 finished.push((database, around));
             }
         }
@@ -123,7 +123,7 @@ impl Restorer {
                 .boxed()
                 .await?;
         }
-        if restore.job_options.scratch.is_none() {
+        if !restore.job_options.purpose().is_test() {
             self.target.wait_for_standbys(restore).boxed().await;
         }
         restore.steps.clear();
@@ -326,7 +326,7 @@ impl Restorer {
         }
         let reporter = RestoreReporter::of(restore, &database.name);
         // A table that differs is kept, and does not stop the others. A test has nothing to keep.
-        let is_test = restore.job_options.scratch.is_some() || restore.options.verify_data;
+        let is_test = restore.job_options.purpose().is_test() || restore.options.verify_data;
         let report = |mismatch: Fault| {
             if is_test {
                 return Err(mismatch);

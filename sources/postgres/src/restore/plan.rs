@@ -447,7 +447,7 @@ async fn globals(
     let is_wanted = has_globals
         && restore.job_options.globals != Scope::Without
         && !restore.into_existing
-        && restore.job_options.scratch.is_none();
+        && !restore.job_options.purpose().is_test();
     // The databases may have different times, and the latest one needs the most roles.
     let databases = selection.databases.iter().rev();
     let latest = databases.max_by_key(|database| database.state.point().map(|point| point.time));

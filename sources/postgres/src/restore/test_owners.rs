@@ -18,7 +18,7 @@ impl Restorer {
         selection: &Selection,
         layer_reader: &dyn LayerReader,
     ) -> Result<Option<Box<LoggedRestore>>, Fault> {
-        if restore.job_options.scratch.is_none() {
+        if !restore.job_options.purpose().is_test() {
             return Ok(None);
         }
         let ask = async || {
@@ -41,7 +41,7 @@ impl Restorer {
 
 /// Notes what a restore test leaves out, so that nobody takes it for more than it is.
 pub(super) fn note_untested(restore: &LoggedRestore) {
-    if restore.job_options.scratch.is_none() {
+    if !restore.job_options.purpose().is_test() {
         return;
     }
     restore.notes.add(if restore.options.owners {

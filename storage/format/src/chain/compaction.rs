@@ -1,6 +1,6 @@
 //! Chooses the layers of a chain to merge, so that a restore reads fewer.
 
-use holdfast_types::{Digest, Fault, Hlc, LayerPath, ParentLayer, Target};
+use holdfast_types::{Digest, Fault, Hlc, LayerPath, ParentLayer, Target, count_of};
 
 use super::restore::first_layer;
 use super::{Chain, Layer, MemberPlan, RestorePlan, RestorePoint, RestoreRelation};
@@ -34,8 +34,8 @@ impl Chain {
         let count = way.len().saturating_sub(1);
         self.merge(&way, count).ok_or_else(|| {
             Fault::precondition(format!(
-                "there is nothing to compact: restoring the end of the chain reads {} layer(s)",
-                way.len()
+                "there is nothing to compact: restoring the end of the chain reads {}",
+                count_of(way.len(), "layer")
             ))
             .hint("compact the chain when more incrementals have been taken")
         })

@@ -3,7 +3,7 @@
 use holdfast_source::Notes;
 use holdfast_types::changes::{ChangeKind, ColumnChange, RowCounts, RowDifference};
 use holdfast_types::undo::{Conflict, OnConflict, TableUndo, UndoPlan};
-use holdfast_types::{ErrorCode, Fault, RowCount};
+use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
 
 use super::live_constraints::RuleIndex;
 use super::staging::text_of;
@@ -163,13 +163,13 @@ pub(super) async fn describe_kept(
             if let deleted @ 1.. = row.number(0)? {
                 notes.push(format!(
                     "{name}: deleted since, and not put back: {}",
-                    count_noun(deleted)
+                    count_of(deleted, "row")
                 ));
             }
             if let written @ 1.. = row.number(1)? {
                 notes.push(format!(
                     "{name}: later values are kept in {}; one that was computed from a wrong value, as a counter is, stays wrong",
-                    count_noun(written)
+                    count_of(written, "row")
                 ));
             }
         }
@@ -363,7 +363,7 @@ impl Outcome {
                 (
                     format!(
                         "{} of {} ({})",
-                        count_noun(row.number(2).unwrap_or_default()),
+                        count_of(row.number::<u64>(2).unwrap_or_default(), "row"),
                         table.live.name,
                         row.text(0)
                     ),
@@ -423,7 +423,7 @@ impl Outcome {
             let parts = parts
                 .into_iter()
                 .filter(|(count, _)| *count > 0)
-                .map(|(count, what)| format!("{} {what}", count_noun(count)));
+                .map(|(count, what)| format!("{} {what}", count_of(count, "row")));
             notes.add(format!("{table}: {}", Vec::from_iter(parts).join(", ")));
         }
         self.kept.iter().for_each(|note| notes.add(note));
@@ -443,13 +443,5 @@ impl Outcome {
         Ok(RowCount(
             self.tables.iter().map(|it| it.rows.weight()).sum(),
         ))
-    }
-}
-
-fn count_noun(rows: u64) -> String {
-    if rows == 1 {
-        "1 row".to_owned()
-    } else {
-        format!("{rows} rows")
     }
 }

@@ -51,7 +51,7 @@ impl Restorer {
     ) -> Result<DatabaseSchema, Fault> {
         let newest = database.newest()?;
         let options = &restore.options;
-        let is_test = restore.job_options.scratch.is_some();
+        let is_test = restore.job_options.purpose().is_test();
         let bytes = layer_reader
             .blob(newest.layer, &newest.catalog.schema)
             .await?;

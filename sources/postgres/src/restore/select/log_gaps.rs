@@ -141,7 +141,7 @@ impl<'a> GapFinder<'a> {
     /// Whether a database that no layer has is a problem of the job, instead of a gap.
     fn spares_new_databases(&self) -> bool {
         let options = &self.restore.job_options;
-        options.fallback.is_some() && !options.strict && options.scratch.is_none()
+        options.fallback.is_some() && !options.strict && !options.purpose().is_test()
     }
 
     /// Returns the new databases that a restore of the whole source goes on without.

@@ -53,7 +53,7 @@ impl SkippedObjects {
         without.patterns = patterns.clone();
         let is_excluding = !patterns.schemas.is_empty() || !patterns.tables.is_empty();
         let mut extensions = newest.catalog.facts.extensions.iter();
-        without.skips_cron = restore.job_options.scratch.is_some()
+        without.skips_cron = restore.job_options.purpose().is_test()
             && *into == TargetDatabase::New(None)
             && extensions.any(|extension| extension.name == PG_CRON);
         if !is_excluding && left_out.dependents.is_empty() && !without.skips_cron {
