@@ -312,7 +312,8 @@ impl LocalCluster {
     /// Waits until the disk has enough free space for the state.
     async fn room(&self, env: &Env) -> Result<(), Fault> {
         loop {
-            let (disk, at) = (Arc::clone(&env.disk), self.directory.path(STATE));
+            let disk = Arc::clone(&env.disk);
+            let at = self.directory.path(STATE);
             let free = env.blocking(move || disk.available(&at)).await;
             let free = free.map_err(|error| {
                 let what =
@@ -331,7 +332,8 @@ impl LocalCluster {
     pub async fn wait_for_release(&self, context: &Context) -> Result<bool, Fault> {
         let begun = context.env.clock.monotonic();
         let mut interrupted = std::pin::pin!(roles::interrupted());
-        let (mut is_notified, mut is_given_up) = (false, false);
+        let mut is_notified = false;
+        let mut is_given_up = false;
         loop {
             let jobs = self.api().list_jobs(v1::ListJobsRequest::default()).await?;
             let is_over = |job: &v1::Job| job.has_ended();

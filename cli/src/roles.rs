@@ -187,14 +187,16 @@ impl RunningWorker {
 
 /// Reads the cluster key.
 pub async fn read_key(env: &Env, path: &str) -> Result<ClusterKey, Fault> {
-    let (disk, path) = (Arc::clone(&env.disk), path.to_owned());
+    let disk = Arc::clone(&env.disk);
+    let path = path.to_owned();
     env.blocking(move || ClusterKey::read(disk.as_ref(), &path))
         .await
 }
 
 /// Creates the cluster key file if it does not exist.
 pub async fn make_key(env: &Env, path: &str) -> Result<(), Fault> {
-    let (disk, entropy) = (Arc::clone(&env.disk), Arc::clone(&env.entropy));
+    let disk = Arc::clone(&env.disk);
+    let entropy = Arc::clone(&env.entropy);
     let path = path.to_owned();
     env.blocking(move || {
         ClusterKey::read_or_create(disk.as_ref(), entropy.as_ref(), &path).map(drop)
@@ -217,7 +219,8 @@ pub fn warn_of_public_key(output: Output, path: &str) {
 
 /// Creates a directory that is private to the process's user.
 pub async fn make_directory(env: &Env, path: &str) -> Result<(), Fault> {
-    let (disk, directory) = (Arc::clone(&env.disk), path.to_owned());
+    let disk = Arc::clone(&env.disk);
+    let directory = path.to_owned();
     env.blocking(move || disk.create_dir_all(&directory))
         .await
         .map_err(|error| Fault::unavailable(format!("cannot make directory {path}: {error}")))

@@ -398,7 +398,9 @@ impl AddressParts {
             let text = self.get(name);
             text.map_or_else(Vec::new, |text| text.split(',').map(str::trim).collect())
         };
-        let (hosts, addresses, ports) = (list("host"), list("hostaddr"), list("port"));
+        let hosts = list("host");
+        let addresses = list("hostaddr");
+        let ports = list("port");
         let count = match addresses.len() {
             0 => hosts.len().max(1),
             count => count,

@@ -3,7 +3,8 @@
 /// Splits a name at its dots. A part in double quotes may contain dots, and doubles its own quotes.
 /// Other parts keep their case.
 pub(crate) fn split_name(text: &str) -> Vec<String> {
-    let (mut parts, mut rest) = (Vec::new(), Some(text));
+    let mut parts = Vec::new();
+    let mut rest = Some(text);
     while let Some(text) = rest {
         let part;
         (part, rest) = split_quoted(text).unwrap_or_else(|| match text.split_once('.') {
@@ -17,7 +18,8 @@ pub(crate) fn split_name(text: &str) -> Vec<String> {
 
 /// Splits off a first part in double quotes. Returns `None` if there is none.
 fn split_quoted(text: &str) -> Option<(String, Option<&str>)> {
-    let (mut part, mut rest) = (String::new(), text.strip_prefix('"')?);
+    let mut part = String::new();
+    let mut rest = text.strip_prefix('"')?;
     loop {
         let (piece, after) = rest.split_once('"')?;
         part.push_str(piece);

@@ -140,8 +140,10 @@ pub(crate) async fn show_row(
         limit,
     });
     let mut search = ChainSearch::begin(core, &parsed).await?;
-    let (mut versions, mut notes, mut missing, mut has_table) =
-        (Vec::new(), Vec::new(), None, false);
+    let mut versions = Vec::new();
+    let mut notes = Vec::new();
+    let mut missing = None;
+    let mut has_table = false;
     while let Some(members) = search.next_chain().await? {
         for mut member in members {
             // The server of the backup is only a help, so it is no error if it cannot be used.

@@ -87,7 +87,8 @@ impl CopiedSchedule {
 
     /// Returns the layers that this cluster has written of the schedule's data, sorted by path.
     fn layers<'a>(&'a self, ledger: &'a Ledger) -> impl Iterator<Item = &'a LayerRecord> {
-        let (template, target) = (&self.record.template, self.record.template.target.normal());
+        let template = &self.record.template;
+        let target = self.record.template.target.normal();
         let layers = ledger.catalogue().of_collection(&template.collection);
         layers
             .filter(move |layer| layer.source == template.source && layer.target.normal() == target)

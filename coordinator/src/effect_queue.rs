@@ -152,7 +152,8 @@ mod tests {
     fn failures_rest_longer_and_longer_up_to_the_bound() {
         let mut queue = queue(1);
         queue.set_pending([1].into());
-        let (mut now, mut failures) = (Duration::ZERO, 0);
+        let mut now = Duration::ZERO;
+        let mut failures = 0;
         for expected in [1, 2, 4, 4, 4] {
             assert_eq!(queue.take_due(now), [1]);
             failures += 1;

@@ -40,7 +40,8 @@ pub(crate) async fn open(
     // Whoever knows this name may read the export.
     let mut secret = [0; 32];
     core.env.entropy.fill(&mut secret);
-    let (id, now) = (Digest::of(&secret), core.env.clock.monotonic());
+    let id = Digest::of(&secret);
+    let now = core.env.clock.monotonic();
     let opened = v1::OpenExportResponse {
         export: id.to_string(),
         database: database.cloned().unwrap_or_default(),

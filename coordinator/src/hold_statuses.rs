@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn only_consecutive_checks_without_a_hold_count() {
-        let (statuses, member) = (HoldStatuses::default(), "m1".parse().expect("a name"));
+        let statuses = HoldStatuses::default();
+        let member = "m1".parse().expect("a name");
         let look = |is_there: bool| {
             let found = is_there.then(v1::HoldStanding::default);
             statuses.note(HoldId(1), &member, found.into_iter().collect(), true)

@@ -40,7 +40,8 @@ impl JobIds {
                 Some(step(last))
             });
         let own = step(last.unwrap_or_else(|last| last));
-        let (millis, counter) = (own >> COUNTER_BITS, own & ((1 << COUNTER_BITS) - 1));
+        let millis = own >> COUNTER_BITS;
+        let counter = own & ((1 << COUNTER_BITS) - 1);
         JobId(millis << LOW_BITS | self.node << COUNTER_BITS | counter)
     }
 }

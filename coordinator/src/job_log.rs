@@ -67,7 +67,9 @@ impl JobEnd {
         let Self { job, state, .. } = self;
         let kind = self.kind;
         let source = self.source.as_ref().map(tracing::field::display);
-        let (seconds, read, written) = (self.seconds, self.read.0, self.written.0);
+        let seconds = self.seconds;
+        let read = self.read.0;
+        let written = self.written.0;
         match (&self.fault, self.problems) {
             (Some(fault), _) => {
                 tracing::error!(%kind, source, seconds, %fault, "job {job} {state}");
@@ -96,7 +98,8 @@ impl JobLog {
     /// Logs the jobs that have ended or paused since the last call. A job stays pending until the
     /// leader has seen it, so none is missed.
     pub(crate) fn log_changes(&mut self, core: &Core) {
-        let (mut ended, mut paused) = (Vec::new(), Vec::new());
+        let mut ended = Vec::new();
+        let mut paused = Vec::new();
         core.replica.read(|ledger| {
             self.0.retain(|id, followed| {
                 let Some(job) = ledger.job(*id) else {

@@ -292,7 +292,8 @@ mod tests {
 
     #[test]
     fn a_layer_without_anything_that_was_asked_for_is_refused() {
-        let (all, gone) = (NOTHING, ITSELF);
+        let all = NOTHING;
+        let gone = ITSELF;
         let table: &[(&str, &str)] = &[("public.u", "invalid page")];
         let tables = Target::Tables(vec!["shop.public.*".parse().expect("a pattern")]);
         for (target, missing, has_table, refused) in [

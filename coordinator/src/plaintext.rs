@@ -28,7 +28,8 @@ fn marker(config: &CoordinatorConfig) -> String {
 
 /// Refuses plaintext if this node did so before its restart, or runs with `--secure`.
 pub(crate) async fn recall(config: &CoordinatorConfig, env: &Env) {
-    let (disk, path) = (Arc::clone(&env.disk), marker(config));
+    let disk = Arc::clone(&env.disk);
+    let path = marker(config);
     // A directory that cannot be read stops the start anyway.
     if config.secure
         || env
@@ -53,7 +54,8 @@ pub(crate) async fn end_after_upgrade(core: Arc<Core>) {
         }
     }
     core.config.plaintext.refuse();
-    let (disk, path) = (Arc::clone(&core.env.disk), marker(&core.config));
+    let disk = Arc::clone(&core.env.disk);
+    let path = marker(&core.config);
     let writing = core.env.blocking(move || {
         if disk.exists(&path)? {
             Ok(())

@@ -148,7 +148,8 @@ async fn carry_out(
             let chosen = found.iter().zip(&decisions).filter(|(_, it)| is_wanted(it));
             Vec::from_iter(chosen.map(|(chain, _)| chain.facts.full.clone()))
         };
-        let (chains, shed) = (those(Decision::needs_job), those(Decision::sheds));
+        let chains = those(Decision::needs_job);
+        let shed = those(Decision::sheds);
         let decided = found.into_iter().zip(decisions).collect();
         if order.is_dry || chains.is_empty() {
             return Ok((decided, None));
@@ -273,7 +274,8 @@ async fn inspect_chains(
         .read(|ledger| read_ledger_chains(ledger, &address))?;
     let marked = store.expired().await?;
     let summaries = store.summaries().await?;
-    let (pins, recorded) = (&store.pins().await?, &store.recorded_lineages().await?);
+    let pins = &store.pins().await?;
+    let recorded = &store.recorded_lineages().await?;
     let taken_up = &find_taken_up(core, store).await?;
     let followers = find_followers(core, store).await?;
     let used = |full: &str| {
@@ -433,7 +435,8 @@ fn missing_stores(
     stores: u16,
 ) -> Option<String> {
     let held = known.held.get(full).map_or(0, |(_, _, stores)| *stores);
-    let (needed, given) = (stores.max(held), store.location().stores().len());
+    let needed = stores.max(held);
+    let given = store.location().stores().len();
     (usize::from(needed) > given).then(|| {
         format!("it spans {needed} stores, but the request names {given}: give the URIs of all its stores")
     })

@@ -286,7 +286,8 @@ mod tests {
     #[test]
     fn a_reconnected_worker_replaces_its_older_stream() {
         let sessions = Sessions::default();
-        let (worker, life) = (id("w"), Incarnation(7));
+        let worker = id("w");
+        let life = Incarnation(7);
         let (first, mut first_in) = mpsc::channel(4);
         let (second, mut second_in) = mpsc::channel(4);
         let (old, old_closed) = sessions.open(&worker, life, first, Duration::ZERO);
@@ -306,7 +307,8 @@ mod tests {
     #[test]
     fn a_worker_that_does_not_read_is_cut_off_but_not_forgotten() {
         let sessions = Sessions::default();
-        let (worker, life) = (id("w"), Incarnation(7));
+        let worker = id("w");
+        let life = Incarnation(7);
         let (outbox, _inbox) = mpsc::channel(2);
         let (_, closed) = sessions.open(&worker, life, outbox, Duration::ZERO);
         assert!(sessions.send(&worker, life, ack(1)).is_some());

@@ -98,7 +98,8 @@ mod tests {
 
     #[test]
     fn a_worker_rests_for_longer_each_time_until_a_task_goes_on() {
-        let (backoffs, settings) = (WorkerBackoffs::default(), Settings::default());
+        let backoffs = WorkerBackoffs::default();
+        let settings = Settings::default();
         let worker = WorkerId::new("w").expect("a legal id");
         let found = |now| backoffs.of(PART, now).get(&worker).copied();
         assert!(!backoffs.knows(JobId(7)) && found(at(0)).is_none());

@@ -413,7 +413,8 @@ impl Job {
 
     /// Records a note for display. Ignores duplicates, because a retried task repeats its notes.
     pub(crate) fn note(&mut self, member: Option<u32>, text: &str) {
-        let (notes, more) = (&mut self.notes, &mut self.notes_left_out);
+        let notes = &mut self.notes;
+        let more = &mut self.notes_left_out;
         remember(notes, more, MAX_JOB_NOTES, JobNote::new(member, text));
     }
 

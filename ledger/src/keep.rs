@@ -51,7 +51,8 @@ impl Ledger {
     /// The id of a schedule that keeps its chains for ever.
     pub fn common_keep(&self, schedule: &ScheduleRecord) -> Result<Keep, ScheduleId> {
         let is_same = |other: &&ScheduleRecord| {
-            let (one, other) = (&schedule.template, &other.template);
+            let one = &schedule.template;
+            let other = &other.template;
             one.collection == other.collection
                 && one.source == other.source
                 && one.target.normal() == other.target.normal()

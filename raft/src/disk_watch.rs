@@ -50,7 +50,8 @@ pub(crate) async fn start(core: Arc<Core>) {
 }
 
 async fn check_free_space(core: &Core) {
-    let (node, room) = (core.config.node, &core.room);
+    let node = core.config.node;
+    let room = &core.room;
     let disk = Arc::clone(&core.env.disk);
     let data_dir = core.config.data_dir.clone();
     let free = match core.env.blocking(move || disk.available(&data_dir)).await {

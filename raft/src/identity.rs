@@ -81,7 +81,8 @@ impl Identity {
             key_check,
             ..
         } = config;
-        let (node, cluster) = (*node, *cluster);
+        let node = *node;
+        let cluster = *cluster;
         let path = format!("{data_dir}/{FILE}");
         let found = read(env, data_dir, &path).await?;
         let mut is_complete = found.is_some();
@@ -253,7 +254,8 @@ type StoredIdentity = Option<(NodeId, ClusterBinding, Option<String>)>;
 
 async fn read(env: &Env, data_dir: &str, path: &str) -> Result<StoredIdentity, Fault> {
     let disk = Arc::clone(&env.disk);
-    let (directory, file) = (data_dir.to_owned(), path.to_owned());
+    let directory = data_dir.to_owned();
+    let file = path.to_owned();
     let text = env
         .blocking(move || -> std::io::Result<Option<Vec<u8>>> {
             disk.create_dir_all(&directory)?;

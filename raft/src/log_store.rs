@@ -125,7 +125,8 @@ impl LogReader {
                 return Ok(plan.from_memory);
             }
             let engine = Arc::clone(&self.engine);
-            let (first, count) = (plan.start, plan.from_disk);
+            let first = plan.start;
+            let count = plan.from_disk;
             let mut entries = self
                 .env
                 .blocking(move || engine.read(first, count, limit))

@@ -103,10 +103,8 @@ impl Core {
 
     /// Transfers leadership, locally or through the leader.
     pub(crate) fn transfer(&self, to: NodeId) -> BoxFuture<'_, Result<(), Fault>> {
-        let (request, here) = (
-            ForwardRequest::Transfer(to.0),
-            self.transfer_as_leader(to.0),
-        );
+        let request = ForwardRequest::Transfer(to.0);
+        let here = self.transfer_as_leader(to.0);
         Box::pin(self.ask_leader(request, here, self.config.request_timeout))
     }
 
@@ -206,7 +204,8 @@ impl Core {
 
     /// Lets a cluster of one move to another address before it grows. Nobody else knows the old one.
     async fn record_own_address(&self) -> Result<(), Fault> {
-        let (node, address) = (self.config.node, &self.config.advertised_address);
+        let node = self.config.node;
+        let address = &self.config.advertised_address;
         match self.nodes().as_slice() {
             [only] if only.node == node && only.address != *address => {
                 self.apply_change(ChangeMembers::SetNodes(BTreeMap::from([(
@@ -252,7 +251,8 @@ impl Core {
         for member in left {
             answers.push(Box::pin(self.votes(member)));
         }
-        let (mut voting, mut silent) = (0, Vec::new());
+        let mut voting = 0;
+        let mut silent = Vec::new();
         while voting < needed {
             match answers.next().await {
                 Some((_, true)) => voting += 1,

@@ -81,7 +81,8 @@ impl Core {
         let elections_end = self.config.election_max;
         let is_early = self.env.clock.monotonic().saturating_sub(self.started) < elections_end;
         if !is_early && !self.leader.is_asking.swap(true, Ordering::AcqRel) {
-            let (core, address) = (Arc::clone(self), address.to_owned());
+            let core = Arc::clone(self);
+            let address = address.to_owned();
             drop(tokio::spawn(async move {
                 let timeout = core.config.request_timeout;
                 let asked = core.forward(from, &address, &ForwardRequest::Confirm, timeout);

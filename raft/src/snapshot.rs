@@ -196,7 +196,8 @@ impl SnapshotStore {
     ) -> io::Result<()> {
         let _turn = self.turn.lock().await;
         let name = name_of(header);
-        let (from, to) = (self.path(&file.pointer.name), self.path(&name));
+        let from = self.path(&file.pointer.name);
+        let to = self.path(&name);
         if from != to {
             let disk = Arc::clone(&self.env.disk);
             self.env.blocking(move || disk.rename(&from, &to)).await?;
@@ -303,7 +304,8 @@ impl IncomingSnapshot {
     /// Appends the next bytes.
     pub(crate) async fn write(&mut self, bytes: bytes::Bytes) -> io::Result<()> {
         self.hasher.update(&bytes);
-        let (file, offset) = (Arc::clone(&self.file), self.length);
+        let file = Arc::clone(&self.file);
+        let offset = self.length;
         self.length += bytes.len() as u64;
         self.env
             .blocking(move || file.write_all_at(offset, &bytes))

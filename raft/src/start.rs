@@ -138,7 +138,8 @@ async fn open_stores(
 ) -> Result<NodeStorage, Fault> {
     let data_dir = &config.data_dir;
     let (log, pointer) = LogStore::open(env, data_dir, config.cache_bytes).await?;
-    let (writer, reader) = (log.writer(), log.reader());
+    let writer = log.writer();
+    let reader = log.reader();
     let snapshots = SnapshotStore::new(env, data_dir, writer.clone(), reader.clone());
     if let Some(pointer) = pointer
         && let Err(fault) = restore(env, data_dir, &snapshots, machine, pointer).await

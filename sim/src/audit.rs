@@ -113,8 +113,10 @@ impl<'a> Audit<'a> {
 
     /// Returns a random position inside a layer.
     fn instant(&mut self, layer: &v1::Layer) -> Result<Hlc, Failure> {
-        let (start, end) = (position(&layer.start)?, position(&layer.end)?);
-        let (from, to) = (start.wall.as_micros() + 1, end.wall.as_micros());
+        let start = position(&layer.start)?;
+        let end = position(&layer.end)?;
+        let from = start.wall.as_micros() + 1;
+        let to = end.wall.as_micros();
         Ok(if from < to {
             Hlc::at(Timestamp::from_micros(self.rng.random_range(from..to)))
         } else {
@@ -313,7 +315,8 @@ impl<'a> Audit<'a> {
             .collect::<Result<_, Fault>>()?;
         let location = Location::to_read(stores.clone())?;
         let store = CollectionStore::open_all(&provider, &location, &self.script.env).await?;
-        let (mut named, mut logs) = (BTreeSet::new(), Vec::new());
+        let mut named = BTreeSet::new();
+        let mut logs = Vec::new();
         let expired = self.script.oracle.expired();
         let has_expired = |full: &str| expired.contains(&(collection.to_owned(), full.to_owned()));
         for chain in store.list_chains().await? {

@@ -455,7 +455,8 @@ impl FaultInjector {
                 ));
             }
             FaultKind::FullDisk => {
-                let (coordinators, members) = (&self.hosts.coordinators, &self.hosts.members);
+                let coordinators = &self.hosts.coordinators;
+                let members = &self.hosts.members;
                 let host = self.pick(&[coordinators.as_slice(), members].concat());
                 let until = self.until(now);
                 self.full.entry(host.clone()).or_insert_with(|| {
@@ -464,7 +465,8 @@ impl FaultInjector {
                 });
             }
             FaultKind::SlowDisk => {
-                let (coordinators, members) = (&self.hosts.coordinators, &self.hosts.members);
+                let coordinators = &self.hosts.coordinators;
+                let members = &self.hosts.members;
                 let host = self.pick(&[coordinators.as_slice(), members].concat());
                 let lag = Duration::from_millis(self.rng.random_range(SLOW_DISK));
                 let until = self.until(now);

@@ -40,7 +40,8 @@ fn compare(first: &mut Child, second: &mut Child) -> Result<u64, Failure> {
     let mut lines = 0;
     let mut context: Vec<String> = Vec::new();
     loop {
-        let (mut one, mut two) = (String::new(), String::new());
+        let mut one = String::new();
+        let mut two = String::new();
         left.read_line(&mut one).map_err(Failure::harness)?;
         right.read_line(&mut two).map_err(Failure::harness)?;
         if one != two {

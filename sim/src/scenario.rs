@@ -293,7 +293,8 @@ impl Scenario {
                 for other in config.hosts_outside(cut) {
                     for one in &inside {
                         for (from, to) in [(one, &other), (&other, one)] {
-                            let (from, to) = (from.clone(), to.clone());
+                            let from = from.clone();
+                            let to = to.clone();
                             acts.push((at(5), FaultAction::Cut(from.clone(), to.clone())));
                             acts.push((at(14), FaultAction::Mend(from, to)));
                         }

@@ -157,7 +157,8 @@ impl ScheduleOperator {
 /// whatever happened to its chain. Resumes schedules that the operator or a failure paused. Skips
 /// incremental schedules whose first full was cancelled, because they wait for the next one.
 pub(crate) async fn have_fresh_backups(script: &Script) -> Result<(), Failure> {
-    let (healed, began) = (script.env.clock.now(), trace::now());
+    let healed = script.env.clock.now();
+    let began = trace::now();
     loop {
         let mut all = surely(|| script.client.list_schedules()).await?.schedules;
         all.retain(|it| it.state != WAITING);

@@ -161,12 +161,14 @@ impl Script {
     }
 
     fn membership_operator(&self, seed: u64) -> MembershipOperator {
-        let (client, config) = (self.client.clone(), self.config.clone());
+        let client = self.client.clone();
+        let config = self.config.clone();
         MembershipOperator::new(client, config, self.progress.clone(), seed)
     }
 
     fn schedule_operator(&self, seed: u64) -> ScheduleOperator {
-        let (client, config) = (self.client.clone(), self.config.clone());
+        let client = self.client.clone();
+        let config = self.config.clone();
         let progress = self.progress.clone();
         ScheduleOperator::new(client, self.env.clone(), config, progress, seed)
     }

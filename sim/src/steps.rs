@@ -87,7 +87,8 @@ impl StepChecker {
     pub(crate) fn violation(&self) -> Option<Failure> {
         let shared = self.0.lock();
         let violation = shared.violation.as_ref()?;
-        let (id, sentence) = (violation.id.as_str(), violation.id.sentence());
+        let id = violation.id.as_str();
+        let sentence = violation.id.sentence();
         let seen = format!("at index {}: {}", shared.index, violation.what);
         Some(Failure::safety(id, sentence, seen))
     }

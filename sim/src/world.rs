@@ -240,9 +240,12 @@ impl World<'_> {
             self.config.mutant,
             &key,
         );
-        let (control, progress) = (host.clone(), self.progress.clone());
-        let (config, sim_store) = (self.config.clone(), self.sim_store.clone());
-        let (servers, steps) = (self.servers.clone(), self.steps.clone());
+        let control = host.clone();
+        let progress = self.progress.clone();
+        let config = self.config.clone();
+        let sim_store = self.sim_store.clone();
+        let servers = self.servers.clone();
+        let steps = self.steps.clone();
         self.sim.client(USER, async move {
             let oracle = Oracle::default();
             let script = Script::new(
@@ -269,7 +272,8 @@ impl World<'_> {
                 self.config.mutant,
                 &key,
             );
-            let (control, progress) = (host.clone(), self.progress.clone());
+            let control = host.clone();
+            let progress = self.progress.clone();
             let config = self.config.clone();
             self.sim.client(name.clone(), async move {
                 let address = member_address(SOURCE, region);
@@ -294,7 +298,8 @@ impl World<'_> {
         if start_workloads.is_empty() {
             return;
         }
-        let (config, progress) = (self.config.clone(), self.progress.clone());
+        let config = self.config.clone();
+        let progress = self.progress.clone();
         self.sim.client("shops", async move {
             let work = start_workloads.into_iter().map(|(server, seed)| {
                 ServerWorkload::open(server, config.clone(), seed).work(progress.clone())

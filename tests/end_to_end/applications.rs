@@ -73,7 +73,8 @@ async fn an_application_migrates_without_an_error_and_comes_back_equal() {
     let files = files.expect("HOLDFAST_APPLICATION names an application's directory");
     let is_named = |application: &&Application| Path::new(&files).ends_with(application.name);
     let application = APPLICATIONS.iter().find(is_named).expect("a known name");
-    let (source, directory) = (start_server(), TestDirectory::create());
+    let source = start_server();
+    let directory = TestDirectory::create();
     let create = format!("CREATE DATABASE {DATABASE} OWNER app TEMPLATE template0 LOCALE 'C'");
     source.psql("postgres", &create);
     let run_script = |script: &str| {
@@ -90,9 +91,11 @@ async fn an_application_migrates_without_an_error_and_comes_back_equal() {
     let mut follower = start_follower(&source, &directory);
     wait_for_whole_state(&source, &directory).await;
 
-    let (began, logged) = (Instant::now(), source.log().len());
+    let began = Instant::now();
+    let logged = source.log().len();
     run_script(application.migrate);
-    let (took, log) = (began.elapsed(), source.log());
+    let took = began.elapsed();
+    let log = source.log();
     // An application may ignore an error, or try again.
     let errors = log[logged..].lines();
     let errors: Vec<_> = errors.filter(|it| it.starts_with("app ERROR")).collect();
@@ -105,7 +108,8 @@ async fn an_application_migrates_without_an_error_and_comes_back_equal() {
     follower.kill();
 
     let copy = start_server();
-    let (from, to) = (directory.collection(), copy.dsn("postgres"));
+    let from = directory.collection();
+    let to = copy.dsn("postgres");
     run(&["restore", &from, "--to", &to, "--as-of", "latest"]).assert_ok();
     assert_eq!(count_tables(&copy), after);
     assert_equal(&source, &copy);
@@ -122,7 +126,8 @@ fn start_server() -> Server {
 }
 
 fn start_follower(source: &Server, directory: &TestDirectory) -> Process {
-    let (from, into) = (source.dsn_as("backup", DATABASE), directory.collection());
+    let from = source.dsn_as("backup", DATABASE);
+    let into = directory.collection();
     let state = directory.path("follower");
     let line = backup_line(&from, &into, &state, &["--recovery-point", RECOVERY_POINT]);
     let line = line.into_iter().map(String::from).collect();
@@ -154,8 +159,10 @@ async fn wait_for_whole_state(source: &Server, directory: &TestDirectory) {
 fn assert_equal(source: &Server, copy: &Server) {
     let mut different = differences(source, copy, DATABASE);
     if !different.is_empty() {
-        let (peer, directory) = (start_server(), TestDirectory::create());
-        let (from, to) = (source.dsn(DATABASE), peer.dsn("postgres"));
+        let peer = start_server();
+        let directory = TestDirectory::create();
+        let from = source.dsn(DATABASE);
+        let to = peer.dsn("postgres");
         let line = format!("pg_dump -Fc -f dump '{from}' && pg_restore --create -d '{to}' dump");
         type_line(directory.root(), &line).assert_ok();
         let from_dump = differences(&peer, copy, DATABASE);

@@ -39,7 +39,8 @@ async fn a_copy_that_is_killed_again_and_again_outlives_the_first_store() {
     }
     let all = format!("{ORDERS}; SELECT sum(n) FROM keyless");
     let expected = scene.server.psql(&scene.database, &all);
-    let (weed, place) = (Seaweed::shared(), TestDirectory::create());
+    let weed = Seaweed::shared();
+    let place = TestDirectory::create();
     let stores = [
         scene.followed.world.cluster.collection(),
         weed.uri(&weed.bucket(), ""),
@@ -60,7 +61,8 @@ async fn a_copy_that_is_killed_again_and_again_outlives_the_first_store() {
         }
         run(&line).assert_ok();
     }
-    let (server, database) = (scene.server, scene.database.clone());
+    let server = scene.server;
+    let database = scene.database.clone();
     drop(scene);
     for (store, name) in stores[1..].iter().zip(["of_s3", "of_directory"]) {
         run(&["verify", store, "--local"]).assert_ok();
@@ -86,10 +88,8 @@ async fn a_copy_that_is_killed_again_and_again_outlives_the_first_store() {
 fn a_copy_needs_no_keys_and_passes_no_damage_on() {
     let ((server, bank), place) = (server_with_bank(1), TestDirectory::create());
     fs::write(place.path("key"), "correct horse").expect("a file");
-    let (keys, first) = (
-        ["--passphrase-file", &place.path("key")],
-        place.collection(),
-    );
+    let keys = ["--passphrase-file", &place.path("key")];
+    let first = place.collection();
     run(&backup_line(
         &server.dsn(&bank),
         &first,
@@ -137,7 +137,8 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
         slots: 3,
     })
     .await;
-    let (server, place) = (Server::start(Options::default()), TestDirectory::create());
+    let server = Server::start(Options::default());
+    let place = TestDirectory::create();
     server.psql("postgres", "CREATE DATABASE shop");
     server.psql("shop", "CREATE TABLE orders (id int PRIMARY KEY)");
     register_servers(&cluster, "shop", &[("main", &server, 0)]).await;
@@ -146,7 +147,8 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
         output.assert_ok();
         output
     };
-    let (first, second) = (cluster.collection(), place.path("away/copy"));
+    let first = cluster.collection();
+    let second = place.path("away/copy");
     command(&format!(
         "schedule add shop INTO {first} --label nightly --database shop --recurring @yearly --first-run now --recovery-point 2s \
          --time-zone Europe/Berlin --keep-monthly 12 --copy-to {second} --copy-keep-yearly 7"
@@ -232,9 +234,12 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
 
 #[test]
 fn a_pin_outweighs_every_rule_and_the_calendar_can_shed() {
-    let (server, place) = (Server::start(Options::default()), TestDirectory::create());
+    let server = Server::start(Options::default());
+    let place = TestDirectory::create();
     server.psql("postgres", "CREATE DATABASE shop");
-    let (dsn, collection, state) = (server.dsn("shop"), place.collection(), place.path("state"));
+    let dsn = server.dsn("shop");
+    let collection = place.collection();
+    let state = place.path("state");
     for options in [&["--start-chain"] as &[&str], &["--append"], &[], &[], &[]] {
         run(&backup_line(&dsn, &collection, &state, options)).assert_ok();
     }

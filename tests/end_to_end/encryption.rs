@@ -267,7 +267,9 @@ fn a_backup_of_one_server_goes_on_without_its_passphrase() {
     let path = |name: &str| place.path().join(name).display().to_string();
     let pass = path("pass");
     std::fs::write(&pass, PASSPHRASE).expect("written");
-    let (dsn, into, state) = (server.dsn(&bank), path("backups"), path("state"));
+    let dsn = server.dsn(&bank);
+    let into = path("backups");
+    let state = path("state");
     let into = format!("file://{into}");
     let line = [
         "backup",

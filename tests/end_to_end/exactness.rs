@@ -108,7 +108,8 @@ async fn run(seed: u64, with_ddl: bool) {
         let name = format!("then_{number}");
         let missing = world.restore(as_of, &name, &mut random).await;
         let truth = cold.recovered_to(server, lsn);
-        let (mut want, mut got) = (Truth::read(&truth, &database), Truth::read(server, &name));
+        let mut want = Truth::read(&truth, &database);
+        let mut got = Truth::read(server, &name);
         if !missing.is_empty() {
             // The table was truncated within a savepoint, so the history has it only as of its end.
             assert!(number > 2 && missing == ["ft"], "seed {seed}: {missing:?}");

@@ -31,7 +31,8 @@ struct Backup {
 
 impl Backup {
     fn take() -> Self {
-        let (server, place) = (Server::start(Options::default()), TestDirectory::create());
+        let server = Server::start(Options::default());
+        let place = TestDirectory::create();
         server.psql("postgres", "CREATE DATABASE shop");
         server.psql("shop", SHOP);
         fs::write(place.path("key"), "correct horse").expect("a file");
@@ -138,11 +139,9 @@ fn a_query_loads_what_it_reads_and_writes_nothing() {
 #[test]
 fn files_are_exact_private_and_never_replaced() {
     let backup = Backup::take();
-    let (csv, archive, server) = (
-        backup.place.path("notes.csv"),
-        backup.place.path("shop.dump"),
-        backup.server.dsn("postgres"),
-    );
+    let csv = backup.place.path("notes.csv");
+    let archive = backup.place.path("shop.dump");
+    let server = backup.server.dsn("postgres");
     let options = [
         "--server",
         &server,
@@ -267,7 +266,8 @@ async fn a_cluster_exports_any_instant_of_the_log() {
         .to_string();
     let expected = scene.server.psql(&scene.database, ORDERS);
     scene.run("TRUNCATE orders").await;
-    let (cluster, place) = (&scene.followed.world.cluster, TestDirectory::create());
+    let cluster = &scene.followed.world.cluster;
+    let place = TestDirectory::create();
     cluster
         .command(&[
             "export",

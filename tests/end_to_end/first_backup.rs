@@ -71,7 +71,8 @@ fn restore_line(output: &Output) -> String {
 #[test]
 fn a_backup_takes_one_line_and_says_how_it_is_restored() {
     let server = server_with(&["shop", "bank"]);
-    let (shell, port) = (Shell::new(), server.port());
+    let shell = Shell::new();
+    let port = server.port();
     let address = format!("postgres://postgres@localhost:{port}/shop");
     let output = shell.succeeds(&format!("holdfast backup {address} INTO ./shop"));
     assert!(
@@ -107,9 +108,11 @@ fn a_backup_takes_one_line_and_says_how_it_is_restored() {
 #[test]
 fn an_incremental_needs_a_chain_and_finds_the_one_that_there_is() {
     let server = server_with(&["shop"]);
-    let (shell, port) = (Shell::new(), server.port());
+    let shell = Shell::new();
+    let port = server.port();
     let full = format!("holdfast backup postgres://postgres@localhost:{port}/shop INTO ./shop");
-    let (start, incremental) = (format!("{full} --start-chain"), format!("{full} --append"));
+    let start = format!("{full} --start-chain");
+    let incremental = format!("{full} --append");
     shell.succeeds(&full);
     shell.fails(&incremental, 4, &["taken without --start-chain", &start]);
     shell.succeeds(&start);
@@ -289,7 +292,8 @@ fn a_malformed_command_gets_a_hint() {
 #[test]
 fn addresses_are_typed_as_for_psql() {
     let server = server_with(&["shop"]);
-    let (shell, port) = (Shell::new(), server.port());
+    let shell = Shell::new();
+    let port = server.port();
     let service = format!("[west]\nhost=localhost\nport={port}\nuser=postgres\n");
     std::fs::write(shell.0.path().join(".pg_service.conf"), service).expect("a file");
     let address = format!("host=localhost port={port} user=postgres dbname=shop");
@@ -307,7 +311,8 @@ fn addresses_are_typed_as_for_psql() {
 #[test]
 fn a_password_in_the_command_is_pointed_out_and_not_repeated() {
     let server = server_with(&["shop"]);
-    let (shell, port) = (Shell::new(), server.port());
+    let shell = Shell::new();
+    let port = server.port();
     let address = format!("postgres://postgres:s3cret@localhost:{port}/shop");
     let output = shell.succeeds(&format!("holdfast backup {address} INTO ./shop"));
     let reported = "keep it in PGPASSWORD or ~/.pgpass";
@@ -318,7 +323,8 @@ fn a_password_in_the_command_is_pointed_out_and_not_repeated() {
 /// Starts the backup of a large database, and returns while its tables are being read.
 fn start_backup(shell: &Shell, address: &str, name: &str, more: &[&str]) -> Process {
     let path = |name: &str| shell.0.path().join(name).to_string_lossy().into_owned();
-    let (into, state) = (path(name), path(&format!("{name}.state")));
+    let into = path(name);
+    let state = path(&format!("{name}.state"));
     let words = ["backup", address, "INTO", &into, "--state-dir", &state];
     let words = words.iter().chain(&["--streams", "1"]).chain(more);
     let words = words.map(|word| (*word).to_owned()).collect();
@@ -349,7 +355,8 @@ fn a_server_that_goes_away_is_waited_for_as_long_as_one_likes() {
     let server = Server::start(Options::default().set("fsync", "on"));
     let bank = server.create_database("bank");
     make_bank(&server, &bank, 5);
-    let (shell, address) = (Shell::new(), server.dsn(&bank));
+    let shell = Shell::new();
+    let address = server.dsn(&bank);
 
     let mut whole = start_backup(&shell, &address, "whole", &[]);
     server.kill();

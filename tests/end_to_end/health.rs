@@ -54,7 +54,8 @@ async fn health_names_what_is_dead_until_it_is_back_or_removed() {
     assert!(well["sources"][0]["protected_until"].is_string(), "{well}");
 
     let leader = cluster.leader().await;
-    let (dead, alive) = ((leader + 1) % 3, (leader + 2) % 3);
+    let dead = (leader + 1) % 3;
+    let alive = (leader + 2) % 3;
     cluster.coordinators[dead].kill();
     cluster.workers[1].kill();
     let names = [

@@ -87,7 +87,8 @@ fn assert_told_once(hook: &Webhook, key: &str) {
     accepted.dedup_by_key(|body| (body["type"].clone(), body["data"]["id"].clone()));
     let types = Vec::from_iter(accepted.iter().map(|body| body["type"].clone()));
     assert_eq!(types, ["notification.firing", "notification.resolved"]);
-    let (firing, resolved) = (&accepted[0]["data"], &accepted[1]["data"]);
+    let firing = &accepted[0]["data"];
+    let resolved = &accepted[1]["data"];
     assert!(
         firing["key"] == key && firing["source"] == "bank",
         "{firing}"
@@ -99,7 +100,8 @@ fn assert_told_once(hook: &Webhook, key: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_schedule_fires_once_and_resolves_once_across_a_change_of_leader() {
-    let (mut alertmanager, mail) = (Alertmanager::start().await, TlsServers::start().await);
+    let mut alertmanager = Alertmanager::start().await;
+    let mail = TlsServers::start().await;
     let [hook, dead, chat, elsewhere] = [200, 503, 200, 200].map(Webhook::start);
     let mut cluster = Cluster::start(SHAPE).await;
     Accounts::create(cluster.member_addresses(), "bank", 10, 10).await;

@@ -15,7 +15,8 @@ fn back_up_and_restore_with_one_command_each() {
     let (server, bank) = server_with_bank(2);
     server.psql(&bank, "CREATE TABLE numbered (id int PRIMARY KEY, o oid)");
     let place = TestDirectory::create();
-    let (dsn, into) = (server.dsn(&bank), place.collection());
+    let dsn = server.dsn(&bank);
+    let into = place.collection();
     let state = place.path("state");
     let line = backup_line(&dsn, &into, &state, &[]);
     let output = run(&line);
@@ -45,7 +46,8 @@ fn back_up_and_restore_with_one_command_each() {
 fn the_same_command_goes_on_where_a_killed_one_stopped() {
     let (server, bank) = server_with_bank(10);
     let place = TestDirectory::create();
-    let (dsn, into) = (server.dsn(&bank), place.collection());
+    let dsn = server.dsn(&bank);
+    let into = place.collection();
     let state = place.path("state");
     let line = backup_line(&dsn, &into, &state, &["--streams", "1"]);
     let words = line.iter().map(ToString::to_string).collect();
@@ -85,7 +87,8 @@ fn a_full_disk_is_waited_for_and_a_second_command_is_told_by_whom() {
     server.psql(&bank, noise);
     disk.fill_up_to(100 << 10);
     let place = TestDirectory::create();
-    let (dsn, state) = (server.dsn(&bank), place.path("state"));
+    let dsn = server.dsn(&bank);
+    let state = place.path("state");
     let into = format!("file://{}/backups", disk.path().display());
     let line = backup_line(&dsn, &into, &state, &[]);
     let words = line.iter().map(ToString::to_string).collect();
@@ -258,10 +261,8 @@ fn authorities_of_the_system_and_the_manuals_certificates_are_enough() {
             "postgres://postgres@{host}:{}/postgres?{parameters}",
             server.port()
         );
-        let (into, state) = (
-            format!("{}/{into}", place.collection()),
-            place.path("state"),
-        );
+        let into = format!("{}/{into}", place.collection());
+        let state = place.path("state");
         let output = Command::new(holdfast_binary())
             .args([
                 "backup",
@@ -308,8 +309,10 @@ fn a_pooler_of_sessions_is_a_way_to_the_server() {
     // pg_dump gets a connection option for this type, which the pooler rejects.
     server.psql(&bank, "CREATE DOMAIN fee AS money");
     let pooler = SessionPooler::start(&server);
-    let (place, dsn) = (TestDirectory::create(), pooler.dsn(&bank));
-    let (into, state) = (place.collection(), place.path("state"));
+    let place = TestDirectory::create();
+    let dsn = pooler.dsn(&bank);
+    let into = place.collection();
+    let state = place.path("state");
     let output = run(&[
         "backup",
         "--source",
@@ -340,7 +343,8 @@ fn money_constants_behind_a_pooler_are_noted_with_their_remedy() {
     server.psql("postgres", "CREATE DOMAIN fee AS money DEFAULT '1,50'");
     let is_noted = |dsn: &str| {
         let place = TestDirectory::create();
-        let (into, state) = (place.collection(), place.path("state"));
+        let into = place.collection();
+        let state = place.path("state");
         let output = run(&backup_line(dsn, &into, &state, &[]));
         output.assert_ok();
         output.stderr.contains(REMEDY)
@@ -371,7 +375,8 @@ fn one_bad_thing_never_stops_the_others() {
     );
     server.psql("shop", "GRANT SELECT ON orders, pointer TO backup");
     let place = TestDirectory::create();
-    let (from, into) = (server.dsn_as("backup", "shop"), place.collection());
+    let from = server.dsn_as("backup", "shop");
+    let into = place.collection();
     let backup = ["backup", "--source", &from, "INTO", &into];
     let exclude = ["--exclude-database", "scr*", "--exclude-table", "log"];
     let output = run(&[&backup[..], &exclude, &["--strict"]].concat());
@@ -448,7 +453,8 @@ fn a_damaged_table_is_left_out_and_named() {
     );
     server.overwrite_page("shop", "'bad'", 50, &[0xff; 24]);
     let place = TestDirectory::create();
-    let (from, into) = (server.dsn("shop"), place.collection());
+    let from = server.dsn("shop");
+    let into = place.collection();
     let backup = ["backup", "--source", &from, "INTO", &into];
     for (options, expected) in [
         (&["--table", "shop.public.bad"][..], "could be read"),

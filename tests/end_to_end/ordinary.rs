@@ -52,7 +52,9 @@ fn databases_that_open_early_end_no_worse_than_with_pg_restore() {
 
 /// Adds `first_table` to each database, and lets all other tables follow it.
 fn compare_restores(first_table: Option<&str>) {
-    let (source, target, peer) = (server(), server(), server());
+    let source = server();
+    let target = server();
+    let peer = server();
     let databases = databases();
     for database in &databases {
         database.create(&source);

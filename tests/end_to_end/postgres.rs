@@ -236,10 +236,8 @@ async fn a_server_is_killed_and_jobs_are_paused() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_fleet_is_cut_at_one_time_and_restored_onto_others() {
-    let (west, east) = (
-        Server::start(Options::default()),
-        Server::start(Options::default()),
-    );
+    let west = Server::start(Options::default());
+    let east = Server::start(Options::default());
     for (server, shard) in [(&west, 1), (&east, 2)] {
         server.psql("postgres", "CREATE DATABASE app TEMPLATE template0");
         server.psql(
@@ -272,10 +270,8 @@ async fn a_fleet_is_cut_at_one_time_and_restored_onto_others() {
     cluster.succeeded(job).await;
 
     let sum = "SELECT count(*), sum(hashtextextended(o::text, 0)::numeric) FROM orders o";
-    let (new_west, new_east) = (
-        Server::start(Options::of(Version::V15)),
-        Server::start(Options::of(Version::V18)),
-    );
+    let new_west = Server::start(Options::of(Version::V15));
+    let new_east = Server::start(Options::of(Version::V18));
     register_servers(
         &cluster,
         "copy",
@@ -354,7 +350,8 @@ async fn tables_holds_and_bad_input() {
     .await;
 
     // The exit code of a statement is that of its job.
-    let (address, into) = (&cluster.coordinator_addresses()[0], cluster.collection());
+    let address = &cluster.coordinator_addresses()[0];
+    let into = cluster.collection();
     for (option, code) in [("", 8), (", strict", 1)] {
         let statements = format!(
             "BACKUP DATABASE app, closed INTO '{into}' WITH start_chain = false{option}; SHOW SOURCES"

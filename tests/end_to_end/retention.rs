@@ -231,7 +231,8 @@ async fn a_chain_is_compacted_under_kills_and_expires_whole() {
     .await;
     // Restore to instants inside the merged range, at its end, and after it.
     for number in [2, 4, 5] {
-        let (instant, name) = (&instants[number], format!("copy{number}"));
+        let instant = &instants[number];
+        let name = format!("copy{number}");
         let restore = v1::SubmitRestoreRequest {
             from: plain[0].clone(),
             more_from: vec![plain[1].clone()],

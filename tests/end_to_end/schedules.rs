@@ -289,7 +289,8 @@ async fn a_full_follows_when_a_standby_was_promoted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_instant_between_two_chains_is_restored() {
     let shop = ScheduledServer::start().await;
-    let (world, server) = (&shop.world, &shop.server);
+    let world = &shop.world;
+    let server = &shop.server;
     server.psql("app", "INSERT INTO t VALUES (2)");
     let now =
         r#"SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')"#;

@@ -61,7 +61,8 @@ async fn a_fleet_is_well_after_a_week_of_outages_and_every_promise_is_kept() {
             }
         }
         Some(minutes) => {
-            let (began, whole) = (Instant::now(), Duration::from_secs(minutes * 60));
+            let began = Instant::now();
+            let whole = Duration::from_secs(minutes * 60);
             let random = StdRng::seed_from_u64(seed);
             let mut draws = Draws::new(random, fleet.sources.len(), whole);
             while began.elapsed() < whole {

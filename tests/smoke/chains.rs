@@ -7,7 +7,8 @@ use holdfast_tests::{TestDirectory, backup_line, content, left_behind, run, serv
 fn a_chain_without_a_cluster() {
     let (server, bank) = server_with_bank(1);
     let place = TestDirectory::create();
-    let (dsn, into) = (server.dsn(&bank), place.collection());
+    let dsn = server.dsn(&bank);
+    let into = place.collection();
     let state = place.path("state");
     let backup = backup_line(&dsn, &into, &state, &[]);
     run(&[&backup[..], &["--start-chain"]].concat()).assert_ok();
@@ -36,7 +37,8 @@ fn a_long_chain_goes_on_from_a_snapshot_of_its_state() {
          DO $$ BEGIN FOR i IN 1..1000 LOOP EXECUTE format('CREATE TABLE %I (id int)', rpad(i::text, 63, 't')); END LOOP; END $$",
     );
     let place = TestDirectory::create();
-    let (dsn, into) = (server.dsn(&shop), place.collection());
+    let dsn = server.dsn(&shop);
+    let into = place.collection();
     let state = place.path("state");
     run(&backup_line(&dsn, &into, &state, &["--start-chain"])).assert_ok();
     let append = || {
@@ -66,7 +68,8 @@ fn a_chain_that_cannot_be_started_is_told() {
     let bank = server.create_database("bank");
     server.psql(&bank, "CREATE TABLE t (id int PRIMARY KEY)");
     let place = TestDirectory::create();
-    let (dsn, into) = (server.dsn(&bank), place.collection());
+    let dsn = server.dsn(&bank);
+    let into = place.collection();
     let state = place.path("state");
     let line = backup_line(&dsn, &into, &state, &["--start-chain"]);
     let output = run(&line);

@@ -381,7 +381,8 @@ until says postgres "SELECT count(*) FROM pg_replication_slots WHERE active" 0; 
 
 #[test]
 fn every_command_of_the_emergency_page_runs() {
-    let (server, new) = (shop(), Server::start_alike(Options::default()));
+    let server = shop();
+    let new = Server::start_alike(Options::default());
     let variables = [
         ("PGPORT", server.port().to_string()),
         ("NEW_PORT", new.port().to_string()),

@@ -52,7 +52,8 @@ impl ShopServer {
     }
 
     fn backup_line(&self, options: &[&str]) -> Vec<String> {
-        let (dsn, state) = (self.server.dsn("shop"), self.place.path("state"));
+        let dsn = self.server.dsn("shop");
+        let state = self.place.path("state");
         let options = [&["--database", "shop"], options].concat();
         let line = backup_line(&dsn, &self.first, &state, &options);
         line.into_iter().map(str::to_owned).collect()

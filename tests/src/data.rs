@@ -125,8 +125,10 @@ impl Accounts {
             .iter()
             .enumerate()
             .map(|(index, address)| {
-                let (stop, transfers) = (Arc::clone(&stop), Arc::clone(&transfers));
-                let (accounts, this) = (self.accounts, self.clone());
+                let stop = Arc::clone(&stop);
+                let transfers = Arc::clone(&transfers);
+                let accounts = self.accounts;
+                let this = self.clone();
                 let address = address.clone();
                 tokio::spawn(async move {
                     let mut state = 0x1234_5678_9ABC_DEF1 ^ (index as u64) << 17;
@@ -154,7 +156,9 @@ impl Accounts {
             *state ^= *state << 17;
             *state
         };
-        let (from, to, amount) = (draw() % accounts, draw() % accounts, draw() % 10);
+        let from = draw() % accounts;
+        let to = draw() % accounts;
+        let amount = draw() % 10;
         if from == to {
             return false;
         }

@@ -110,7 +110,8 @@ pub(super) async fn start_source(
 
 /// Returns the seconds needed to copy a file of this length and sync the copy.
 async fn copy_seconds(context: &Context, length: u64, directory: &Path) -> Result<f64, Fault> {
-    let (from, to) = (directory.join("plain"), directory.join("plain-copy"));
+    let from = directory.join("plain");
+    let to = directory.join("plain-copy");
     let clock = Arc::clone(&context.env.clock);
     context
         .env

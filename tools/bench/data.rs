@@ -32,7 +32,8 @@ pub(super) async fn fill(
     let table: TableName = "bench.rows".parse()?;
     client.create_database(&table.database).await?;
     client.create_table(&table, "").await?;
-    let (mut row, mut bytes) = (0u64, 0u64);
+    let mut row = 0u64;
+    let mut bytes = 0u64;
     while bytes < size {
         let batch: Vec<Mutation> = (row..row + ROWS_AT_ONCE)
             .map(|row| Mutation::put(table.clone(), format!("row-{row:012}"), value(row)))

@@ -107,7 +107,9 @@ pub(super) async fn run(
 impl KillsBench<'_> {
     async fn measure(&mut self) -> Result<KillsView, Fault> {
         let mut idle = Histogram::<u64>::new(3).map_err(|error| local_error("count", &error))?;
-        let (mut leader_redone, mut max_redone, mut all_redone) = (0, 0, 0);
+        let mut leader_redone = 0;
+        let mut max_redone = 0;
+        let mut all_redone = 0;
         for round in 0..self.plan.rounds {
             let (gap, redone) = self.kill_leader().await?;
             idle += u64::try_from(gap.as_millis()).unwrap_or(u64::MAX);

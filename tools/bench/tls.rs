@@ -102,7 +102,8 @@ async fn backup(
     let key_file = has_tls.then(|| cluster.key_file());
     let member = start_source(context, &cluster, SOURCE, directory, key_file.clone()).await?;
     fill(context, &member.address(), key_file.as_deref(), size).await?;
-    let (started, before) = (context.env.clock.monotonic(), usage(std::process::id())?);
+    let started = context.env.clock.monotonic();
+    let before = usage(std::process::id())?;
     let request = backup_request(&format!("file://{}/rows", text(directory)));
     let job = cluster.api().submit_backup(request).await?.job;
     succeeded(context, cluster.api(), job).await?;

@@ -127,7 +127,8 @@ impl HttpConnector for GuardedConnector {
 
 impl Resolve for GuardedConnector {
     fn resolve(&self, name: Name) -> Resolving {
-        let (policy, random) = (self.policy.clone(), self.entropy.next_u64());
+        let policy = self.policy.clone();
+        let random = self.entropy.next_u64();
         Box::pin(async move {
             let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
             let mut addresses = keep_allowed(&policy, found.collect())?;

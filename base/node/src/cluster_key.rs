@@ -191,7 +191,8 @@ impl ClusterKey {
         purpose: &SealPurpose,
         sealed: &SealedBytes,
     ) -> Option<(Key, Zeroizing<Vec<u8>>)> {
-        let (keys, label) = (self.keys(), label(purpose));
+        let keys = self.keys();
+        let label = label(purpose);
         let open = |key: &Key| (key.open(&label, sealed.as_bytes())).map(|it| (key.clone(), it));
         keys.all().find_map(open)
     }
@@ -402,7 +403,8 @@ mod tests {
             let key = read(&text).unwrap_or_else(|fault| panic!("{text:?}: {fault}"));
             assert_eq!(key.tag(), tag, "{text:?}");
         }
-        let (longer, foreign) = (format!("{digits}0a"), "ä".repeat(KEY_LENGTH));
+        let longer = format!("{digits}0a");
+        let foreign = "ä".repeat(KEY_LENGTH);
         for text in ["", "0a", longer.as_str(), foreign.as_str()] {
             let fault = read(text).expect_err(text);
             assert_eq!(fault.code, ErrorCode::InvalidArgument);
@@ -418,7 +420,8 @@ mod tests {
         };
         write(&"0a".repeat(KEY_LENGTH));
         let key = ClusterKey::read(&disk, "cluster.key").expect("a key");
-        let (first, old_seal) = (key.pinned(), key.seal_bound(b"account-17"));
+        let first = key.pinned();
+        let old_seal = key.seal_bound(b"account-17");
 
         // An operator skips the copies between the steps.
         let mut file = key.file();
@@ -453,7 +456,8 @@ mod tests {
     #[test]
     fn a_data_key_opens_as_that_of_its_chain_only() {
         let key = ClusterKey::from_bytes(&[7; 32]);
-        let (id, other) = (KeyId([1; 16]), KeyId([2; 16]));
+        let id = KeyId([1; 16]);
+        let other = KeyId([2; 16]);
         let sealed = key.seal_data_key(id, &[9; 32]);
         assert!(!sealed.as_bytes().windows(8).any(|part| part == [9; 8]));
         let opened = key.open_data_key(id, &sealed).expect("opens");

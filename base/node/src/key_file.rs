@@ -176,7 +176,8 @@ impl KeyFile {
     /// The error never quotes the text, which is secret.
     fn parse(text: &str) -> Result<Self, String> {
         const ONE_KEY: &str = "it must hold 64 hexadecimal digits";
-        let (mut keys, mut last_line) = (Vec::new(), None);
+        let mut keys = Vec::new();
+        let mut last_line = None;
         let mut comments = Zeroizing::new(String::new());
         for (number, line) in (1..).zip(text.lines()) {
             let (content, comment) = line.split_at(line.find('#').unwrap_or(line.len()));
@@ -230,7 +231,8 @@ impl KeyFile {
         for (state, key) in &self.keys {
             text.extend([state.name(), " ", key.digits().as_str(), "\n"]);
         }
-        let (cluster, revision) = (hex(&self.cluster), self.revision.to_string());
+        let cluster = hex(&self.cluster);
+        let revision = self.revision.to_string();
         text.extend(["cluster ", &cluster, " revision ", &revision, "\n"]);
         text
     }
@@ -435,7 +437,8 @@ mod tests {
 
     #[test]
     fn an_error_names_the_line_and_no_key() {
-        let (a, b) = ("0a".repeat(32), "0b".repeat(32));
+        let a = "0a".repeat(32);
+        let b = "0b".repeat(32);
         for (text, expected) in [
             (format!("{a}\n{b}"), "one current key"),
             (format!("old {a}"), "one current key"),

@@ -230,7 +230,8 @@ async fn reload_key(shared: Weak<TlsState>, key: ClusterKey) {
         let Some(tls) = shared.upgrade().map(Tls) else {
             return;
         };
-        let (env, reloading) = (&tls.0.env, key.clone());
+        let env = &tls.0.env;
+        let reloading = key.clone();
         let disk = Arc::clone(&env.disk);
         let reloaded = env.blocking(move || reloading.reload(disk.as_ref())).await;
         match &reloaded {
@@ -252,7 +253,8 @@ async fn reload_key(shared: Weak<TlsState>, key: ClusterKey) {
 /// Reloads the files until the process has no more use for them. While they are unusable, for
 /// example halfway through a copy, the previous certificates stay in use.
 async fn reload_files(shared: Weak<TlsState>) {
-    let (mut last_error, mut next_warning) = (None, Duration::ZERO);
+    let mut last_error = None;
+    let mut next_warning = Duration::ZERO;
     loop {
         tokio::time::sleep(RELOAD_EVERY).await;
         let Some(shared) = shared.upgrade() else {

@@ -28,7 +28,8 @@ fn parse_clock(text: &str) -> Option<i64> {
         None => (1, text),
     };
     let mut parts = digits.split(':');
-    let (hours, minutes) = (parts.next()?, parts.next()?);
+    let hours = parts.next()?;
+    let minutes = parts.next()?;
     let seconds = parts.next().unwrap_or("0");
     let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));

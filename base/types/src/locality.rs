@@ -111,7 +111,8 @@ impl FromStr for Locality {
                 tier: part.to_owned(),
             };
             let (key, value) = part.split_once('=').ok_or_else(error)?;
-            let (key, value) = (key.trim(), value.trim());
+            let key = key.trim();
+            let value = value.trim();
             if key.is_empty() || value.is_empty() || value.contains('=') {
                 return Err(error());
             }

@@ -81,8 +81,12 @@ impl SegmentId {
 
 impl fmt::Display for SegmentId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (start, end, until) = (self.start, self.end, self.until.as_micros());
-        let (job, epoch, sequence) = (self.job, self.epoch, self.sequence);
+        let start = self.start;
+        let end = self.end;
+        let until = self.until.as_micros();
+        let job = self.job;
+        let epoch = self.epoch;
+        let sequence = self.sequence;
         let timeline = self.timeline;
         write!(
             f,

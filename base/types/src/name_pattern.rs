@@ -50,7 +50,8 @@ impl NamePattern {
 
 fn matches_part(pattern: &[Symbol], text: &str) -> bool {
     let text: Vec<char> = text.chars().collect();
-    let (mut at, mut place) = (0, 0);
+    let mut at = 0;
+    let mut place = 0;
     // The backtracking point. On a mismatch, the last `*` consumes one more character.
     let mut retry: Option<(usize, usize)> = None;
     while let Some(character) = text.get(at) {

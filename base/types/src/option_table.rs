@@ -342,7 +342,8 @@ impl JobOption {
         let quoted = values
             .iter()
             .map(|value| format!("'{}'", value.replace('\'', "''")));
-        let (name, quoted) = (self.name, quoted.collect::<Vec<_>>().join(", "));
+        let name = self.name;
+        let quoted = quoted.collect::<Vec<_>>().join(", ");
         match self.kind() {
             ValueKind::Bool { default: false } => name.to_owned(),
             ValueKind::Bool { default: true } => format!("{name} = false"),

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn the_split_between_key_and_value_counts() {
-        let (mut left, mut right) = (RowSum::default(), RowSum::default());
+        let mut left = RowSum::default();
+        let mut right = RowSum::default();
         left.add(b"ab", b"c");
         right.add(b"a", b"bc");
         assert_ne!(left.digest, right.digest);

@@ -38,7 +38,8 @@ impl<'a> TargetIndex<'a> {
     /// Returns the same as [`Target::covers`].
     #[must_use]
     pub fn covers(&self, name: &TableName) -> bool {
-        let (database, table) = (name.database.as_str(), name.table.as_str());
+        let database = name.database.as_str();
+        let table = name.table.as_str();
         self.is_source
             || self.databases.contains(database)
             || self.tables.contains(&(database, table))

@@ -218,7 +218,8 @@ mod tests {
                 .filter_map(|argument| argument.get_long());
             options.map(str::to_owned).collect()
         };
-        let (create, alter) = (options("create"), options("alter"));
+        let create = options("create");
+        let alter = options("alter");
         let exempt = [&FIXED[..], &AT_FIRST, &OTHERWISE].concat();
         for option in &create {
             let can_be_altered = alter.contains(option) || alter.contains(&format!("new-{option}"));

@@ -12,7 +12,8 @@ fn now() -> Timestamp {
 
 /// Parses an as-of time. A time of day means its most recent occurrence.
 pub(super) fn as_of(text: &str) -> Result<AsOf, Fault> {
-    let (zone, now) = (Zone::of_machine(), now());
+    let zone = Zone::of_machine();
+    let now = now();
     match zone.last_shown(text, now)? {
         Some(time) => Ok(AsOf::Time(time)),
         None => zone.as_of(text, now),

@@ -11,7 +11,8 @@ use crate::exit::Exit;
 use crate::views::{allowed_stores_text, audit_text, grants_text, security_text, tokens_text};
 
 pub(super) async fn token(context: &Context, command: TokenCommand) -> Result<Exit, Fault> {
-    let (api, output) = (context.client()?, context.output);
+    let api = context.client()?;
+    let output = context.output;
     match command {
         TokenCommand::Add {
             name,

@@ -220,10 +220,8 @@ async fn run_here(
 /// Explains how to continue or end a chain that was started earlier. The server retains its log
 /// until that chain ends.
 async fn report_earlier_chains(context: &Context, cluster: &LocalCluster) {
-    let (status, tag) = (
-        cluster.api().cluster_status().await,
-        cluster.tag(&context.env).await,
-    );
+    let status = cluster.api().cluster_status().await;
+    let tag = cluster.tag(&context.env).await;
     let (Ok(status), Ok(tag)) = (status, tag) else {
         return;
     };
@@ -322,10 +320,8 @@ async fn without_chain(cluster: &LocalCluster, fault: Fault) -> Fault {
 /// Reports which databases are backed up, in cases where the user may have meant something else by
 /// the address.
 async fn report_databases(context: &Context, opened: &OpenServer, arguments: &BackupArgs) {
-    let (target, excluded) = (
-        &arguments.target,
-        &arguments.options.parsed.exclude.databases,
-    );
+    let target = &arguments.target;
+    let excluded = &arguments.options.parsed.exclude.databases;
     let named = opened.server.database.as_deref();
     let is_whole = target.database.is_empty() && target.table.is_empty() && excluded.is_empty();
     let is_maintenance = named == Some(MAINTENANCE) && target.database == [MAINTENANCE];
@@ -334,7 +330,8 @@ async fn report_databases(context: &Context, opened: &OpenServer, arguments: &Ba
     }
     // Ignore errors here. The backup itself reports problems with the server.
     let databases = opened.databases().await.unwrap_or_default();
-    let (count, list) = (databases.len(), databases.join(", "));
+    let count = databases.len();
+    let list = databases.join(", ");
     if count < 2 {
         return;
     }

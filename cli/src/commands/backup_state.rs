@@ -147,7 +147,8 @@ impl BackupState<'_> {
     /// Clears the bar, and prints the notes so far. Problems come last, where they are noticed.
     pub(super) fn print_notes(&self) {
         self.export.progress.finish();
-        let (mut notes, mut seen) = (self.export.notes.take_all(), BTreeSet::new());
+        let mut notes = self.export.notes.take_all();
+        let mut seen = BTreeSet::new();
         notes.retain(|note| seen.insert(note.text.clone()));
         notes.sort_by_key(|note| note.is_problem);
         for note in notes {
@@ -165,7 +166,8 @@ impl BackupState<'_> {
         &self,
         work: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Fault> {
-        let (mut work, mut terminated) = (Box::pin(work), std::pin::pin!(terminated()));
+        let mut work = Box::pin(work);
+        let mut terminated = std::pin::pin!(terminated());
         loop {
             tokio::select! {
                 biased;
@@ -183,7 +185,8 @@ impl BackupState<'_> {
         &self,
         work: impl AsyncFnOnce(&mut ScratchDatabase<'_>, &Contents) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
-        let (context, export) = (self.context, &self.export);
+        let context = self.context;
+        let export = &self.export;
         let contents = self.until_stopped(Contents::fetch(export)).await?;
         let mut private = None;
         let connecting = async {

@@ -77,7 +77,8 @@ async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Faul
 
 /// Returns the collection that the cluster's schedules write to.
 async fn known_collection(context: &Context) -> Result<Vec<CollectionArg>, Fault> {
-    let (api, all) = (context.client()?, v1::Target::default());
+    let api = context.client()?;
+    let all = v1::Target::default();
     let stores = find_collection(context, &api, &all, None, None).await?;
     Ok(stores.into_iter().map(CollectionArg::from).collect())
 }

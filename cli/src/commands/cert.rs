@@ -104,7 +104,8 @@ fn create_authority(
     lifetime: Millis,
     may_reuse_key: bool,
 ) -> Result<String, Fault> {
-    let (file, key) = (path(&files.certs_dir, AUTHORITIES), files.ca_key.as_str());
+    let file = path(&files.certs_dir, AUTHORITIES);
+    let key = files.ca_key.as_str();
     let mut previous = String::new();
     if exists(env, &file)? {
         if !files.overwrite {

@@ -32,10 +32,8 @@ async fn show(
     arguments: &ChangesArgs,
     stores: Vec<String>,
 ) -> Result<Exit, Fault> {
-    let (output, scope) = (
-        context.output,
-        Some(arguments.scope.wire(context, api, stores).await?),
-    );
+    let output = context.output;
+    let scope = Some(arguments.scope.wire(context, api, stores).await?);
     let source = if arguments.server.is_some() {
         LOCAL_SOURCE
     } else {

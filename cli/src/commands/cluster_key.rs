@@ -85,7 +85,9 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
             }
         }
     }
-    let (disk, target, text) = (Arc::clone(&context.env.disk), path.to_owned(), file.text());
+    let disk = Arc::clone(&context.env.disk);
+    let target = path.to_owned();
+    let text = file.text();
     let writing = (context.env).blocking(move || replace(disk.as_ref(), &target, &text));
     writing.await.map_err(|error| {
         let message = format!("cannot write the cluster key file {path}: {error}");
@@ -239,7 +241,8 @@ impl KeyFileView {
         let keys: Vec<_> = keys
             .map(|key| format!("{} {}", key.state, key.id))
             .collect();
-        let (path, revision) = (&self.key_file, self.revision);
+        let path = &self.key_file;
+        let revision = self.revision;
         let mut lines = vec![format!("{path}, revision {revision}: {}", keys.join(", "))];
         if let Some(cluster) = &self.cluster {
             let mut table = Table::new(&["process", "revision", "current", "also trusts"]);
@@ -270,7 +273,8 @@ impl KeyFileView {
 /// what root has changed, and it follows a symbolic link.
 fn replace(disk: &dyn Disk, path: &str, text: &str) -> io::Result<()> {
     let path = std::fs::canonicalize(path)?.to_string_lossy().into_owned();
-    let (before, draft) = (std::fs::metadata(&path)?, format!("{path}.new"));
+    let before = std::fs::metadata(&path)?;
+    let draft = format!("{path}.new");
     let replaced = (disk.write_atomically(&draft, text.as_bytes()))
         .and_then(|()| chown(&draft, Some(before.uid()), Some(before.gid())))
         .and_then(|()| std::fs::set_permissions(&draft, before.permissions()))
@@ -338,7 +342,8 @@ mod tests {
     #[test]
     fn a_replaced_file_keeps_its_mode_and_its_link() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (file, link) = (directory.path().join("file"), directory.path().join("link"));
+        let file = directory.path().join("file");
+        let link = directory.path().join("link");
         std::fs::write(&file, "before").expect("written");
         std::fs::set_permissions(&file, PermissionsExt::from_mode(0o640)).expect("set");
         symlink(&file, &link).expect("linked");

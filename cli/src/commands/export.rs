@@ -20,7 +20,8 @@ keeps rows that violate a constraint, and finds functions that rely on the searc
 const MAX_NAME_BYTES: usize = 200;
 
 pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit, Fault> {
-    let (format, tables) = (choose_format(&arguments)?, &arguments.tables.table);
+    let format = choose_format(&arguments)?;
+    let tables = &arguments.tables.table;
     let is_one_table = matches!(tables.as_slice(), [only] if !only.ends_with('*'));
     let is_directory =
         format == ExportFormat::Directory || format == ExportFormat::Csv && !is_one_table;
@@ -150,7 +151,8 @@ async fn write_part(
     part: ExportPart,
     output: &mut Destination,
 ) -> Result<(), Fault> {
-    let (mut pieces, mut file) = (state.export.read(part), String::new());
+    let mut pieces = state.export.read(part);
+    let mut file = String::new();
     let is_directory = matches!(part, ExportPart::Archive(ArchiveFormat::Directory, _));
     while let Some(piece) = pieces.try_next().await? {
         if is_directory && piece.file != file {

@@ -49,10 +49,8 @@ async fn acknowledge(
     warning: String,
     mut until: String,
 ) -> Result<Exit, Fault> {
-    let (health, now) = (
-        Health::ask(api, v1::ListJobsRequest::default()).await?,
-        context.env.clock.now(),
-    );
+    let health = Health::ask(api, v1::ListJobsRequest::default()).await?;
+    let now = context.env.clock.now();
     let acknowledged = health
         .acknowledged(now)
         .into_iter()

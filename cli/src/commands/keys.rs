@@ -31,7 +31,8 @@ async fn run_on_chain(
     command: KeysCommand,
 ) -> Result<Exit, Fault> {
     let uris = api.uris(context, std::slice::from_ref(&chain.collection))?;
-    let (collection, subdir) = (first_and_others(uris).0, chain.subdir.clone());
+    let collection = first_and_others(uris).0;
+    let subdir = chain.subdir.clone();
     let change = v1::ChangeKeysRequest {
         collection: collection.clone(),
         subdir: subdir.clone(),

@@ -90,7 +90,8 @@ pub(super) async fn find_named(
     api: &dyn ControlApi,
     name: &str,
 ) -> Result<(Vec<String>, bool), Fault> {
-    let (mut schedules, mut sources) = (api.list_schedules().await?, api.list_sources().await?);
+    let mut schedules = api.list_schedules().await?;
+    let mut sources = api.list_sources().await?;
     let is_source = sources.sources.iter().any(|source| source.name == name);
     let mut target = v1::Target::default();
     if is_source {

@@ -24,7 +24,8 @@ fn profile_path() -> Result<String, Fault> {
 }
 
 pub(super) async fn login(context: &Context, arguments: LoginArgs) -> Result<Exit, Fault> {
-    let (env, path) = (&context.env, profile_path()?);
+    let env = &context.env;
+    let path = profile_path()?;
     // A damaged profile is replaced.
     let previous = Profile::read(&path).ok().flatten();
     let previous = previous.filter(|profile| profile.covers(context.named_coordinators()));
@@ -135,7 +136,8 @@ async fn confirmed_authority(
 }
 
 pub(super) async fn logout(context: &Context) -> Result<Exit, Fault> {
-    let (env, path) = (&context.env, profile_path()?);
+    let env = &context.env;
+    let path = profile_path()?;
     let Some(profile) = Profile::read(&path)? else {
         let view = json!({ "user": null, "revoked": false });
         context.output.result(&view, || "not logged in".to_owned());

@@ -11,11 +11,13 @@ use crate::text_file::{read_file, read_line};
 use crate::views::channels_text;
 
 pub(super) async fn run(context: &Context, command: NotifyCommand) -> Result<Exit, Fault> {
-    let (api, output) = (context.client()?, &context.output);
+    let api = context.client()?;
+    let output = &context.output;
     match command {
         NotifyCommand::Add(arguments) => {
             let channel = api.put_channel(request(context, *arguments).await?).await?;
-            let (name, destination) = (&channel.name, &channel.destination);
+            let name = &channel.name;
+            let destination = &channel.destination;
             output.result(&channel, || {
                 format!(
                     "channel {name} sends to {destination}\ntry it: holdfast notify test {name}"

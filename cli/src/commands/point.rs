@@ -61,7 +61,8 @@ async fn create(context: &Context, arguments: CreatePointArgs) -> Result<v1::Nam
     }
     request.encryption = keys::read_keys(context, &arguments.keys, None, false).await?;
     // Its marks conflict with nothing that a cluster writes.
-    let (collection, access) = (&arguments.collection, AccessMode::Read);
+    let collection = &arguments.collection;
+    let access = AccessMode::Read;
     let api = CollectionApi::choose(context, collection, arguments.local, access).await?;
     let creating = async {
         (request.collection, request.more_collections) =

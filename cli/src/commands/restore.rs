@@ -179,7 +179,8 @@ async fn run_by_cluster(context: &Context, mut request: RestoreInvocation) -> Re
     let completing = request.complete_tables(context, &api);
     completing.await.map_err(without_cluster)?;
     request.offer_later_log(context, &api).await;
-    let (is_dry, detach) = (request.arguments.dry_run, request.arguments.detach);
+    let is_dry = request.arguments.dry_run;
+    let detach = request.arguments.detach;
     let request = request.wire()?;
     if is_dry {
         return show_dry_run(context, &api, request)

@@ -28,7 +28,8 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             print_resolved_time(context, "first run at", first_run);
             let label = arguments.label.clone();
             let prove = arguments.prove.clone();
-            let (keys, kdf) = (arguments.keys.clone(), arguments.kdf.clone());
+            let keys = arguments.keys.clone();
+            let kdf = arguments.kdf.clone();
             let encryption = keys::read_keys(context, &keys, kdf.as_deref(), true).await?;
             let made = api
                 .create_schedule(v1::CreateScheduleRequest {

@@ -144,7 +144,8 @@ pub(super) fn is_same_login(one: &str, other: &str) -> bool {
 /// Reports the settings of registered members that came from this machine but matter elsewhere.
 fn report_setting_origins(context: &Context, members: &[MemberAddress]) {
     for member in members {
-        let (name, server) = (&member.name, &member.server);
+        let name = &member.name;
+        let server = &member.server;
         if let Some(origin) = server.origin("password")
             && server.password.is_some()
         {
@@ -165,7 +166,8 @@ fn read_source_members(
     context: &Context,
     source: &SourceArgs,
 ) -> Result<Vec<MemberAddress>, Fault> {
-    let (address, password) = (source.address.as_ref(), source.password.as_ref());
+    let address = source.address.as_ref();
+    let password = source.password.as_ref();
     read_members(context, &source.member, address, password)
 }
 

@@ -142,7 +142,8 @@ fn find_obstacle(plan: &v1::UndoPlan, on_conflict: OnConflict) -> Option<Fault> 
 }
 
 async fn write_script(context: &Context, path: &str, script: String) -> Result<(), Fault> {
-    let (disk, file) = (context.env.disk.clone(), path.to_owned());
+    let disk = context.env.disk.clone();
+    let file = path.to_owned();
     let writing = move || match file.as_str() {
         "-" => stdout().lock().write_all(script.as_bytes()),
         file => disk.write_atomically(file, script.as_bytes()),

@@ -148,13 +148,16 @@ impl Bank {
 
     /// Starts a writer in every branch.
     pub(super) fn start_writers(&self) -> Writers {
-        let (stop, transfers) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(0)));
+        let stop = Rc::new(Cell::new(false));
+        let transfers = Rc::new(Cell::new(0));
         let tasks = self
             .branches
             .iter()
             .map(|branch| {
-                let (branch, env) = (Rc::clone(branch), self.env.clone());
-                let (stop, transfers) = (Rc::clone(&stop), Rc::clone(&transfers));
+                let branch = Rc::clone(branch);
+                let env = self.env.clone();
+                let stop = Rc::clone(&stop);
+                let transfers = Rc::clone(&transfers);
                 tokio::task::spawn_local(write(branch, env, stop, transfers))
             })
             .collect();

@@ -41,7 +41,8 @@ async fn compare_branch(
     let member = branch.client();
     let mut expected = RowCursor::open(member, &table(original), Some(at)).await?;
     let mut found = RowCursor::open(member, &table(restored), None).await?;
-    let (mut rows, mut money) = (0u64, 0u64);
+    let mut rows = 0u64;
+    let mut money = 0u64;
     loop {
         let row = match (expected.next().await?, found.next().await?) {
             (None, None) => break,

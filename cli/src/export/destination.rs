@@ -174,7 +174,8 @@ impl Destination {
 
     pub(crate) async fn finish(mut self) -> Result<(), Fault> {
         self.flush().await?;
-        let (partial, path) = (self.partial.take(), self.path.clone());
+        let partial = self.partial.take();
+        let path = self.path.clone();
         let finished = self
             .env
             .blocking(move || partial.map_or(Ok(()), |it| it.finish(&path)));

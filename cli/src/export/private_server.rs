@@ -124,10 +124,8 @@ impl ServerDirectory {
         fs::set_permissions(&path, Permissions::from_mode(0o700))?;
         let mut account = None;
         if rustix::process::geteuid().is_root() {
-            let (user, group) = (
-                read_id_of_nobody("-u").await?,
-                read_id_of_nobody("-g").await?,
-            );
+            let user = read_id_of_nobody("-u").await?;
+            let group = read_id_of_nobody("-g").await?;
             fs::set_permissions(parent, Permissions::from_mode(0o711))?;
             chown(&path, Some(user), Some(group))?;
             account = Some((user, group));

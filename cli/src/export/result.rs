@@ -70,7 +70,8 @@ impl SpooledResult {
 
     /// Prints the rows. A terminal gets nothing that it would act on.
     pub(crate) fn print(mut self, style: ResultStyle, file: &File) -> io::Result<()> {
-        let (is_terminal, mut output) = (file.is_terminal(), BufWriter::new(file));
+        let is_terminal = file.is_terminal();
+        let mut output = BufWriter::new(file);
         self.render(style, &mut |text| {
             if is_terminal {
                 output.write_all(printable_lines(&String::from_utf8_lossy(text)).as_bytes())
@@ -130,7 +131,8 @@ fn unescape(field: &[u8]) -> Option<Vec<u8>> {
     if field == b"\\N" {
         return None;
     }
-    let (mut value, mut bytes) = (Vec::with_capacity(field.len()), field.iter().copied());
+    let mut value = Vec::with_capacity(field.len());
+    let mut bytes = field.iter().copied();
     while let Some(byte) = bytes.next() {
         value.push(match byte {
             b'\\' => match bytes.next() {

@@ -43,7 +43,8 @@ impl StateDirectory {
         });
         let made = roles::make_directory(env, &directory).await;
         made.map_err(|fault| fault.hint("name a directory that can be written with --state-dir"))?;
-        let (disk, at) = (Arc::clone(&env.disk), directory.clone());
+        let disk = Arc::clone(&env.disk);
+        let at = directory.clone();
         let process = env.blocking(move || take(disk.as_ref(), &at)).await?;
         Ok(Self::Kept {
             directory,
@@ -99,7 +100,8 @@ impl StateDirectory {
         else {
             return;
         };
-        let (disk, to) = (Arc::clone(&env.disk), trash_dir.path().join("state"));
+        let disk = Arc::clone(&env.disk);
+        let to = trash_dir.path().join("state");
         let to = to.to_string_lossy().into_owned();
         let _ = env.blocking(move || disk.rename(&directory, &to)).await;
         let _ = trash_dir.close();

@@ -148,7 +148,8 @@ pub(crate) fn large_change_lines(database: &FollowedDatabase) -> impl Iterator<I
             "" => "somebody".to_owned(),
             id => format!("transaction {id}"),
         };
-        let (what, name) = (&change.what, &database.database);
+        let what = &change.what;
+        let name = &database.database;
         let line = format!(
             "large change: {who} {what} in database {name} at {}",
             change.time

@@ -172,7 +172,9 @@ mod tests {
     fn the_first_file_that_has_a_service_counts() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = |name: &str| directory.path().join(name).to_string_lossy().into_owned();
-        let (home, system, named) = (path("home"), path("system"), path("named.conf"));
+        let home = path("home");
+        let system = path("system");
+        let named = path("named.conf");
         std::fs::create_dir_all(&home).expect("a directory");
         std::fs::create_dir_all(&system).expect("a directory");
         let write = |path: String, text: &str| std::fs::write(path, text).expect("a file");

@@ -425,10 +425,8 @@ fn every_address_leads_where_psql_comes_with_it() {
         std::fs::write(&path, text).expect("a file");
         set_permissions(path, Permissions::from_mode(0o600)).expect("chmod");
     };
-    let (port, socket) = (
-        server.port().to_string(),
-        server.directory().display().to_string(),
-    );
+    let port = server.port().to_string();
+    let socket = server.directory().display().to_string();
     write(
         ".pg_service.conf",
         format!(

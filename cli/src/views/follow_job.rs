@@ -38,7 +38,8 @@ pub(super) fn followed_text(databases: &[v1::FollowedDatabase]) -> String {
         }
         lines.extend(large_change_lines(database));
         for gap in &database.gaps {
-            let (object, until) = (printable(&gap.object), &gap.restorable_until);
+            let object = printable(&gap.object);
+            let until = &gap.restorable_until;
             lines.push(format!(
                 "gap: {name}: {object} after {until} ({})",
                 gap.reason

@@ -29,7 +29,8 @@ fn expired_text(chain: &v1::ExpiredChain) -> String {
         0 => String::new(),
         refused => format!(", {refused} not removed"),
     };
-    let (objects, bytes) = (chain.objects, ByteCount(chain.bytes));
+    let objects = chain.objects;
+    let bytes = ByteCount(chain.bytes);
     format!("{}: {objects} objects, {bytes}{stayed}", chain.subdir)
 }
 
@@ -163,7 +164,8 @@ impl JobView {
             (count, true) => format!("more than {count} problems"),
         };
         let problems = self.job.problems.join("\n  ");
-        let (title, state) = (title(&self.job), &self.job.state);
+        let title = title(&self.job);
+        let state = &self.job.state;
         Some(format!("{title} {state} with {count}:\n  {problems}"))
     }
 
@@ -171,7 +173,8 @@ impl JobView {
     /// location and restore command. For a restore, adds the restored objects.
     pub(crate) fn summary(&self) -> String {
         if is_undo(&self.job) {
-            let (state, rows) = (&self.job.state, self.job.rows);
+            let state = &self.job.state;
+            let rows = self.job.rows;
             return format!("{} {state}: {rows} rows written", title(&self.job));
         }
         let line = format!(
@@ -188,7 +191,8 @@ impl JobView {
             None if self.job.kind() == Some(JobKind::Restore)
                 && self.job.is_in(JobState::Succeeded) =>
             {
-                let (names, total) = (&self.job.restored, self.job.restored_total);
+                let names = &self.job.restored;
+                let total = self.job.restored_total;
                 let as_of = &self.job.data_as_of();
                 restored_objects::text(names, total, self.job.rows, as_of, &Zone::of_machine())
             }

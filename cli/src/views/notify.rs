@@ -18,9 +18,11 @@ pub(crate) fn channels_text(list: &v1::ListChannelsResponse) -> String {
         "last delivery",
         "destination",
     ];
-    let (mut channels, mut notes) = (Table::new(&header), Vec::new());
+    let mut channels = Table::new(&header);
+    let mut notes = Vec::new();
     for channel in &list.channels {
-        let (name, since) = (&channel.name, &channel.failing_since);
+        let name = &channel.name;
+        let since = &channel.failing_since;
         channels.row([
             name.clone(),
             channel.kind.clone(),

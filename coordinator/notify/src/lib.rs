@@ -57,7 +57,8 @@ impl NetworkTransport {
     }
 
     async fn deliver(&self, to: &Destination, messages: &[Message]) -> Result<(), Fault> {
-        let (env, now) = (&self.env, self.env.clock.now());
+        let env = &self.env;
+        let now = self.env.clock.now();
         match &to.protocol {
             Protocol::Alertmanager => {
                 self.pauses

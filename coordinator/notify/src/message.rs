@@ -66,7 +66,8 @@ impl Message {
 
     /// The id of the same notification's message with this status.
     pub(crate) fn id_with(&self, status: Status) -> String {
-        let (cluster, id) = (self.cluster, self.notification.id);
+        let cluster = self.cluster;
+        let id = self.notification.id;
         format!("{cluster}-{id}-{}", status.as_str())
     }
 

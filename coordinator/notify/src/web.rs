@@ -61,7 +61,9 @@ pub(crate) fn webhook(message: &Message, key: &hmac::Key, now: Timestamp) -> Pay
             "resolved": message.resolved().map(|at| at.to_string()),
         },
     });
-    let (id, seconds, body) = (message.id(), now.as_millis() / 1000, body.to_string());
+    let id = message.id();
+    let seconds = now.as_millis() / 1000;
+    let body = body.to_string();
     let headers = vec![
         ("webhook-signature", signature(key, &id, seconds, &body)),
         ("webhook-timestamp", seconds.to_string()),
@@ -251,7 +253,8 @@ mod tests {
     #[test]
     fn the_signature_matches_the_example_of_standard_webhooks() {
         let key = signing_key("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("a key");
-        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
+        let id = "msg_p5jXN8AQM9LWM0D4loKWxJek";
+        let body = r#"{"test": 2432232314}"#;
         assert_eq!(
             signature(&key, id, 1_614_265_330, body),
             "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="

@@ -103,7 +103,9 @@ pub(super) fn refused(core: &Core, mut entry: AuditEntry, fault: &Fault) {
     };
     entry.error = without_tokens(&fault.message);
     if let Some(times) = core.access.refusals.count(core.env.clock.monotonic()) {
-        let (peer, user, action) = (&entry.address, entry.caller.to_string(), &entry.action);
+        let peer = &entry.address;
+        let user = entry.caller.to_string();
+        let action = &entry.action;
         tracing::warn!(%peer, user, action, error = entry.error, times, "refused a caller");
     }
     queue(core, entry);
@@ -205,7 +207,8 @@ pub(super) async fn feed_sink(core: Arc<Core>) {
         return;
     };
     let path = format!("{}/audit-written", core.config.raft.data_dir);
-    let (disk, file) = (Arc::clone(&core.env.disk), path.clone());
+    let disk = Arc::clone(&core.env.disk);
+    let file = path.clone();
     let stored = core.env.blocking(move || disk.read(&file)).await.ok();
     let stored = stored.and_then(|bytes| String::from_utf8(bytes).ok()?.parse().ok());
     let mut written: u64 = stored.unwrap_or(0);
@@ -219,7 +222,9 @@ pub(super) async fn feed_sink(core: Arc<Core>) {
             continue;
         };
         written = newest.id;
-        let (sink, disk, path) = (sink.clone(), Arc::clone(&core.env.disk), path.clone());
+        let sink = sink.clone();
+        let disk = Arc::clone(&core.env.disk);
+        let path = path.clone();
         let writing = core.env.blocking(move || {
             for entry in entries.iter().rev() {
                 (sink.0)(&serde_json::to_string(&view(entry))?);

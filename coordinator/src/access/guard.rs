@@ -74,7 +74,8 @@ impl Guard {
         work: BoxFuture<'a, Result<(), Fault>>,
     ) -> BoxFuture<'a, Result<Rights, Fault>> {
         Box::pin(async move {
-            let (core, session) = (self.core(), lock(&self.session).clone());
+            let core = self.core();
+            let session = lock(&self.session).clone();
             let rights = self.admit(&session, &rule).await?;
             if !self.is_passed_on {
                 audit::note_use(core, &session.subject);
@@ -117,7 +118,8 @@ impl Guard {
 
     /// Returns the caller's rights if they satisfy the rule.
     pub(super) async fn admit(&self, session: &Session, rule: &Rule) -> Result<Rights, Fault> {
-        let (core, subject) = (self.core(), &session.subject);
+        let core = self.core();
+        let subject = &session.subject;
         let mut checked = self.check(session, rule);
         let needs_leader = match &checked {
             _ if *subject == Subject::Root => false,

@@ -49,7 +49,8 @@ pub(crate) async fn of_request(
     peer: &Peer,
     headers: &MetadataMap,
 ) -> Result<Guard, Fault> {
-    let (core, identity) = (api.core(), peer.identity.get());
+    let core = api.core();
+    let identity = peer.identity.get();
     let is_plaintext = *identity == Identity::Plaintext;
     let is_node = *identity == Identity::Node;
     // Coordinators of release 0.1.0 pass questions on without TLS.

@@ -203,7 +203,8 @@ pub(crate) fn who_am_i(core: &Core) -> v1::Caller {
     let (name, roles) = match call::current() {
         Some(call) => (call.rights.principal.clone(), views(&call.rights.grants)),
         None => {
-            let (role, source) = (Role::Admin.to_string(), String::new());
+            let role = Role::Admin.to_string();
+            let source = String::new();
             (Principal::Root, vec![v1::RoleGrant { role, source }])
         }
     };

@@ -25,7 +25,8 @@ pub(super) async fn list(core: &Core) -> Vec<v1::RefusedPath> {
     if named.is_empty() {
         return Vec::new();
     }
-    let (env, node) = (core.env.clone(), core.config.raft.node.0);
+    let env = core.env.clone();
+    let node = core.config.raft.node.0;
     let checking = core.env.blocking(move || {
         let is_refused =
             |it: &NamedPath| (env.paths.check_confined(&*env.disk, &it.path, it.usage)).is_err();
@@ -58,7 +59,8 @@ fn named_paths(ledger: &Ledger, key: &ClusterKey) -> Vec<NamedPath> {
         }
     }
     for schedule in ledger.schedules() {
-        let (used_by, template) = (format!("schedule {}", schedule.id), &schedule.template);
+        let used_by = format!("schedule {}", schedule.id);
+        let template = &schedule.template;
         if let Ok(location) = location_of(ledger, key, &template.collection, &template.access) {
             note(
                 &used_by,

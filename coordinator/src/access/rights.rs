@@ -73,7 +73,8 @@ impl Subject {
 
     /// Looks the rights up in this coordinator's state.
     pub(super) fn rights(&self, core: &Core) -> Result<Rights, Fault> {
-        let (required, now) = (core.requires_authentication(), core.env.clock.now());
+        let required = core.requires_authentication();
+        let now = core.env.clock.now();
         core.replica.read(|ledger| {
             let admin = BTreeSet::from([RoleGrant {
                 role: Role::Admin,

@@ -43,7 +43,8 @@ impl AnonymousClients {
 /// This coordinator's own part.
 pub(crate) async fn own_status(core: &Core) -> v1::SecurityStatusResponse {
     let refused_paths = refused_paths::list(core).await;
-    let (node, now) = (core.config.raft.node.0, core.env.clock.now());
+    let node = core.config.raft.node.0;
+    let now = core.env.clock.now();
     let authentication_required = core.requires_authentication();
     let mut anonymous_clients = Vec::new();
     for ((address, interface), visits) in &lock(&core.access.anonymous).0 {

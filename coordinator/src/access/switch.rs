@@ -63,7 +63,8 @@ fn marker(config: &CoordinatorConfig) -> String {
 
 /// Whether the setting was on before the restart.
 pub(crate) async fn recall(config: &CoordinatorConfig, env: &Env) -> bool {
-    let (disk, path) = (Arc::clone(&env.disk), marker(config));
+    let disk = Arc::clone(&env.disk);
+    let path = marker(config);
     let exists = env.blocking(move || disk.exists(&path)).await;
     exists.unwrap_or(true)
 }
@@ -82,7 +83,8 @@ pub(super) async fn follow(core: Arc<Core>) {
         }
         let required = required_before.load(Ordering::Relaxed) || core.replica.read(is_on);
         if required != marked {
-            let (disk, path) = (Arc::clone(&core.env.disk), marker(&core.config));
+            let disk = Arc::clone(&core.env.disk);
+            let path = marker(&core.config);
             let writing = core.env.blocking(move || {
                 if required {
                     disk.write_atomically(&path, b"")

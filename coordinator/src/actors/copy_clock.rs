@@ -17,8 +17,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Starts the copy clock of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("copy clock", core, term, |core, term| async move {
-        let (core, term) = (&*core, &*term);
-        let (mut running, mut known) = (FuturesUnordered::new(), BTreeSet::new());
+        let core = &*core;
+        let term = &*term;
+        let mut running = FuturesUnordered::new();
+        let mut known = BTreeSet::new();
         loop {
             let new = core.replica.read(|ledger| {
                 Vec::from_iter(

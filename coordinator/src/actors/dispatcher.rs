@@ -123,7 +123,8 @@ impl DispatcherActor {
             monotonic: self.core.env.clock.monotonic(),
         };
         let connected = self.term.sessions.connected();
-        let (backoffs, worker_backoffs) = (&mut self.backoffs, &self.term.worker_backoffs);
+        let backoffs = &mut self.backoffs;
+        let worker_backoffs = &self.term.worker_backoffs;
         backoffs.forget_over(now);
         self.core.replica.read(|ledger| {
             let mut assignments = Vec::new();

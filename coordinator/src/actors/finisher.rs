@@ -69,7 +69,8 @@ impl EffectHandler for Finisher {
     }
 
     fn perform(&self, key: Finish) -> LocalBoxFuture<'static, Result<(), EffectError>> {
-        let (core, term) = (Arc::clone(&self.core), Arc::clone(&self.term));
+        let core = Arc::clone(&self.core);
+        let term = Arc::clone(&self.term);
         Box::pin(async move {
             match key {
                 Finish::Part { job, part } => part_of(&core, job, part).await,

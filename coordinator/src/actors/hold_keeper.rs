@@ -71,7 +71,8 @@ impl EffectHandler for HoldKeeper {
     }
 
     fn perform(&self, key: MemberHold) -> LocalBoxFuture<'static, Result<(), EffectError>> {
-        let (core, term) = (Arc::clone(&self.core), Arc::clone(&self.term));
+        let core = Arc::clone(&self.core);
+        let term = Arc::clone(&self.term);
         Box::pin(async move { carry_out(&core, &term, key).await })
     }
 }

@@ -108,7 +108,8 @@ impl HoldWatchActor {
     /// Checks all holds once, and schedules the next round.
     fn round(&mut self, context: &mut Context<Self>) {
         let pause = self.core.config.hold_look_every;
-        let (core, term) = (Arc::clone(&self.core), Arc::clone(&self.term));
+        let core = Arc::clone(&self.core);
+        let term = Arc::clone(&self.term);
         let checks_foreign = self.rounds.is_multiple_of(FOREIGN_EVERY);
         self.rounds = self.rounds.wrapping_add(1);
         let work = async move {

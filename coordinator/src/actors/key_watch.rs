@@ -55,7 +55,8 @@ async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
         return Ok(Duration::ZERO);
     }
 
-    let (ledger, began) = (core.replica.read(Ledger::clone), core.env.clock.monotonic());
+    let ledger = core.replica.read(Ledger::clone);
+    let began = core.env.clock.monotonic();
     let (needs, pairs) = core.env.blocking(move || scan(&ledger, &key, tasks)).await;
     let took = core.env.clock.monotonic().saturating_sub(began);
     let is_lost = |need: &v1::KeyNeed| need.key.is_empty();
@@ -76,7 +77,8 @@ async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
 
 /// Returns each process's key file, the leader's first, and the tasks that seal with a former key.
 fn processes(core: &Core, term: &LeaderTerm) -> (Vec<v1::ProcessKeys>, Vec<v1::TaskKey>) {
-    let (mut processes, mut tasks) = (coordinator_keys(core), Vec::new());
+    let mut processes = coordinator_keys(core);
+    let mut tasks = Vec::new();
     let workers: Vec<_> =
         (core.replica).read(|it| it.workers().map(|worker| worker.id.clone()).collect());
     for worker in workers {
@@ -100,7 +102,8 @@ fn scan(
     let other_key = |purpose: &SealPurpose, sealed: &SealedBytes| {
         Some(key.sealed_by(purpose, sealed).unwrap_or_default()).filter(|id| *id != current)
     };
-    let (mut pairs, mut bytes) = (Vec::new(), 0);
+    let mut pairs = Vec::new();
+    let mut bytes = 0;
     for (purpose, sealed) in ledger.secrets() {
         let Some(id) = other_key(&purpose, &sealed) else {
             continue;

@@ -31,7 +31,8 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 }
 
 fn news(core: &Core, term: &LeaderTerm) -> Vec<Action> {
-    let (replica, now) = (&core.replica, core.env.clock.now());
+    let replica = &core.replica;
+    let now = core.env.clock.now();
     let higher = replica.read(Ledger::command_level) + 1..=COMMAND_LEVEL;
     if let Some(level) = higher.rev().find(|level| all_read(core, *level)) {
         return vec![Action::RaiseLevel { level }];

@@ -48,7 +48,8 @@ async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
     });
     let mut attempts = TestAttempts::new();
     for due in all {
-        let (schedule, monotonic) = (due.test.schedule, core.env.clock.monotonic());
+        let schedule = due.test.schedule;
+        let monotonic = core.env.clock.monotonic();
         let earlier = before.get(&schedule).copied();
         if let Some(earlier) = earlier.filter(|(_, last)| monotonic < *last + RETRY_BACKOFF) {
             attempts.insert(schedule, earlier);

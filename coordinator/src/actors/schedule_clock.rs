@@ -129,7 +129,8 @@ async fn run_due_schedules(core: Arc<Core>, tries: Arc<RunAttempts>) {
         due.chain(renewed).collect()
     });
     let perform = |due| {
-        let (core, tries) = (&core, &tries);
+        let core = &core;
+        let tries = &tries;
         async move {
             let (id, action, ended) = match due {
                 ScheduleAction::Next(id, cron) => {

@@ -59,7 +59,8 @@ impl EffectHandler for Sweeper {
     }
 
     fn perform(&self, job: JobId) -> LocalBoxFuture<'static, Result<(), EffectError>> {
-        let (core, term) = (Arc::clone(&self.core), Arc::clone(&self.term));
+        let core = Arc::clone(&self.core);
+        let term = Arc::clone(&self.term);
         let since = Arc::clone(&self.since);
         Box::pin(async move {
             let now = core.env.clock.monotonic();

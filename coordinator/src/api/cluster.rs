@@ -144,7 +144,8 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
     };
     let hold_statuses = present.as_ref().map(|present| &present.term.hold_statuses);
     let founds = matches!(core.config.bootstrap, Bootstrap::Init(_));
-    let (authentication_required, open) = (core.requires_authentication(), core.is_open());
+    let authentication_required = core.requires_authentication();
+    let open = core.is_open();
     core.replica.read(|ledger| v1::ClusterStatusResponse {
         authentication_required,
         open,

@@ -167,7 +167,8 @@ async fn backups(
     chain: &ChainSummary,
     request: &v1::ListBackupsRequest,
 ) -> Result<Vec<v1::Backup>, Fault> {
-    let (with_revisions, with_options) = (request.revisions, request.options);
+    let with_revisions = request.revisions;
+    let with_options = request.options;
     let reads_manifests = (with_revisions || with_options) && !chain.is_sealed;
     let layers = futures::stream::iter(chain.layers.clone());
     let views = layers.map(|(path, end)| async move {
@@ -239,7 +240,8 @@ pub(super) async fn show_chain(
     let read = read.map(|point| point.layers).unwrap_or_default();
     let mut layers = Vec::new();
     let mut findings = Findings::default();
-    let (mut room, mut files_left_out) = (MAX_LISTED_FILES, 0u64);
+    let mut room = MAX_LISTED_FILES;
+    let mut files_left_out = 0u64;
     for layer in chain.all_layers() {
         let check = request.check_files.then_some(&mut findings);
         let mut files = FileViews {

@@ -67,7 +67,8 @@ pub(super) async fn change_keys(
     core: &Core,
     request: v1::ChangeKeysRequest,
 ) -> Result<v1::ChangeKeysResponse, Fault> {
-    let (old, further) = (read_ring(request.old)?, read_ring(request.add)?);
+    let old = read_ring(request.old)?;
+    let further = read_ring(request.add)?;
     if further.is_empty() && request.drop.is_empty() {
         return Err(Fault::invalid(
             "nothing to change: the request neither adds nor drops a key",

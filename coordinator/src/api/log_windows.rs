@@ -122,7 +122,8 @@ async fn read_end(
     base: &Manifest,
     run: &[SegmentId],
 ) -> Result<(Timestamp, SegmentGaps, Option<Timestamp>), Fault> {
-    let (mut until, mut description) = (base.ended_by().wall, None);
+    let mut until = base.ended_by().wall;
+    let mut description = None;
     for id in run.iter().rev().take(MAX_READS) {
         let segment = log.segment(id).await?;
         let point = segment.point().map(|point| point.time);

@@ -47,7 +47,8 @@ pub(super) async fn add(core: &Core, request: v1::AddMemberRequest) -> Result<()
 }
 
 pub(super) async fn remove(core: &Core, request: v1::RemoveMemberRequest) -> Result<(), Fault> {
-    let (node, gone) = (core.replica.node(), NodeId(request.node));
+    let node = core.replica.node();
+    let gone = NodeId(request.node);
     if request.force {
         node.force_remove_node(gone).await?
     } else {

@@ -114,7 +114,8 @@ pub(crate) fn all_read(core: &Core, level: u32) -> bool {
 
 /// Returns the key file of each coordinator, this one's first.
 pub(crate) fn coordinator_keys(core: &Core) -> Vec<v1::ProcessKeys> {
-    let (own, file) = (core.config.raft.node, core.config.cluster_key.file());
+    let own = core.config.raft.node;
+    let file = core.config.cluster_key.file();
     let others = core.replica.nodes().into_iter();
     let others = others.filter(|member| member.node != own).map(|member| {
         let peer = core.peers.get(member.node);
@@ -155,7 +156,8 @@ async fn poll_peer(core: &Core, member: &ClusterNode) {
     let node = core.replica.node();
     let answer = node.report_of(member, ANSWER_TIMEOUT).await;
     let now = (core.env.clock.now(), core.env.clock.monotonic());
-    let (node, address) = (member.node, &member.address);
+    let node = member.node;
+    let address = &member.address;
     match answer {
         Ok(report) => {
             if let Some(since) = core.peers.answered(node, now, report) {
@@ -181,7 +183,8 @@ mod tests {
 
     #[test]
     fn a_coordinator_is_silent_since_its_last_answer() {
-        let (peers, node) = (Peers::default(), NodeId(2));
+        let peers = Peers::default();
+        let node = NodeId(2);
         let report = || NodeReport {
             version: "1".to_owned(),
             ..NodeReport::default()

@@ -197,10 +197,8 @@ impl FollowedChain {
 
     /// Waits until every database has a new point, and every log has reached the last of them.
     async fn create_point(&self, core: &Core, name: &PointName) -> Result<CreatedPoint, Fault> {
-        let (store, what) = (
-            &self.store,
-            format!("creating a point in {}", self.collection),
-        );
+        let store = &self.store;
+        let what = format!("creating a point in {}", self.collection);
         let chain = core.bounded(&what, store.load_chain(&self.full)).await?;
         let layer = chain.last().ok_or_else(|| not_followed(&self.collection))?;
         let mut logs = core.bounded(&what, self.open_logs(&layer.manifest)).await?;

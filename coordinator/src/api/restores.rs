@@ -15,7 +15,8 @@ impl Coordinator {
     pub(super) fn ensure_key(&self, key: &mut String) {
         if key.is_empty() {
             let entropy = &self.core().env.entropy;
-            let (a, b) = (entropy.next_u64(), entropy.next_u64());
+            let a = entropy.next_u64();
+            let b = entropy.next_u64();
             *key = format!("auto-{a:016x}{b:016x}");
         }
     }

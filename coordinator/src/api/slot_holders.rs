@@ -50,7 +50,8 @@ pub(super) fn name_holders(report: String, holder: impl Fn(HoldId) -> Option<Str
 /// Builds the finding for a slot that belongs to no hold of this cluster.
 fn foreign_slot(slot: &Value) -> Value {
     let text = |field: &str| slot[field].as_str().unwrap_or_default();
-    let (name, database) = (text("name"), text("database"));
+    let name = text("name");
+    let database = text("database");
     let kept = ByteCount(slot["wal_retained_bytes"].as_u64().unwrap_or_default());
     // The slot's name is the publication's name followed by the database's number.
     let publication = name.rsplit_once('_').map_or(name, |(name, _)| name);

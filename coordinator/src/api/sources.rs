@@ -14,7 +14,8 @@ impl Coordinator {
         before: Option<&SourceRecord>,
         action: impl FnOnce(SourceRecord) -> Action,
     ) -> Result<v1::Source, Fault> {
-        let (key, now) = (&self.core().config.cluster_key, self.core().env.clock.now());
+        let key = &self.core().config.cluster_key;
+        let now = self.core().env.clock.now();
         let source = submit::read_source(request, before, key, now)?;
         let name = source.name.clone();
         let view = submit::source_view(&source);

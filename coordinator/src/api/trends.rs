@@ -115,7 +115,8 @@ pub(super) async fn acknowledge(
     core: &Core,
     request: v1::Acknowledgement,
 ) -> Result<v1::Acknowledgement, Fault> {
-    let (warning, now) = (request.warning.clone(), core.env.clock.now());
+    let warning = request.warning.clone();
+    let now = core.env.clock.now();
     if warning.len() != 12 || !warning.bytes().all(|it| it.is_ascii_hexdigit()) {
         return Err(Fault::invalid("this is not the id of a warning")
             .hint("`holdfast health --ids` shows them"));

@@ -192,7 +192,8 @@ impl<'a> ChainSearch<'a> {
     }
 
     async fn open(&mut self, summary: &ChainSummary) -> Result<Vec<ChainMember>, Fault> {
-        let (core, request) = (self.core, self.request);
+        let core = self.core;
+        let request = self.request;
         let open = request
             .keys
             .open(core, &request.collection, &self.store, &summary.full)

@@ -147,7 +147,8 @@ impl ChangeRequest {
                 .map(|it| Ok::<_, Fault>(it.parse::<AsOf>()?.instant(continuation.now)?.wall))
                 .transpose()
         };
-        let (since, until) = (time(&wire.since)?, time(&wire.until)?);
+        let since = time(&wire.since)?;
+        let until = time(&wire.until)?;
         let transactions = read_transactions(&wire.transaction)?;
         let default_since = if transactions.is_empty() {
             until.unwrap_or(continuation.now).minus(DEFAULT_PERIOD)

@@ -281,7 +281,8 @@ pub(crate) async fn resolve_side(
     let parsed = ChangeRequest::read(core, Some(scope), continuation)?;
     let finding = async { find_transactions(&mut ChainSearch::begin(core, &parsed).await?).await };
     let found = continuation.limit(finding, |_| Err(too_slow())).await?;
-    let (member, summary) = (&found.chains[0], &found.listed[0].summary);
+    let member = &found.chains[0];
+    let summary = &found.listed[0].summary;
     if side.is_after || summary.since.is_some() {
         request.as_of =
             Lsn::at(summary.commit.unwrap_or_default() + u64::from(side.is_after)).to_string();

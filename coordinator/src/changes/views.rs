@@ -43,7 +43,8 @@ pub(super) fn transaction(member: &MemberName, listed: &ListedTransaction) -> v1
 }
 
 pub(super) fn buckets(scope: &ChangeScope, buckets: &[ChangeBucket]) -> Vec<v1::ChangeBucket> {
-    let (since, count) = (scope.since.as_micros(), buckets.len() as u128);
+    let since = scope.since.as_micros();
+    let count = buckets.len() as u128;
     let bound = |number: u128| {
         let offset = u128::from(scope.until.as_micros() - since) * number / count;
         Timestamp::from_micros(since + u64::try_from(offset).unwrap_or_default()).to_string()

@@ -99,7 +99,8 @@ pub(super) async fn keep_current(
 
 impl LayerCopies<'_> {
     fn is_own(&self, job: &Job) -> bool {
-        let (spec, schedule) = (job.spec(), self.schedule);
+        let spec = job.spec();
+        let schedule = self.schedule;
         spec.collection() == schedule.record.template.collection
             && spec
                 .copy_target()
@@ -273,7 +274,8 @@ impl LayerCopies<'_> {
         full: &str,
         compares_log: bool,
     ) -> Result<Option<CopySpec>, Fault> {
-        let (core, schedule) = (self.core, self.schedule);
+        let core = self.core;
+        let schedule = self.schedule;
         let merges_localities = schedule.copy.to.merges_localities;
         let copier = ChainCopier::open(first, copy, full, merges_localities).await?;
         if copier.was_removed().await? {

@@ -47,7 +47,8 @@ pub(super) async fn keep_current(
         .recovery_point
         .map_or(USUAL_INTERVAL, Duration::from);
     // Nothing tells how far an earlier leader had got.
-    let (mut current, mut error) = (core.env.clock.now(), None);
+    let mut current = core.env.clock.now();
+    let mut error = None;
     loop {
         let began = core.env.clock.now();
         let open = core.replica.read(|ledger| copies.unsettled(ledger));

@@ -259,7 +259,8 @@ mod tests {
     #[test]
     fn a_worker_needs_the_current_key_and_may_have_a_next_one() {
         let key = ClusterKey::from_bytes(&[7; 32]);
-        let (own, other) = (key.id(), ClusterKey::from_bytes(&[8; 32]).id());
+        let own = key.id();
+        let other = ClusterKey::from_bytes(&[8; 32]).id();
         for (keys, expected) in [
             (vec![own.clone()], true),
             (vec![own.clone(), other.clone()], true),

@@ -101,7 +101,8 @@ async fn converse(
     is_plaintext: bool,
 ) {
     let term = &present.term;
-    let (worker, incarnation) = (&announced.worker, announced.incarnation);
+    let worker = &announced.worker;
+    let incarnation = announced.incarnation;
     // Send the welcome before the session is registered, so that it is the worker's first message.
     send_to_worker(&outbox, welcome(core, announced)).await;
     let now = core.env.clock.monotonic();
@@ -195,7 +196,8 @@ async fn handle_worker_message(
     message: v1::WorkerMessage,
 ) -> ControlFlow<()> {
     let term = &present.term;
-    let (worker, incarnation) = (&announced.worker, announced.incarnation);
+    let worker = &announced.worker;
+    let incarnation = announced.incarnation;
     match message.body {
         Some(Up::Heartbeat(heartbeat)) => {
             term.sessions.note_activities(worker, heartbeat.activities);
@@ -266,7 +268,8 @@ async fn handle_task_report(
         )))
     } else {
         LeaseReport::try_from(wire).and_then(|report| {
-            let (worker, incarnation) = (&announced.worker, announced.incarnation);
+            let worker = &announced.worker;
+            let incarnation = announced.incarnation;
             let checked = core
                 .replica
                 .read(|ledger| check_holder(ledger, report.lease, worker, incarnation));
@@ -307,7 +310,8 @@ async fn handle_task_report(
 
 /// Handles a worker's goodbye. The worker holds nothing any more, so its leases end immediately.
 async fn say_goodbye(core: &Core, present: &TermHandle, announced: &WorkerHello) {
-    let (worker, incarnation) = (&announced.worker, announced.incarnation);
+    let worker = &announced.worker;
+    let incarnation = announced.incarnation;
     match note_missing(core, worker, incarnation, true).await {
         Ok(_) => {
             present.term.sessions.forget(worker, incarnation);

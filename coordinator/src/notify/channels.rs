@@ -26,10 +26,8 @@ pub(crate) async fn put(
     let name: ChannelName = request.name.parse()?;
     let kind = request.kind.parse()?;
     let source = Some(request.source).filter(|source| !source.is_empty());
-    let (key, seal_name) = (
-        &core.config.cluster_key,
-        ChannelDefinition::seal_name(&name),
-    );
+    let key = &core.config.cluster_key;
+    let seal_name = ChannelDefinition::seal_name(&name);
     let channel = ChannelDefinition {
         name: name.clone(),
         kind,
@@ -125,7 +123,8 @@ pub(crate) fn list(ledger: &Ledger) -> v1::ListChannelsResponse {
 
 /// Returns a channel as every role may see it.
 pub(crate) fn channel_state(channel: &ChannelRecord) -> v1::NotificationChannel {
-    let (definition, failure) = (&channel.definition, channel.failure.as_ref());
+    let definition = &channel.definition;
+    let failure = channel.failure.as_ref();
     v1::NotificationChannel {
         name: definition.name.to_string(),
         kind: definition.kind.to_string(),

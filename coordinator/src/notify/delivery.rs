@@ -28,7 +28,8 @@ const RESOLVED_REPEATS: Duration = Duration::from_secs(300);
 /// Starts the deliveries of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("notification sender", core, term, |core, _| async move {
-        let (mut served, mut loops) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut served = BTreeSet::new();
+        let mut loops = FuturesUnordered::new();
         loop {
             let names: Vec<ChannelName> = core.replica.read(|ledger| {
                 let channels = ledger.channels();
@@ -98,7 +99,8 @@ async fn serve(core: Arc<Core>, name: ChannelName) -> ChannelName {
 /// Records the result of an attempt, unless it changes nothing. It retries the proposal, because
 /// the message would otherwise be sent again.
 async fn record(core: &Core, delivery: Delivery, result: Result<(), Fault>) {
-    let (channel, message) = (delivery.channel, delivery.queued);
+    let channel = delivery.channel;
+    let message = delivery.queued;
     let name = channel.definition.name;
     let error = result.err().map(|fault| shortened(&fault.to_string()));
     let before = channel.failure.map(|failure| failure.error);
@@ -319,7 +321,8 @@ mod tests {
         }
 
         fn resolve(&mut self, id: u64) {
-            let (resolved, opened) = (vec![id], Vec::new());
+            let resolved = vec![id];
+            let opened = Vec::new();
             self.apply(NotifyChange::Update { resolved, opened });
         }
     }

@@ -405,7 +405,8 @@ mod tests {
         #[test]
         fn the_order_of_the_input_does_not_matter(jobs in any_jobs(), workers in any_workers()) {
             let given = assign(&jobs, &workers, 20);
-            let (mut jobs, mut workers) = (jobs, workers);
+            let mut jobs = jobs;
+            let mut workers = workers;
             jobs.reverse();
             workers.reverse();
             prop_assert_eq!(given, assign(&jobs, &workers, 20));

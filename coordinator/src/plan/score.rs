@@ -48,7 +48,9 @@ mod tests {
 
     #[test]
     fn nearness_beats_idleness_beats_name() {
-        let (a, b, c) = (id("a"), id("b"), id("c"));
+        let a = id("a");
+        let b = id("b");
+        let c = id("c");
         let place = at("region=eu,zone=b");
         let near_busy = Score::new(&c, &at("region=eu,zone=b"), 3, 4, &place);
         let near_idle = Score::new(&b, &at("region=eu,zone=b"), 0, 4, &place);
@@ -64,7 +66,8 @@ mod tests {
 
     #[test]
     fn a_larger_worker_with_the_same_share_is_equally_busy() {
-        let (a, b) = (id("a"), id("b"));
+        let a = id("a");
+        let b = id("b");
         let place = Locality::default();
         assert!(Score::new(&a, &place, 2, 4, &place) < Score::new(&b, &place, 8, 16, &place));
         assert!(Score::new(&b, &place, 7, 16, &place) < Score::new(&a, &place, 2, 4, &place));

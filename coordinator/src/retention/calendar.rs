@@ -67,8 +67,9 @@ mod tests {
             calendar,
             ..Rule::default()
         };
-        let (mut now, mut stored, mut random) =
-            (Timestamp::from_millis(1_790_000_000_000), Vec::new(), 7_u64);
+        let mut now = Timestamp::from_millis(1_790_000_000_000);
+        let mut stored = Vec::new();
+        let mut random = 7_u64;
         // The newest chain of each period that ever had one.
         let mut newest: [BTreeMap<String, String>; 4] = Default::default();
         for _ in 0..2800 {
@@ -82,7 +83,8 @@ mod tests {
                 1 + (random >> 33) % 40
             };
             now = now.plus(Millis(hours * 3_600_000));
-            let (full, periods) = (now.to_string(), Periods::of(now, &zone));
+            let full = now.to_string();
+            let periods = Periods::of(now, &zone);
             for (of_rule, period) in newest.iter_mut().zip(&periods.0) {
                 of_rule.insert(period.clone(), full.clone());
             }
@@ -101,10 +103,8 @@ mod tests {
                 .iter()
                 .zip(calendar.periods)
                 .flat_map(|(all, count)| all.values().rev().take(count as usize));
-            let (wanted, left) = (
-                BTreeSet::from_iter(last),
-                BTreeSet::from_iter(stored.iter().map(|it| &it.full)),
-            );
+            let wanted = BTreeSet::from_iter(last);
+            let left = BTreeSet::from_iter(stored.iter().map(|it| &it.full));
             let has_spare = newest[3].len() < 6;
             assert!(
                 wanted.is_subset(&left) && left.len() <= wanted.len() + usize::from(has_spare),

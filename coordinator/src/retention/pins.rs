@@ -26,10 +26,8 @@ pub(crate) async fn pin(
     }
     catch_up(core).await?;
     let collection = Collection::to_restore(core, &request.collection, &[])?;
-    let (store, what) = (
-        core.open_existing(&collection).await?,
-        format!("pinning a chain in {collection}"),
-    );
+    let store = core.open_existing(&collection).await?;
+    let what = format!("pinning a chain in {collection}");
     let pinning = async {
         let chain = store.resolve_subdir(&request.chain).await?;
         store.list_layers(&chain).await?;
@@ -43,7 +41,8 @@ pub(crate) async fn pin(
     if reason.is_some() {
         // An expiry reads the pins once it is in the ledger. So it sees this one, or is seen here.
         catch_up(core).await?;
-        let (address, chain) = (collection.to_string(), &pinned.chain);
+        let address = collection.to_string();
+        let chain = &pinned.chain;
         if let Some(job) = core.replica.read(|ledger| {
             ledger
                 .open_jobs()

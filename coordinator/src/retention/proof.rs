@@ -21,7 +21,8 @@ pub(super) async fn keep_unreplaced(
         return Ok(());
     }
     let mut prover = Prover::new(core);
-    let (mut kept, mut going) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut going = Vec::new();
     for (chain, decision) in chains.iter().zip(decisions) {
         match decision {
             Decision::Stays(_) => kept.push(chain),

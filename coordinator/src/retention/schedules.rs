@@ -177,10 +177,8 @@ fn request_of<'a>(
 /// Returns how long all schedules keep a schedule's data in its second collection, or one that keeps it
 /// for ever.
 pub(super) fn keep_of_copy(ledger: &Ledger, schedule: &CopiedSchedule) -> Result<Keep, ScheduleId> {
-    let (address, lineage) = (
-        &schedule.copy.to.collection,
-        lineage_of_schedule(ledger, &schedule.record),
-    );
+    let address = &schedule.copy.to.collection;
+    let lineage = lineage_of_schedule(ledger, &schedule.record);
     let mut all = schedule.copy.keep;
     for other in ledger
         .schedules()
@@ -208,7 +206,8 @@ pub(crate) async fn expire_copy(core: &Core, schedule: &CopiedSchedule) -> Resul
     let Ok(keep) = core.replica.read(|ledger| keep_of_copy(ledger, schedule)) else {
         return Ok(());
     };
-    let (to, now) = (&schedule.copy.to, core.env.clock.now());
+    let to = &schedule.copy.to;
+    let now = core.env.clock.now();
     let (first, more) = written(&core.config.cluster_key, &to.collection, &to.access)?;
     let collection = Collection::to_read(core, &first, &more)?;
     carry_out(

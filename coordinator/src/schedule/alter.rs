@@ -130,7 +130,8 @@ pub(crate) async fn alter(
     // A batch would change the retention even if the rest were refused.
     let mut steps = Vec::new();
     if change != ScheduleChange::default() {
-        let (schedule, change) = (id, Box::new(change));
+        let schedule = id;
+        let change = Box::new(change);
         steps.push(("the settings", Action::AlterSchedule { schedule, change }));
     }
     // Name the full schedule, because the change may have removed the incremental one.

@@ -156,7 +156,8 @@ impl<'a> ChainEnds<'a> {
         record: &ScheduleRecord,
         full: &ScheduleRecord,
     ) -> Option<Timestamp> {
-        let (incremental, regular) = (record.next_run?, full.next_run?);
+        let incremental = record.next_run?;
+        let regular = full.next_run?;
         Some(if regular <= incremental {
             regular
         } else {

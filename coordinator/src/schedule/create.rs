@@ -76,10 +76,8 @@ pub(crate) async fn create(
     .unwrap_or_default();
     let pace = Pace::of(recurring, fulls, now)?.in_zone(&zone)?;
     let first = first_run(&request.first_run, &pace, now)?;
-    let (on_failure, on_previous) = (
-        word(&request.on_execution_failure)?,
-        word(&request.on_previous_running)?,
-    );
+    let on_failure = word(&request.on_execution_failure)?;
+    let on_previous = word(&request.on_previous_running)?;
     let keep = read_keep(
         Some(request.keep.as_str()).filter(|keep| !keep.is_empty()),
         Some(request.keep_fulls),
@@ -91,17 +89,16 @@ pub(crate) async fn create(
         "" => format!("BACKUP {}", now.as_millis() / 1000),
         label => label.to_owned(),
     };
-    let (if_not_exists, dry_run) = (request.if_not_exists, request.dry_run);
+    let if_not_exists = request.if_not_exists;
+    let dry_run = request.dry_run;
     if is_there {
         return Ok(v1::CreateScheduleResponse {
             schedules: Vec::new(),
             existed: true,
         });
     }
-    let (recurring, into) = (
-        request.restore_test.clone(),
-        request.restore_test_into.clone(),
-    );
+    let recurring = request.restore_test.clone();
+    let into = request.restore_test_into.clone();
     let template = template(core, request, ignores_existing).await?;
     let test = RestoreTestOptions {
         recurring: Some(&recurring),

@@ -109,7 +109,8 @@ fn check_scratch_source(
             Fault::not_found(message).hint("list them with `holdfast source list`")
         })
     };
-    let (kind, scratch_kind) = (find(source)?.kind, find(into)?.kind);
+    let kind = find(source)?.kind;
+    let scratch_kind = find(into)?.kind;
     if kind == scratch_kind {
         return Ok(());
     }

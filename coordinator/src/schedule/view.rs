@@ -68,7 +68,8 @@ impl<'a> Viewer<'a> {
     }
 
     fn view(&self, record: &ScheduleRecord) -> v1::Schedule {
-        let (ledger, now) = (self.ledger, self.now);
+        let ledger = self.ledger;
+        let now = self.now;
         let template = &record.template;
         let (into, others) = show_stores(
             &self.core.config.cluster_key,

@@ -192,7 +192,8 @@ async fn submit_once(
     let ended = core
         .replica
         .read(|ledger| describe_ended_follower(ledger, &spec));
-    let (collection, full) = (spec.collection.clone(), spec.path.full.clone());
+    let collection = spec.collection.clone();
+    let full = spec.path.full.clone();
     let parent_end = spec.parent.as_ref().map(|parent| parent.end);
     let submitted = propose(core, JobSpec::Backup(spec), parsed.request, now).await;
     let submitted = submitted.inspect_err(|fault| {
@@ -617,7 +618,8 @@ mod tests {
                 tables: vec![name.into()],
             })
         };
-        let (logged, mvcc) = (SourceKind::Postgres, SourceKind::Mvcc);
+        let logged = SourceKind::Postgres;
+        let mvcc = SourceKind::Mvcc;
         type Change<'a> = &'a dyn Fn(&mut v1::SubmitBackupRequest);
         let append = |start_chain| {
             move |request: &mut v1::SubmitBackupRequest| {

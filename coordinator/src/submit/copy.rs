@@ -74,7 +74,8 @@ pub(crate) async fn submit_copy(
     core.bounded("checking the target", from.check_distinct_from(&to))
         .await?;
     let mut notes = Vec::new();
-    let (mut removed, mut unchecked) = (0, 0);
+    let mut removed = 0;
+    let mut unchecked = 0;
     for full in chains {
         let comparing = async {
             let copier = ChainCopier::open(&from, &to, &full, spec.to.merges_localities).await?;

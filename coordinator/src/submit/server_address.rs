@@ -104,7 +104,8 @@ fn settings(rest: &str) -> Result<BTreeMap<String, String>, Fault> {
         let (name, value) = pair
             .split_once('=')
             .ok_or_else(|| invalid("has a setting without a value"))?;
-        let (name, value) = (decode(name)?, decode(value)?);
+        let name = decode(name)?;
+        let value = decode(value)?;
         // The whole string is stored, including a value that a later one overrides.
         if value.contains("PRIVATE KEY") {
             return Err(invalid("holds a private key")

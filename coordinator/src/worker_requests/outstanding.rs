@@ -88,7 +88,8 @@ mod tests {
     #[test]
     fn an_answer_reaches_who_asked_and_only_from_who_was_asked() {
         let questions = Questions::default();
-        let (one, other) = (id("w1"), id("w2"));
+        let one = id("w1");
+        let other = id("w2");
         let mut first = questions.register(&one);
         let mut second = questions.register(&one);
         assert_ne!(first.id, second.id);

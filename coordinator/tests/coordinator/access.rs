@@ -56,7 +56,8 @@ fn bearer(token: v1::NewToken) -> Credentials {
 async fn new_token(api: &Coordinator, name: &str, roles: &[&str]) -> Credentials {
     let grant = |text: &&str| {
         let (role, source) = text.split_once('@').unwrap_or((text, ""));
-        let (role, source) = (role.to_owned(), source.to_owned());
+        let role = role.to_owned();
+        let source = source.to_owned();
         v1::RoleGrant { role, source }
     };
     let request = v1::CreateTokenRequest {
@@ -73,7 +74,8 @@ async fn program(api: &Coordinator, name: &str, roles: &[&str]) -> Api {
 }
 
 fn put(name: &str, password: &str, alter: bool) -> v1::PutUserRequest {
-    let (name, password) = (name.to_owned(), password.to_owned());
+    let name = name.to_owned();
+    let password = password.to_owned();
     v1::PutUserRequest {
         name,
         password,
@@ -83,12 +85,15 @@ fn put(name: &str, password: &str, alter: bool) -> v1::PutUserRequest {
 }
 
 fn role(user: &str, role: &str) -> v1::RoleRequest {
-    let (user, role, source) = (user.to_owned(), role.to_owned(), String::new());
+    let user = user.to_owned();
+    let role = role.to_owned();
+    let source = String::new();
     v1::RoleRequest { user, role, source }
 }
 
 fn store(prefix: &str, source: &str) -> v1::AllowedStore {
-    let (prefix, source) = (prefix.to_owned(), source.to_owned());
+    let prefix = prefix.to_owned();
+    let source = source.to_owned();
     v1::AllowedStore { prefix, source }
 }
 
@@ -145,7 +150,8 @@ async fn two_sources() -> Scene {
 fn the_switch_shuts_out_strangers_and_users_without_roles() {
     play(async {
         let scene = two_sources().await;
-        let (api, address) = (&scene.api, scene.handle.address());
+        let api = &scene.api;
+        let address = scene.handle.address();
         let nobody = client(address, None);
         nobody
             .put_user(put("ann", "pw", false))
@@ -214,7 +220,8 @@ fn a_restart_opens_no_window_and_the_sink_continues() {
             let progress = directory.path().join("node-1/audit-written");
             let newest = audit(&handle.api(), "").await[0].id.to_string();
             until("the sink has every entry", || async {
-                let (disk, path) = (&env.disk, progress.display().to_string());
+                let disk = &env.disk;
+                let path = progress.display().to_string();
                 (disk.read(&path).ok()? == newest.as_bytes()).then_some(())
             })
             .await;
@@ -268,7 +275,8 @@ fn a_user_without_a_password_logs_in_only_by_certificate() {
 fn tokens_and_sessions_end() {
     play(async {
         let scene = two_sources().await;
-        let (api, address) = (&scene.api, scene.handle.address());
+        let api = &scene.api;
+        let address = scene.handle.address();
         api.put_user(put("ann", "pw", false)).await.expect("made");
         api.grant_role(role("ann", "viewer"))
             .await
@@ -278,7 +286,8 @@ fn tokens_and_sessions_end() {
             let token = with_password.login(v1::LoginRequest::default()).await;
             client(address, Some(bearer(token.expect("a token"))))
         };
-        let (first, second) = (login().await, login().await);
+        let first = login().await;
+        let second = login().await;
         let caller = first.who_am_i().await.expect("a caller");
         assert_eq!((&*caller.name, &*caller.method), ("ann", "token"));
         let renewed = first.login(v1::LoginRequest::default()).await;
@@ -297,7 +306,8 @@ fn tokens_and_sessions_end() {
 
         // A new password ends the other sessions, but not the one that set it.
         let session = async || log_in(api, Proof::Credentials(password("ann", "pw"))).await;
-        let (own, other) = (session().await.expect("in"), session().await.expect("in"));
+        let own = session().await.expect("in");
+        let other = session().await.expect("in");
         own.put_user(put("ann", "new", true))
             .await
             .expect("her own");
@@ -478,7 +488,8 @@ fn the_audit_log_has_changes_and_refusals_but_no_secret() {
         assert_eq!(Vec::from_iter(results), ["failed", "ok"]);
 
         let mut request = v1::ListAuditRequest::default();
-        let (mut paged, all) = (Vec::new(), audit(api, "").await);
+        let mut paged = Vec::new();
+        let all = audit(api, "").await;
         while paged.is_empty() || request.before != 0 {
             request.limit = 2;
             let page = api.list_audit(request.clone()).await.expect("a page");
@@ -495,8 +506,10 @@ fn the_audit_log_has_changes_and_refusals_but_no_secret() {
 fn the_leader_knows_the_caller_and_a_cut_off_coordinator_trusts_no_token() {
     play(async {
         let mut trio = Trio::start().await;
-        let (leader, follower) = (trio.leader().await, trio.follower().await);
-        let (api, address) = (trio.api(leader), trio.nodes[&follower].address().to_owned());
+        let leader = trio.leader().await;
+        let follower = trio.follower().await;
+        let api = trio.api(leader);
+        let address = trio.nodes[&follower].address().to_owned();
         for name in ["bank", "shop"] {
             api.register_source(source(name, &[EU]))
                 .await

@@ -206,7 +206,8 @@ async fn restores(scene: &Scene, worker: &FakeWorker, end: &str, newest: &str) {
         .job;
     scene.job_in(job, "succeeded").await;
     let spec = told();
-    let (old, new) = ("bank.public.accounts", "copy.old.accounts");
+    let old = "bank.public.accounts";
+    let new = "copy.old.accounts";
     let pairs: Vec<_> = (spec.tables.iter())
         .map(|(old, new)| (old.to_string(), new.to_string()))
         .collect();
@@ -318,7 +319,8 @@ fn servers_end_one_after_another_and_only_their_common_history_is_restored() {
         run(&scene, full()).await;
         run(&scene, incremental()).await;
         let chain = shown(&scene).await;
-        let (first, last) = (&chain.layers[0].end, &chain.layers[1].end);
+        let first = &chain.layers[0].end;
+        let last = &chain.layers[1].end;
         // The members settle at different times. The window ends with the first, the layer with the
         // last.
         assert_eq!(chain.restorable.len(), 3, "{:?}", chain.restorable);

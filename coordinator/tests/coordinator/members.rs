@@ -178,7 +178,8 @@ fn any_node_passes_the_question_on_to_the_leader() {
         let client = trio.client();
         let request = source("bank", &[EU]);
         client.register_source(request).await.expect("registered");
-        let (leader, follower) = (trio.leader().await, trio.follower().await);
+        let leader = trio.leader().await;
+        let follower = trio.follower().await;
         let _worker = FakeWorker::join(
             &TestHost::of(&trio, leader),
             "w",

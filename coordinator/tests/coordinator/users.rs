@@ -35,7 +35,8 @@ async fn names(trio: &Trio) -> Vec<String> {
 fn every_node_checks_passwords_against_what_holds_now() {
     play(async {
         let trio = Trio::start().await;
-        let (leader, follower) = (trio.leader().await, trio.follower().await);
+        let leader = trio.leader().await;
+        let follower = trio.follower().await;
         assert_eq!(credential(&trio, "ann").await, None, "there are no users");
 
         let request = put("ann", "hunter2", false);
@@ -109,7 +110,8 @@ fn without_a_leader_nobody_is_checked() {
         let mut trio = Trio::start().await;
         let client = trio.client();
         client.put_user(put("ann", "x", false)).await.expect("made");
-        let (leader, follower) = (trio.leader().await, trio.follower().await);
+        let leader = trio.leader().await;
+        let follower = trio.follower().await;
         let last = *trio
             .nodes
             .keys()

@@ -317,7 +317,8 @@ mod tests {
             let runs = cron.occurrences(since.parse().expect("a time")).take(count);
             Vec::from_iter(runs.map(|it| it.format("%d %H:%M"))).join(", ")
         };
-        let (spring, autumn) = ("2027-03-27T23:10:00Z", "2027-10-30T23:10:00Z");
+        let spring = "2027-03-27T23:10:00Z";
+        let autumn = "2027-10-30T23:10:00Z";
         assert_eq!(runs("30 2 * * *", spring, 2), "28 01:00, 29 00:30");
         assert_eq!(runs("30 2 * * *", autumn, 2), "31 00:30, 01 01:30");
         assert_eq!(runs("30 2 * * *", "2027-10-31T01:10:00Z", 1), "01 01:30");

@@ -311,7 +311,8 @@ impl Health {
     fn check_jobs(&self, found: &mut Problems, now: Timestamp) {
         copy::report_jobs(self.jobs.as_deref().unwrap_or_default(), now, found);
         for job in self.jobs.iter().flatten() {
-            let (id, kind) = (job.id, &job.kind);
+            let id = job.id;
+            let kind = &job.kind;
             if job.is_in(JobState::Paused) {
                 let why = match job.pause_reason.as_str() {
                     "" => String::new(),
@@ -368,7 +369,8 @@ impl Health {
                 found.alert_hold(Event::ChainEnded, hold, member);
             }
             for standing in &hold.standings {
-                let (kept, most) = (standing.wal_retained_bytes, standing.wal_budget_bytes);
+                let kept = standing.wal_retained_bytes;
+                let most = standing.wal_budget_bytes;
                 if most == 0 || kept / most.div_ceil(100) < LOG_PERCENT {
                     continue;
                 }
@@ -443,7 +445,8 @@ async fn in_time<T>(answer: impl Future<Output = Result<T, Fault>>) -> Result<T,
 
 /// Returns whether the backups of `one` include everything in `other`.
 fn has_all(one: &v1::Protection, other: &v1::Protection) -> bool {
-    let (one, other) = (names(one), names(other));
+    let one = names(one);
+    let other = names(other);
     let is_there = |name: &String| {
         let database = name.split('.').next().unwrap_or_default();
         one.iter().any(|it| it == name || it == database)

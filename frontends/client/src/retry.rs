@@ -171,7 +171,8 @@ impl Endpoints {
 
     /// Returns a random request key, which makes a submission without a key safe to retry.
     pub(crate) fn fresh_key(&self) -> String {
-        let (a, b) = (self.env.entropy.next_u64(), self.env.entropy.next_u64());
+        let a = self.env.entropy.next_u64();
+        let b = self.env.entropy.next_u64();
         format!("auto-{a:016x}{b:016x}")
     }
 
@@ -356,7 +357,8 @@ mod tests {
         let address = "127.0.0.1:1".to_owned();
         let addresses = std::slice::from_ref(&address);
         let endpoints = Endpoints::new(Env::system(), addresses, ClientOptions::default());
-        let (endpoints, status) = (endpoints.expect("a client"), Status::unavailable("broken"));
+        let endpoints = endpoints.expect("a client");
+        let status = Status::unavailable("broken");
         let fault = endpoints.explain(Idempotency::Repeatable, &status, &address, true);
         assert!(fault.hint.is_some_and(|hint| hint.contains("--listen")));
     }

@@ -130,7 +130,8 @@ impl Zone {
         let Ok(pieces) = Pieces::parse(&time) else {
             return other_order(&text).map_or(Ok(None), Err);
         };
-        let (date, time) = (pieces.date(), pieces.time());
+        let date = pieces.date();
+        let time = pieces.time();
         let time = match (pieces.to_numeric_offset(), zone, pieces.to_time_zone()) {
             (Some(offset), ..) => {
                 let shown = DateTime::from_parts(date, time.unwrap_or_default());

@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn other_machines_and_names_need_tls_and_a_login() {
-        let (near, far) = ("127.0.0.1:1", "192.0.2.1:1");
+        let near = "127.0.0.1:1";
+        let far = "192.0.2.1:1";
         for (host, peer, is_local) in [
             ("localhost:8080", near, true),
             ("localhost", near, true),

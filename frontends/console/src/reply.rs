@@ -59,7 +59,8 @@ fn show_direction_marks(page: String) -> String {
     if !page.contains(turns) {
         return page;
     }
-    let (mut shown, mut is_in_tag) = (String::with_capacity(page.len()), false);
+    let mut shown = String::with_capacity(page.len());
+    let mut is_in_tag = false;
     for letter in page.chars() {
         // Users' text has these two escaped.
         is_in_tag = letter == '<' || is_in_tag && letter != '>';

@@ -135,7 +135,8 @@ async fn accept(mut listener: Box<dyn Listener>, console: Arc<Console>) {
 }
 
 async fn serve(connection: Connection, console: &Console) {
-    let (peer, identity) = (&connection.peer, &connection.identity);
+    let peer = &connection.peer;
+    let identity = &connection.identity;
     let service = service_fn(|request: Request<Incoming>| async move {
         // The length of a compressed page can reveal a secret in it (BREACH). Only responses to
         // `POST` hold secrets. Form tokens are safe, because they differ in every response.

@@ -69,7 +69,8 @@ fn render_page(
     tab: &str,
     content: Markup,
 ) -> Response {
-    let (name, found) = (source.name.as_str(), health.by_source(cx.now));
+    let name = source.name.as_str();
+    let found = health.by_source(cx.now);
     let top = html! {
         @if let Some(own) = found.sources.iter().find(|source| source.name == name) {
             (ui::heading(name, subtitle(source, own), actions(cx, health, name)))

@@ -409,7 +409,8 @@ fn count_jobs(jobs: &[v1::Job], page: &mut Page) {
         }
     }
     for job in jobs {
-        let (kind, state) = (job.kind.as_str(), job.state.as_str());
+        let kind = job.kind.as_str();
+        let state = job.state.as_str();
         *counts.entry((kind, state)).or_default() += 1.0;
         if let Some(end) = ends.get_mut(&(kind, state)) {
             *end = end.max(seconds(job.finished.parse().ok()));

@@ -77,7 +77,8 @@ async fn accept(mut listener: Box<dyn Listener>, env: Env, logins: Arc<dyn Login
                 let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
                     continue;
                 };
-                let (env, logins) = (env.clone(), Arc::clone(&logins));
+                let env = env.clone();
+                let logins = Arc::clone(&logins);
                 connections.spawn(async move {
                     serve(connection, &env, logins.as_ref()).await;
                     drop(permit);
@@ -92,7 +93,8 @@ async fn accept(mut listener: Box<dyn Listener>, env: Env, logins: Arc<dyn Login
 }
 
 async fn serve(connection: Connection, env: &Env, logins: &dyn Logins) {
-    let (peer, identity) = (&connection.peer, &connection.identity);
+    let peer = &connection.peer;
+    let identity = &connection.identity;
     let answering = service_fn(|request: Request<Incoming>| async move {
         let (request, _) = request.into_parts();
         let scrape = async {
@@ -213,9 +215,12 @@ mod tests {
 
     #[test]
     fn only_this_machine_is_served_without_a_login() {
-        let (near, far) = ("127.0.0.1:1", "192.0.2.1:1");
-        let (token, foreign) = (Some("Bearer hft_x"), Some("Basic eDp5"));
-        let (clear, tls) = (Identity::Plaintext, Identity::Anonymous);
+        let near = "127.0.0.1:1";
+        let far = "192.0.2.1:1";
+        let token = Some("Bearer hft_x");
+        let foreign = Some("Basic eDp5");
+        let clear = Identity::Plaintext;
+        let tls = Identity::Anonymous;
         for (value, peer, identity, is_required, expected) in [
             (None, near, &clear, true, "Ok(Connection(Node))"),
             (None, far, &clear, true, "Ok(Connection(Plaintext))"),

@@ -14,7 +14,8 @@ pub(crate) fn show_interval(micros: i64) -> String {
     const DAY: u64 = 86_400 * SECOND;
     let sign = if micros < 0 { "-" } else { "" };
     let size = micros.unsigned_abs();
-    let (days, rest) = (size / DAY, size % DAY);
+    let days = size / DAY;
+    let rest = size % DAY;
     let days = match days {
         0 => String::new(),
         1 => format!("{sign}1 day "),

@@ -118,7 +118,8 @@ impl Apply<'_> {
     }
 
     fn store_token(&mut self, token: &TokenRecord) {
-        let (tokens, at) = (&mut self.ledger.access.tokens, self.at);
+        let tokens = &mut self.ledger.access.tokens;
+        let at = self.at;
         tokens.retain(|_, token| is_kept(token, at));
         let logins = tokens.values();
         let logins = logins.filter(|login| login.user.is_some() && login.user == token.user);

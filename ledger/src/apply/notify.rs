@@ -91,7 +91,8 @@ impl Apply<'_> {
                 check_text(text)?;
             }
         }
-        let (state, mut outcome) = (&mut self.ledger.notify, Outcome::NoOp);
+        let state = &mut self.ledger.notify;
+        let mut outcome = Outcome::NoOp;
         if state.channels.is_empty() {
             return Ok(outcome);
         }

@@ -351,7 +351,8 @@ impl Apply<'_> {
             Some(work) if !full => work.failed(at),
             _ => 0,
         };
-        let (state, cannot_succeed) = (job.state, job.cannot_succeed());
+        let state = job.state;
+        let cannot_succeed = job.cannot_succeed();
         self.note_error(task.job, Some(task.index), fault.clone());
         let permanent = !fault.is_retryable() || u64::from(attempts) >= max_attempts;
         match state {

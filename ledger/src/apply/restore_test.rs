@@ -214,7 +214,8 @@ impl Apply<'_> {
 fn compare_rows(job: &Job) -> Result<(), Fault> {
     let is_logged = matches!(job.spec.as_ref(), JobSpec::Restore(spec) if spec.kind.is_logged());
     let counted = job.finish_results().iter().map(|result| result.rows.0);
-    let (counted, loaded) = (counted.fold(0, u64::saturating_add), job.counters.rows.0);
+    let counted = counted.fold(0, u64::saturating_add);
+    let loaded = job.counters.rows.0;
     if is_logged || counted == loaded {
         return Ok(());
     }

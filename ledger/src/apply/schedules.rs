@@ -319,7 +319,8 @@ impl Apply<'_> {
                     result: Some(Err(fault.clone())),
                 });
                 record.failed(at);
-                let (layer, partner) = (record.layer, record.partner);
+                let layer = record.layer;
+                let partner = record.partner;
                 // If the chain cannot be extended, start a new one now instead of at the next
                 // regular time.
                 if layer == ScheduledLayer::Incremental
@@ -376,7 +377,8 @@ impl Apply<'_> {
             return;
         }
         record.failures_in_a_row = 0;
-        let (layer, partner) = (record.layer, record.partner);
+        let layer = record.layer;
+        let partner = record.partner;
         self.make_expiry_due(run.schedule, layer, partner);
         if layer == ScheduledLayer::Full
             && let Some(waiting) = partner.and_then(|id| self.ledger.schedules.get_mut(&id))

@@ -28,7 +28,8 @@ impl Apply<'_> {
         warning: &str,
         until: Timestamp,
     ) -> Result<Outcome, Fault> {
-        let (all, now) = (&mut self.ledger.acknowledgements, self.at);
+        let all = &mut self.ledger.acknowledgements;
+        let now = self.at;
         let others = all
             .iter()
             .filter(|(id, until)| *id != warning && **until > now);

@@ -228,7 +228,8 @@ fn check_job(before: &JobWitness, job: &Job, findings: &mut Violations) {
             before.fraction
         )
     });
-    let (a, b) = (&before.counters, job.counters());
+    let a = &before.counters;
+    let b = job.counters();
     let grows = a.bytes_read <= b.bytes_read
         && a.bytes_written <= b.bytes_written
         && a.bytes_redone <= b.bytes_redone

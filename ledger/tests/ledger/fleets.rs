@@ -40,7 +40,8 @@ fn what_is_ready_and_what_is_leased_tells_its_relation() {
     for (member, view) in (1..).zip(world.lease_all(job)) {
         world.accepted(&view, plan_of(member));
     }
-    let (eu, us) = (RelationId(1), RelationId(2));
+    let eu = RelationId(1);
+    let us = RelationId(2);
     let mut ready = world.ledger.ready_tasks_of(job, Some(1));
     let last = ready.by_ref().last().expect("a task");
     assert_eq!(last.relation, Some(us));

@@ -208,7 +208,8 @@ fn a_gap_starts_one_incremental_that_reads_the_log() {
     assert_eq!(chain.shop().gaps.len(), LogReport::MAX_GAPS);
     assert_eq!(chain.world.ledger.jobs().count(), 3);
     let backup = chain.backup().expect("an incremental");
-    let (id, options) = (backup.id(), backup.spec().job_options().expect("options"));
+    let id = backup.id();
+    let options = backup.spec().job_options().expect("options");
     assert!(options.uses_log && options.recovery_point.is_none());
     assert!(options.description.contains("public.orders"), "{options:?}");
 

@@ -75,7 +75,8 @@ pub(crate) fn perform(world: &World, effect: &Effect) -> Option<Action> {
             layer: layer.clone(),
         }),
         Effect::ExpireChain { job, chain } => {
-            let (job, chain) = (*job, chain.clone());
+            let job = *job;
+            let chain = chain.clone();
             let found = world.ledger.job(job)?;
             Some(if found.expiring() == Some(chain.as_str()) {
                 Action::ChainExpired {

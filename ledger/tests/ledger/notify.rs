@@ -203,7 +203,8 @@ fn invalid_changes_are_refused() {
 fn a_dead_channel_loses_its_oldest_resolved_notifications() {
     let mut world = World::new();
     world.done(put("dead", "", false));
-    let (most, kept) = (MAX_OPEN_NOTIFICATIONS, MAX_RESOLVED_NOTIFICATIONS);
+    let most = MAX_OPEN_NOTIFICATIONS;
+    let kept = MAX_RESOLVED_NOTIFICATIONS;
     let many = (1..=most as u64 + 1).map(|id| notification(id, &id.to_string(), "app"));
     world.done(update(Vec::new(), many.collect()));
     assert_eq!(world.ledger.open_notifications().count(), most);

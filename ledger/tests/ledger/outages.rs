@@ -123,7 +123,8 @@ fn progress_ends_the_wait_of_its_member() {
         let found = tasks.iter().find(|ready| ready.member == Some(member));
         found.expect("a task").task
     };
-    let (eu, us) = (of(0), of(1));
+    let eu = of(0);
+    let us = of(1);
     for _ in 0..59 {
         fail(
             &mut world,

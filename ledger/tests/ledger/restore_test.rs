@@ -180,7 +180,8 @@ fn a_problem_a_missing_row_and_a_cancellation_are_no_pass() {
     assert!(error.message.contains("view v is missing"), "{error}");
 
     let (job, finish) = loaded(&mut world);
-    let (rows, fingerprint) = (RowCount(29), None);
+    let rows = RowCount(29);
+    let fingerprint = None;
     world.accepted(&finish, ReportBody::Done { rows, fingerprint });
     drop_scratch(&mut world, job);
     assert_eq!(world.state(job), JobState::Failed);
@@ -206,7 +207,8 @@ fn scratch_databases_that_remain_are_reported() {
     complete(&mut world, &finish);
     for _ in 0..2 {
         let task = only_task(&mut world, job, &TaskKind::Revert);
-        let (party, fault) = (None, Fault::new(ErrorCode::PermissionDenied, "no right"));
+        let party = None;
+        let fault = Fault::new(ErrorCode::PermissionDenied, "no right");
         world.accepted(&task, ReportBody::FailedBy { party, fault });
     }
     assert_eq!(world.state(job), JobState::RevertFailed);
@@ -239,9 +241,12 @@ fn a_test_runs_now_only_with_a_backup_and_an_active_schedule() {
     assert_eq!(layer.path.full, "full-000020");
     world.done(run());
     assert_eq!(record(&world).next_run, world.now);
-    let (due, next, error) = (Timestamp::default(), world.now, None);
+    let due = Timestamp::default();
+    let next = world.now;
+    let error = None;
     world.refused(change(FULL, RestoreTestChange::Fire { due, next, error }));
-    let (schedule, verb) = (FULL, ScheduleVerb::Pause);
+    let schedule = FULL;
+    let verb = ScheduleVerb::Pause;
     world.done(Action::ControlSchedule { schedule, verb });
     assert!(world.refused(run()).message.contains("paused"));
 }
@@ -263,7 +268,8 @@ fn a_test_keeps_its_scratch_source_and_goes_with_its_schedule() {
     let after = record(&world);
     assert_eq!((after.next_run, after.last), (before.next_run, before.last));
     world.refused(drop_other.clone());
-    let (schedule, verb) = (FULL, ScheduleVerb::Drop);
+    let schedule = FULL;
+    let verb = ScheduleVerb::Drop;
     world.done(Action::ControlSchedule { schedule, verb });
     assert_eq!(world.ledger.restore_tests().count(), 0);
     world.done(drop_other);

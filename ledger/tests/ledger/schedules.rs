@@ -101,7 +101,8 @@ fn keys_from_before_are_kept_until_newer_ones_have_opened_a_chain() {
         alter(&mut world, FULL, change_keys(secret));
     }
     assert_eq!(kept(&world), [2, 1, 0]);
-    let (full, incremental) = (record(&world, FULL), record(&world, INCREMENTAL));
+    let full = record(&world, FULL);
+    let incremental = record(&world, INCREMENTAL);
     assert_eq!(full.template.keys, Some(specs::schedule_keys(3)));
     assert_eq!(incremental.template, full.template);
     assert_eq!(full.former_keys, [], "a full begins a chain");

@@ -108,7 +108,8 @@ fn spans_take_no_more_room_in_version_2() {
         world.accepted(&plan, body);
         snapshot(&raised(&world.ledger)).len() - snapshot(&world.ledger).len()
     };
-    let (few, many) = (growth(10), growth(5_000));
+    let few = growth(10);
+    let many = growth(5_000);
     assert!(many < few + 100, "{few} {many}");
 }
 

@@ -76,7 +76,8 @@ fn a_target_that_no_member_has_fails_the_backup_by_name() {
 #[test]
 fn one_member_that_has_it_is_enough_and_a_database_needs_no_tables() {
     let mut world = World::new();
-    let (eu, us) = ([named(1, "bank.accounts")], [named(2, "void")]);
+    let eu = [named(1, "bank.accounts")];
+    let us = [named(2, "void")];
     let job = planned(&mut world, databases(&["bank", "void"]), &eu, &us);
     assert_eq!(world.state(job), JobState::Running);
     let phase = world.ledger.job(job).map(|job| job.phase());

@@ -101,7 +101,8 @@ impl Year {
     fn tick_schedules(&mut self) {
         let records: Vec<ScheduleRecord> = self.world.ledger.schedules().cloned().collect();
         for record in records {
-            let (id, now) = (record.id, self.world.now);
+            let id = record.id;
+            let now = self.world.now;
             if record.needs_next() {
                 let next = next_of(&record, now);
                 self.world.done(Action::PlanSchedule { schedule: id, next });
@@ -292,7 +293,8 @@ fn play(seed: u64) {
     // Each tick runs at most once, and none is skipped while there is a leader. Outages and waiting
     // runs cost some of the 1,460.
     let of = |schedule| year.runs.keys().filter(|(id, _)| *id == schedule).count();
-    let (fulls, incrementals) = (of(FULL), of(INCREMENTAL));
+    let fulls = of(FULL);
+    let incrementals = of(INCREMENTAL);
     assert!((48..=54).contains(&fulls), "{fulls} fulls");
     assert!(
         (1_300..=1_461).contains(&incrementals),

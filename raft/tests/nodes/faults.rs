@@ -186,7 +186,8 @@ async fn a_nearly_full_disk_still_follows_and_lets_another_node_lead() {
     let leading = leader(&hosts).await;
     hosts[0].append(1).await.expect("is committed");
     let reserve = RaftConfig::new(NodeId(1), DIR, "").disk_reserve;
-    let (follower, roomy) = (&hosts[(leading + 1) % 3], &hosts[(leading + 2) % 3]);
+    let follower = &hosts[(leading + 1) % 3];
+    let roomy = &hosts[(leading + 2) % 3];
     let limit = |host: &Host| host.disk.set_capacity(host.disk.used() + reserve / 2);
     limit(follower);
     hosts[leading]

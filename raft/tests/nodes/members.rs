@@ -123,7 +123,8 @@ async fn members_come_and_go_while_commands_flow() {
     let stop = Arc::new(AtomicBool::new(false));
     let written = Arc::new(AtomicU64::new(0));
     let writer = {
-        let (stop, written) = (Arc::clone(&stop), Arc::clone(&written));
+        let stop = Arc::clone(&stop);
+        let written = Arc::clone(&written);
         let node = hosts[0].node.clone();
         tokio::spawn(async move {
             while !stop.load(Ordering::SeqCst) {
@@ -202,7 +203,8 @@ async fn a_removal_that_would_cost_the_majority_is_refused() {
     converge(&hosts).await;
     let silent = hosts.remove((leading + 1) % 3).stop().await;
     let leading = leader(&hosts).await;
-    let (node, other) = (&hosts[leading].node, hosts[1 - leading].id);
+    let node = &hosts[leading].node;
+    let other = hosts[1 - leading].id;
     // On a busy machine the leader may change meanwhile, so retry.
     let fault = loop {
         match node.remove_node(NodeId(other)).await {

@@ -86,7 +86,8 @@ impl LogFollower for ModelFollower {
 
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
         self.client.server.gate().await?;
-        let (until, end) = (self.client.server.clock(), self.client.server.end());
+        let until = self.client.server.clock();
+        let end = self.client.server.end();
         self.client.server.gate().await?;
         if self.client.server.confirmed(self.hold)? > self.position {
             let message = "another follower or a newer layer has advanced the slot";

@@ -57,7 +57,8 @@ impl RestoreLayers {
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
         let mut catalogs: Vec<Catalog> = Vec::new();
-        let (mut upto, mut ends_later) = (None, false);
+        let mut upto = None;
+        let mut ends_later = false;
         'layers: for layer in 0..layer_reader.layers() {
             for bytes in layer_reader.catalogs(layer).await? {
                 let catalog = Catalog::of(&bytes)?;

@@ -53,7 +53,8 @@ pub(crate) fn tuple(
     ballast: Option<&[u8]>,
     extra: &[u64],
 ) -> Result<Tuple, Fault> {
-    let (number, balance) = (number.to_be_bytes(), balance.to_be_bytes());
+    let number = number.to_be_bytes();
+    let balance = balance.to_be_bytes();
     let extra: Vec<_> = extra.iter().map(|value| value.to_be_bytes()).collect();
     let mut fields = vec![
         Field::Value(&number),

@@ -480,7 +480,9 @@ mod tests {
         let planned = BTreeMap::from([(TABLE, Arc::new(plain.clone()))]);
         server.commit(vec![put(1, 10, Some(b"big"))]);
         let before = server.end();
-        let (table, attnum, value) = (TABLE, 0, 7);
+        let table = TABLE;
+        let attnum = 0;
+        let value = 7;
         server.commit(vec![Write::AddColumn {
             table,
             attnum,

@@ -134,7 +134,8 @@ impl ServerWorkload {
     /// Draws a write to one of the optional tables.
     fn further(&mut self) -> Write {
         let rng = &mut self.more;
-        let (key, balance) = (rng.random_range(0..KEYS), rng.random_range(0..1_000u64));
+        let key = rng.random_range(0..KEYS);
+        let balance = rng.random_range(0..1_000u64);
         let put = |table| Write::Put {
             table,
             key,
@@ -186,7 +187,8 @@ impl ServerWorkload {
         match self.rng.random_range(0..1_000) {
             // A transfer. Unchanged large values are not logged.
             0..600 => {
-                let (one, two) = (pick(&mut self.rng, ACCOUNTS), pick(&mut self.rng, ACCOUNTS));
+                let one = pick(&mut self.rng, ACCOUNTS);
+                let two = pick(&mut self.rng, ACCOUNTS);
                 let (Some((from, rich)), Some((to, poor))) = (one, two) else {
                     return Vec::new();
                 };
@@ -210,7 +212,8 @@ impl ServerWorkload {
             }
             // Swap the numbers of two accounts through a temporary key.
             680..720 => {
-                let (one, two) = (pick(&mut self.rng, ACCOUNTS), pick(&mut self.rng, ACCOUNTS));
+                let one = pick(&mut self.rng, ACCOUNTS);
+                let two = pick(&mut self.rng, ACCOUNTS);
                 let (Some((from, first)), Some((to, second))) = (one, two) else {
                     return Vec::new();
                 };

@@ -93,10 +93,8 @@ mod tests {
     use tonic_health::pb::health_client::HealthClient;
 
     fn host_env(host: &str) -> Env {
-        let (disk, key) = (
-            Arc::new(MemoryDisk::new()),
-            ClusterKey::from_bytes(&[1; 32]),
-        );
+        let disk = Arc::new(MemoryDisk::new());
+        let key = ClusterKey::from_bytes(&[1; 32]);
         env(host, 1, &Skew::default(), &Lag::default(), disk, &key)
     }
 

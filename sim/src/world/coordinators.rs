@@ -94,9 +94,12 @@ pub(super) fn start(
 ) -> CoordinatorHost {
     let slot = Rc::new(RefCell::new(None));
     let config = config(node, host.key(), steps);
-    let (control, filled) = (host.clone(), Rc::clone(&slot));
+    let control = host.clone();
+    let filled = Rc::clone(&slot);
     sim.host(host.name(), move || {
-        let (control, filled, config) = (control.clone(), Rc::clone(&filled), config.clone());
+        let control = control.clone();
+        let filled = Rc::clone(&filled);
+        let config = config.clone();
         async move {
             let running = Coordinator::start(config, control.env(), control.stores()).await?;
             *filled.borrow_mut() = Some(running.raft().clone());

@@ -36,10 +36,12 @@ pub(super) fn start(
     config.locality = locality(&format!("region={region},zone={zone}"));
     config.slots = SLOTS;
     config.spool_bytes = SPOOL_BYTES;
-    let (control, servers) = (host.clone(), servers.clone());
+    let control = host.clone();
+    let servers = servers.clone();
     sim.host(host.name(), move || {
         let control = control.clone();
-        let (config, servers) = (config.clone(), servers.clone());
+        let config = config.clone();
+        let servers = servers.clone();
         async move {
             loop {
                 let env = control.env();

@@ -160,7 +160,8 @@ mod tests {
 
     #[test]
     fn a_remedy_is_whole_or_absent() {
-        let (what, remedy) = ("é".repeat(400), "DROP INDEX i; CREATE INDEX i ON t (a);");
+        let what = "é".repeat(400);
+        let remedy = "DROP INDEX i; CREATE INDEX i ON t (a);";
         let note = join_remedy(&what, remedy);
         assert!(note.len() <= MAX_NOTE_BYTES && note.ends_with(remedy));
         assert_eq!(join_remedy("why", &remedy.repeat(20)), "why");

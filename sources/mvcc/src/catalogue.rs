@@ -618,7 +618,8 @@ mod tests {
     fn a_restore_is_invisible_until_published_and_leaves_nothing_when_discarded() {
         let mut catalogue = Catalogue::default();
         let tables = [(table("app.a"), vec![1]), (table("app.b"), vec![2])];
-        let (job, other) = (JobId(7), JobId(8));
+        let job = JobId(7);
+        let other = JobId(8);
         catalogue.prepare(job, &tables, false).expect("prepare");
         let again = catalogue.clone();
         catalogue

@@ -85,7 +85,8 @@ impl CommitQueue {
     /// Takes the next group, skipping the requests of cancelled callers.
     fn take_group(&self) -> Vec<PendingCommit> {
         let mut waiting = self.waiting.lock();
-        let (mut group, mut length) = (Vec::new(), 0);
+        let mut group = Vec::new();
+        let mut length = 0;
         while group.len() < MAX_GROUP_REQUESTS
             && let Some(next) = waiting.front()
             && (group.is_empty() || length + next.length <= MAX_GROUP_LENGTH)
@@ -292,7 +293,9 @@ impl<'t> GroupCommit<'t> {
         let mut gap = self
             .rows
             .lower_bound_mut(Bound::Included(start.as_slice()))?;
-        let (mut stored, mut left, mut bytes) = (Vec::new(), rows, 0);
+        let mut stored = Vec::new();
+        let mut left = rows;
+        let mut bytes = 0;
         while let Some((row, rest)) = left.split_first() {
             let Change::Put(value) = &row.change else {
                 break;

@@ -101,7 +101,8 @@ impl Directory {
                 }
             }
         }
-        let (new, old) = (&self.catalogue, &old.catalogue);
+        let new = &self.catalogue;
+        let old = &old.catalogue;
         save_records(
             transaction,
             DATABASES,

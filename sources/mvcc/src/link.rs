@@ -159,7 +159,8 @@ impl MemberConnection {
         &self,
         messages: &mut Streaming<v1::MvccReadBatch>,
     ) -> Result<Option<Vec<Row>>, Fault> {
-        let (mut rows, mut length) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut length = 0;
         loop {
             match self.next(messages).await? {
                 None if rows.is_empty() => return Ok(None),

@@ -244,7 +244,8 @@ impl Source for RemoteMember {
         let mut rows = rows.into_iter().peekable();
         // Send at least one message even without rows, to check that the table exists.
         loop {
-            let (mut part, mut length) = (Vec::new(), 0);
+            let mut part = Vec::new();
+            let mut length = 0;
             while length < LOAD_MESSAGE_LENGTH
                 && let Some(row) = rows.next()
             {

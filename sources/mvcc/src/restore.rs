@@ -75,7 +75,8 @@ impl MvccStore {
         let mut rows = rows.into_iter().peekable();
         // Submit at least one request even without rows, to check that the table exists.
         loop {
-            let (mut part, mut length) = (Vec::new(), 0);
+            let mut part = Vec::new();
+            let mut length = 0;
             while length < LOAD_LENGTH
                 && let Some(row) = rows.next()
             {
@@ -135,7 +136,9 @@ impl MvccStore {
         range: KeyRange,
         at: Option<Hlc>,
     ) -> Result<RowSum, Fault> {
-        let (mut total, mut rest, mut at) = (RowSum::default(), range, at);
+        let mut total = RowSum::default();
+        let mut rest = range;
+        let mut at = at;
         loop {
             let step = self.fingerprint_step(job, table, rest.clone(), at).await?;
             total.merge(&step.sum);

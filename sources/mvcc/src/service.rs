@@ -63,7 +63,8 @@ fn position_answer(result: Result<Hlc, Fault>) -> RpcResult<v1::MvccPosition> {
 /// Splits a batch of rows into messages.
 fn messages(rows: Vec<Row>) -> Result<Vec<v1::MvccReadBatch>, Fault> {
     let mut messages = Vec::new();
-    let (mut current, mut length) = (Vec::new(), 0);
+    let mut current = Vec::new();
+    let mut length = 0;
     let mut rows = rows.into_iter().peekable();
     while let Some(row) = rows.next() {
         length += row.logical_len() + 32;

@@ -86,7 +86,8 @@ impl MvccStore {
     /// The directory is in use by another process (`Unavailable`), is damaged (`Corrupted`), or has
     /// an unknown format.
     pub async fn open(env: Env, directory: &str, options: StoreOptions) -> Result<Self, Fault> {
-        let (disk, clock) = (Arc::clone(&env.disk), Arc::clone(&env.clock));
+        let disk = Arc::clone(&env.disk);
+        let clock = Arc::clone(&env.clock);
         let directory = directory.trim_end_matches('/').to_owned();
         let (engine, writer) = env
             .blocking(move || {
@@ -143,7 +144,8 @@ impl MvccStore {
         name: &TableName,
         definition: impl Into<Vec<u8>>,
     ) -> Result<Relation, Fault> {
-        let (name, definition) = (name.clone(), definition.into());
+        let name = name.clone();
+        let definition = definition.into();
         self.change_catalogue(move |catalogue, at| catalogue.create_table(&name, definition, at))
             .await
             .map(|(relation, _)| relation)

@@ -176,10 +176,8 @@ impl Writer {
         if let Some(run) = self.runs.get(&relation) {
             return Ok(Some(*run));
         }
-        let (start, end) = (
-            layout::run_key(relation, Hlc::ZERO),
-            layout::relation_end(relation),
-        );
+        let start = layout::run_key(relation, Hlc::ZERO);
+        let end = layout::relation_end(relation);
         let mut range = runs.range::<&[u8]>(start.as_slice()..end.as_slice())?;
         match range.next_back() {
             None => Ok(None),

@@ -270,7 +270,8 @@ impl Restorer {
     ) -> Result<Destination, Fault> {
         let hidden = RestoreName::new(restore.job, selected.number);
         let facts = selected.newest()?.catalog.facts.clone();
-        let (target, name) = (self.target.clone(), selected.name.as_str());
+        let target = self.target.clone();
+        let name = selected.name.as_str();
         if let Some(mark) = restore.job_options.scratch {
             let hidden = RestoreName::of_test(restore.job, selected.number, mark);
             let new = DatabaseRestore::new(target, &hidden, facts, name);
@@ -292,7 +293,8 @@ impl Restorer {
             }
             TargetDatabase::Existing(tables) => {
                 let make = || {
-                    let (tables, options) = (tables.clone(), restore.options);
+                    let tables = tables.clone();
+                    let options = restore.options;
                     TableRestore::new(target, hidden, facts, name, tables, options)
                 };
                 Destination::Existing(selected.existing.get_or_init(make).clone())

@@ -166,7 +166,8 @@ fn digesting(file: &Bytes) -> f64 {
 async fn main() {
     let (file, summary) = object();
     let directory = tempfile::tempdir().expect("a directory");
-    let (weed, azurite) = (Seaweed::shared(), Azurite::shared());
+    let weed = Seaweed::shared();
+    let azurite = Azurite::shared();
     let file_uri = format!("file://{}", directory.path().join("c").display());
     let usual = StoreOptions::default;
     let trusting = StoreOptions {

@@ -74,7 +74,8 @@ impl ConfinedStore {
         if !self.env.paths.is_confined() {
             return Ok(());
         }
-        let (env, path) = (self.env.clone(), format!("{}/{location}", self.directory));
+        let env = self.env.clone();
+        let path = format!("{}/{location}", self.directory);
         let check = move || env.paths.check(&*env.disk, &path, PathUse::Collection);
         let checked = self.env.blocking(check).await;
         checked.map(drop).map_err(|fault| Error::Generic {
@@ -169,10 +170,8 @@ impl ObjectStore for ConfinedStore {
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        let (root, prefix) = (
-            Arc::clone(&self.directory),
-            prefix.cloned().unwrap_or_default(),
-        );
+        let root = Arc::clone(&self.directory);
+        let prefix = prefix.cloned().unwrap_or_default();
         self.check(&prefix).await?;
         let listed = self
             .env

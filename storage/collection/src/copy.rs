@@ -118,7 +118,8 @@ impl ChainCopier {
         full: &str,
         merges_localities: bool,
     ) -> Result<Self, Fault> {
-        let (tiers, mut places) = (to.location().tiers(), vec![0]);
+        let tiers = to.location().tiers();
+        let mut places = vec![0];
         for number in 1..from.stores() {
             let store = from.numbered(number)?;
             let tier = store.find_tier(full).await?;

@@ -251,7 +251,8 @@ impl CollectionStore {
     /// A store's error, other than a refused removal. The chain then stays marked, if it was.
     pub async fn expire_chain(&self, mark: &ExpiryMark) -> Result<ExpiryReport, Fault> {
         let full = mark.full.as_str();
-        let (default_store, at) = (self.default_store(), layout::mark(full));
+        let default_store = self.default_store();
+        let at = layout::mark(full);
         if self.is_removed(full).await? {
             return Ok(ExpiryReport::default());
         }

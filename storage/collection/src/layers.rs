@@ -299,7 +299,8 @@ impl CollectionStore {
     pub(crate) async fn find_layer(&self, path: &LayerPath) -> Result<Option<Layer>, Fault> {
         let at = layout::manifest(path);
         let parse = |stored: Bytes| {
-            let (digest, length) = (Digest::of(&stored), ByteCount(stored.len() as u64));
+            let digest = Digest::of(&stored);
+            let length = ByteCount(stored.len() as u64);
             let clear = self.envelope().open(at.as_ref(), stored)?;
             Ok(Layer {
                 manifest: Manifest::decode(&clear)?,

@@ -259,8 +259,12 @@ fn position(at: Hlc) -> String {
 fn read_position(text: &str) -> Option<Hlc> {
     let (time, logical) = text.rsplit_once('.')?;
     let (date, time) = time.split_once('-')?;
-    let (year, month, day) = (date.get(..4)?, date.get(4..6)?, date.get(6..)?);
-    let (hour, minute, second) = (time.get(..2)?, time.get(2..4)?, time.get(4..)?);
+    let year = date.get(..4)?;
+    let month = date.get(4..6)?;
+    let day = date.get(6..)?;
+    let hour = time.get(..2)?;
+    let minute = time.get(2..4)?;
+    let second = time.get(4..)?;
     let wall = format!("{year}-{month}-{day}T{hour}:{minute}:{second}Z");
     let at = Hlc {
         wall: wall.parse().ok()?,

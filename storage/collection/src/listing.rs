@@ -299,7 +299,8 @@ impl CollectionStore {
                 (path, loaded)
             })
             .buffered(CONCURRENCY);
-        let (mut layers, mut damaged) = (Vec::new(), Vec::new());
+        let mut layers = Vec::new();
+        let mut damaged = Vec::new();
         while let Some((path, loaded)) = loads.next().await {
             match loaded {
                 Ok(layer) => layers.push(layer),

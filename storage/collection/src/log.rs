@@ -107,7 +107,8 @@ impl CollectionStore {
     /// # Errors
     /// A store's error.
     pub async fn log_until(&self, full: &str) -> Result<Option<Timestamp>, Fault> {
-        let (root, mut until) = (directory(full), None);
+        let root = directory(full);
+        let mut until = None;
         for number in 0..self.stores() {
             let store = self.numbered(number)?;
             for database in store.directories_in(&root).await? {
@@ -172,7 +173,8 @@ impl DatabaseLog {
         let file = self.store.env().blocking(packing).await?;
         let object = file.object_ref(at.filename().unwrap_or_default());
         let sealed = self.store.seal(&at, vec![file.bytes], file.digest).await?;
-        let (length, digest) = (sealed.length, sealed.digest);
+        let length = sealed.length;
+        let digest = sealed.digest;
         let upload = LogUpload {
             store: self.store.clone(),
             at,

@@ -245,7 +245,8 @@ impl CollectionStore {
         path: &LayerPath,
         claim: Claim,
     ) -> Result<(u64, u64), Fault> {
-        let (mut objects, mut bytes) = (0, 0);
+        let mut objects = 0;
+        let mut bytes = 0;
         for (number, tier) in (1..).zip(self.location().tiers()) {
             let description = Description {
                 cluster: claim.cluster,

@@ -187,8 +187,10 @@ impl ObjectStore for LimitedStore {
         if is_head || self.limit.read.is_none() {
             return Ok(result);
         }
-        let (meta, range) = (result.meta.clone(), result.range.clone());
-        let (attributes, extensions) = (result.attributes.clone(), result.extensions.clone());
+        let meta = result.meta.clone();
+        let range = result.range.clone();
+        let attributes = result.attributes.clone();
+        let extensions = result.extensions.clone();
         Ok(GetResult {
             payload: GetResultPayload::Stream(self.pieces(result.into_stream())),
             meta,
@@ -214,7 +216,8 @@ impl ObjectStore for LimitedStore {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (store, listed) = (self.clone(), self.inner.list(prefix));
+        let store = self.clone();
+        let listed = self.inner.list(prefix);
         // Only the first page counts. The client fetches the others internally, one per thousand
         // names.
         stream::once(async move {
@@ -247,7 +250,8 @@ struct LimitedUpload {
 impl MultipartUpload for LimitedUpload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
         let length = data.content_length() as u64;
-        let (limit, part) = (Arc::clone(&self.limit), self.inner.put_part(data));
+        let limit = Arc::clone(&self.limit);
+        let part = self.inner.put_part(data);
         Box::pin(async move {
             take(limit.requests.as_ref(), 1).await;
             take(limit.write.as_ref(), length).await;

@@ -105,7 +105,8 @@ impl SpanObject {
         let range = Arc::new(range);
         stream::iter(runs)
             .map(move |run| {
-                let (object, range) = (object.clone(), Arc::clone(&range));
+                let object = object.clone();
+                let range = Arc::clone(&range);
                 async move { object.read_run(run, range, decode).await }
             })
             .buffered(READ_AHEAD)

@@ -111,7 +111,8 @@ impl CollectionStore {
         location: &Location,
         env: &Env,
     ) -> Result<Self, Fault> {
-        let (opener, all) = (Arc::clone(provider), location.clone());
+        let opener = Arc::clone(provider);
+        let all = location.clone();
         let opening = move || {
             let open = |(number, uri): (usize, &CollectionUri)| {
                 Ok::<_, Fault>(StoreHandle {
@@ -148,7 +149,8 @@ impl CollectionStore {
         location: &Location,
         env: &Env,
     ) -> Result<Self, Fault> {
-        let (opener, all) = (Arc::clone(provider), location.clone());
+        let opener = Arc::clone(provider);
+        let all = location.clone();
         let looking = move || {
             for (number, uri) in all.stores().iter().enumerate() {
                 if !(opener.exists(uri)).map_err(|fault| of_store(number, fault))? {
@@ -347,7 +349,8 @@ impl CollectionStore {
         let result = within(CALL_DEADLINE, "reading", at, get).await?;
         check_length(at, result.meta.size, length)?;
         let mut stream = result.into_stream();
-        let (mut hasher, mut received_bytes) = (Hasher::new(), 0u64);
+        let mut hasher = Hasher::new();
+        let mut received_bytes = 0u64;
         while let Some(chunk) = within(CALL_DEADLINE, "reading", at, stream.try_next()).await? {
             received_bytes = received_bytes.saturating_add(chunk.len() as u64);
             let digesting = move || {
@@ -433,7 +436,8 @@ impl CollectionStore {
         directory: &Path,
         prefix: String,
     ) -> Result<u64, Fault> {
-        let (provider, uri) = (Arc::clone(&self.inner.provider), self.store_uri().clone());
+        let provider = Arc::clone(&self.inner.provider);
+        let uri = self.store_uri().clone();
         let directory = directory.to_string();
         self.env()
             .blocking(move || provider.remove_drafts(&uri, &directory, &prefix))
@@ -451,7 +455,8 @@ impl CollectionStore {
         F: Future<Output = Result<T, Fault>>,
     {
         let mut pause = FIRST_PAUSE;
-        let (mut failures, mut damages) = (1, 1);
+        let mut failures = 1;
+        let mut damages = 1;
         loop {
             let fault = match operation().await {
                 Err(fault) if is_transient_store_error(&fault) => self.attribute_error(fault),

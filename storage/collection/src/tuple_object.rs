@@ -87,7 +87,8 @@ impl TupleObject {
                 let held = buffers.lock().take();
                 let mut decoder = held.unwrap_or_default();
                 let stored = self.get(&block).await?;
-                let (index, block) = (Arc::clone(&self.index), block.clone());
+                let index = Arc::clone(&self.index);
+                let block = block.clone();
                 let decode = move || {
                     let rows = index.decode(&block, &stored, &mut decoder)?;
                     Ok((rows, decoder))

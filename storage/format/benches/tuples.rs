@@ -54,7 +54,8 @@ fn null(rows: &mut Vec<u8>) {
 /// Appends a positive amount with two decimals, in the wire format of `numeric` (base 10,000
 /// digits).
 fn amount(rows: &mut Vec<u8>, cents: u64) {
-    let (whole, fraction) = (cents / 100, (cents % 100 * 100) as u16);
+    let whole = cents / 100;
+    let fraction = (cents % 100 * 100) as u16;
     let mut digits = Vec::new();
     if whole >= 10_000 {
         digits.push((whole / 10_000) as u16);
@@ -90,7 +91,8 @@ const WORDS: [&str; 24] = [
 fn ledger_lines() -> (u16, Vec<u8>) {
     let mut noise = Noise(0x9e37_79b9_7f4a_7c15);
     let mut rows = Vec::with_capacity(SIZE + 400);
-    let (mut id, mut time) = (81_000_000u64, 812_345_678_000_000u64);
+    let mut id = 81_000_000u64;
+    let mut time = 812_345_678_000_000u64;
     while rows.len() < SIZE {
         id += 1;
         time += noise.below(40_000);
@@ -125,7 +127,8 @@ fn ledger_lines() -> (u16, Vec<u8>) {
 fn documents() -> (u16, Vec<u8>) {
     let mut noise = Noise(0xd1b5_4a32_d192_ed03);
     let mut rows = Vec::with_capacity(SIZE + 4000);
-    let (mut id, mut time) = (5_000u64, 812_345_678_000_000u64);
+    let mut id = 5_000u64;
+    let mut time = 812_345_678_000_000u64;
     while rows.len() < SIZE {
         id += 1;
         time += noise.below(9_000_000);
@@ -201,10 +204,8 @@ fn encryption(columns: u16, rows: &[u8]) -> Measurement {
     assert_eq!(writer.push(rows).expect("rows"), rows.len());
     let (file, summary) = writer.finish().expect("closes");
     let key = DataKey::from_slice(&[7; 32]).expect("32 bytes");
-    let (envelope, path) = (
-        Envelope::Sealed(key),
-        "2026/11/23-190800.50/data/1-0-1-0.hft",
-    );
+    let envelope = Envelope::Sealed(key);
+    let path = "2026/11/23-190800.50/data/1-0-1-0.hft";
     // Use uniquely owned buffers, as a writer does.
     let pieces = file.chunks(4 << 20).map(|piece| piece.to_vec().into());
     let pieces: Vec<Bytes> = pieces.collect();

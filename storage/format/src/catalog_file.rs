@@ -89,7 +89,8 @@ impl CatalogFile {
         if Digest::of(body).0 != *digest {
             return Err(corrupted(WHAT, "its digest does not match"));
         }
-        let (version, flags) = (decoder.u16()?, decoder.u16()?);
+        let version = decoder.u16()?;
+        let flags = decoder.u16()?;
         let form = decoder.u8()?;
         let rest = decoder.raw(3)?;
         if version != VERSION || flags != 0 || rest != [0; 3] || form > ZSTD {

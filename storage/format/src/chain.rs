@@ -332,7 +332,8 @@ mod tests {
     #[test]
     fn of_two_lines_the_longer_is_the_main_one() {
         let base = full(10);
-        let (short, long) = (incremental(&base, 20), incremental(&base, 25));
+        let short = incremental(&base, 20);
+        let long = incremental(&base, 25);
         let chain = Chain::assemble(vec![base, short, long.clone()]).expect("a chain");
         assert_eq!(chain.last(), Some(&long));
         assert_eq!(chain.layers().count(), 2);

@@ -314,7 +314,8 @@ impl KeyInfo {
         if decoder.raw(MAGIC.len())? != MAGIC {
             return Err(decoder.damaged("its header is not recognised"));
         }
-        let (version, flags) = (decoder.u16()?, decoder.u16()?);
+        let version = decoder.u16()?;
+        let flags = decoder.u16()?;
         if (version, flags) != (VERSION, 0) {
             return Err(Fault::unsupported(format!(
                 "{WHAT} has format version {version}, and this build reads {VERSION}"

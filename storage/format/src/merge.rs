@@ -299,10 +299,8 @@ mod tests {
             cuts.sort_unstable();
             let end = cuts.iter().rev().nth(first.wrapping_sub(1)).map_or(60, |next| next - 1);
             let as_of = if keep_all { as_of.max(end) } else { 60 };
-            let (before, after) = (
-                merge(&originals, Some(at(as_of)), batch),
-                merge(&compacted, Some(at(as_of)), batch),
-            );
+            let before = merge(&originals, Some(at(as_of)), batch);
+            let after = merge(&compacted, Some(at(as_of)), batch);
             prop_assert_eq!(&before, &after);
             prop_assert_eq!(before.len(), model(&history, as_of).len());
         }

@@ -121,7 +121,8 @@ impl PartWriter {
     /// # Errors
     /// `InvalidArgument` if a key or the name is too long.
     pub fn push(&mut self, entry: &ManifestEntry) -> Result<(), Fault> {
-        let (range, object) = (&entry.range, &entry.object);
+        let range = &entry.range;
+        let object = &entry.object;
         if range.start.len().max(range.end.len()) > MAX_KEY_LENGTH || object.name.len() > MAX_NAME {
             return Err(Fault::invalid(format!(
                 "the bounds or name of object {} exceed the size limit",
@@ -278,7 +279,8 @@ impl PartReader {
             return Ok(None);
         }
         let mut decoder = Decoder::new(rest, WHAT);
-        let (length, count) = (decoder.u32()? as usize, decoder.u32()?);
+        let length = decoder.u32()? as usize;
+        let count = decoder.u32()?;
         if length > MAX_BLOCK_LENGTH {
             return Err(corrupted(WHAT, "a block exceeds the size limit"));
         }
@@ -341,7 +343,8 @@ impl PartReader {
         if decoder.raw(MAGIC.len())? != MAGIC {
             return Err(corrupted(WHAT, "its header is not recognised"));
         }
-        let (version, flags) = (decoder.u16()?, decoder.u16()?);
+        let version = decoder.u16()?;
+        let flags = decoder.u16()?;
         if version != VERSION || flags != 0 {
             return Err(Fault::unsupported(format!(
                 "a part of a file list has format version {version}, and this build reads {VERSION}"

@@ -104,7 +104,8 @@ impl Segment {
         if input.raw(MAGIC.len())? != MAGIC {
             return Err(input.damaged("it does not start like one"));
         }
-        let (version, flags) = (input.u16()?, input.u16()?);
+        let version = input.u16()?;
+        let flags = input.u16()?;
         if !matches!((version, flags), (WITHOUT_POINTS | VERSION, 0)) {
             let message = format!("a segment has version {version} and flags {flags}");
             return Err(Fault::unsupported(message)

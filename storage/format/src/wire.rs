@@ -311,7 +311,8 @@ impl<'a> Decoder<'a> {
         let code = self.u8()?;
         let kind =
             position_kind(code).ok_or_else(|| self.damaged("a position is of an unknown kind"))?;
-        let (major, minor) = (self.u64()?, self.u32()?);
+        let major = self.u64()?;
+        let minor = self.u32()?;
         self.position_from(kind, major, minor)
     }
 

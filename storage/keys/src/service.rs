@@ -207,7 +207,8 @@ impl KeyService {
             let mut salt = [0; 16];
             self.env.entropy.fill(&mut salt);
             let kdf = given.kdf.unwrap_or(Kdf::ARGON2ID);
-            let (passphrase, key) = (normalised(passphrase), key.clone());
+            let passphrase = normalised(passphrase);
+            let key = key.clone();
             let work = move || passphrase::wrap(&passphrase, kdf, salt, &key);
             wraps.push(self.derive(work).await?);
         }
@@ -245,7 +246,8 @@ impl KeyService {
         }
         for spelling in spellings(passphrase) {
             for wrap in wraps.clone() {
-                let (spelling, id) = (spelling.clone(), info.key);
+                let spelling = spelling.clone();
+                let id = info.key;
                 let work = move || passphrase::unwrap(&spelling, &wrap, id);
                 if let Some(key) = self.derive(work).await? {
                     return Ok(Some(key));

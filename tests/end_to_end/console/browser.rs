@@ -169,7 +169,8 @@ async fn the_overview_shows_the_true_state_and_every_page_is_accessible() {
 async fn the_console_restores_a_dropped_table_and_overwritten_rows() {
     let (node, server) = shop(WITH_HISTORY).await;
     server.psql("shop", "UPDATE orders SET status = 'packed' WHERE id > 100");
-    let (packed, packed_from) = (rows(&server, "orders"), now(&server));
+    let packed = rows(&server, "orders");
+    let packed_from = now(&server);
 
     // No backup has seen this drop. The scene clicks twice on its last button.
     let log = rows(&server, "audit.log");
@@ -195,7 +196,8 @@ async fn the_console_restores_a_dropped_table_and_overwritten_rows() {
     // These rows are newer than the newest backup.
     let odd = format!("\"{ODD_NAME}\"");
     server.psql("shop", &format!("INSERT INTO {odd} VALUES (3, 'third')"));
-    let (good, time) = (rows(&server, &odd), Timestamp::from_micros(now(&server)));
+    let good = rows(&server, &odd);
+    let time = Timestamp::from_micros(now(&server));
     server.psql("shop", &format!("DELETE FROM {odd}"));
     let arguments = json!({ "table": format!("shop.public.{ODD_NAME}"), "time": time.to_string() });
     let shown = play(&node, "wrongDelete", &arguments);
@@ -234,7 +236,8 @@ async fn an_encrypted_backup_without_a_schedule_is_restored_from_a_store_with_se
     let arguments = json!({ "passphrase": PASSWORD, "secrets": [PASSWORD, store.secret()] });
     let shown = play(&node, "passphrase", &arguments);
 
-    let (backups, restores) = (jobs(&node, "BACKUP").await, jobs(&node, "RESTORE").await);
+    let backups = jobs(&node, "BACKUP").await;
+    let restores = jobs(&node, "RESTORE").await;
     let restore = client(&node)
         .get_job(restores[0].id)
         .await

@@ -47,7 +47,8 @@ async fn in_a_panic_a_dropped_table_comes_back_with_the_rows_after_its_last_back
     // This table was ruined before it was dropped, so the reader picks a time on the timeline.
     protected(&node, now(&server)).await;
     server.psql("shop", "INSERT INTO audit.log VALUES (51, 'late')");
-    let (log, time) = (rows(&server, "audit.log"), now(&server) + MARGIN);
+    let log = rows(&server, "audit.log");
+    let time = now(&server) + MARGIN;
     protected(&node, time + MARGIN).await;
     commit(&node, &server, "UPDATE audit.log SET line = 'ruined'").await;
     commit(&node, &server, "DROP TABLE audit.log").await;

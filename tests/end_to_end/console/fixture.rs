@@ -180,7 +180,8 @@ impl Visitor {
                 (name, value) => self.cookies.insert(name.to_owned(), value.to_owned()),
             };
         }
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let status = response.status().as_u16();
+        let headers = response.headers().clone();
         let bytes = response.bytes().await.expect("a body");
         Page {
             status,

@@ -14,8 +14,10 @@ const NEW_USER: [(&str, &str); 2] = [("user", "mallory"), ("password", "a long p
 #[tokio::test]
 async fn a_change_needs_this_browsers_form_token_and_this_origin() {
     let node = Node::open().await;
-    let (mut visitor, mut other) = (node.visitor("http"), node.visitor("http"));
-    let (token, foreign) = (visitor.form_token().await, other.form_token().await);
+    let mut visitor = node.visitor("http");
+    let mut other = node.visitor("http");
+    let token = visitor.form_token().await;
+    let foreign = other.form_token().await;
     assert_ne!(token, visitor.form_token().await);
     let form = |token| visitor.form("/users/add", &[NEW_USER[0], NEW_USER[1], ("csrf", token)]);
     for request in [

@@ -8,7 +8,8 @@ use crate::console::fixture::{Node, between};
 /// Answers one request with a status.
 async fn receive(listener: &TcpListener, status: u16) {
     let mut socket = BufReader::new(listener.accept().await.expect("a connection").0);
-    let (mut line, mut length) = (String::new(), 0);
+    let mut line = String::new();
+    let mut length = 0;
     while line != "\r\n" {
         line.clear();
         assert_ne!(socket.read_line(&mut line).await.expect("a header"), 0);

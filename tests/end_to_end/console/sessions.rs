@@ -123,7 +123,8 @@ async fn a_viewer_is_offered_no_change_and_is_refused_one() {
     let node = Node::secure().await;
     node.add_user("ann", "admin");
     node.add_user("vera", "viewer");
-    let (mut admin, mut viewer) = (node.log_in("ann").await, node.log_in("vera").await);
+    let mut admin = node.log_in("ann").await;
+    let mut viewer = node.log_in("vera").await;
     let into = node.collection("backups");
     let fields = [
         ("source", "bank"),

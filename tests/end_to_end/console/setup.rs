@@ -10,7 +10,8 @@ use crate::console::pages::shows;
 use crate::notifications::receivers::Webhook;
 
 async fn empty_cluster() -> (Node, Server) {
-    let (node, server) = (Node::empty().await, Server::start(Options::default()));
+    let node = Node::empty().await;
+    let server = Server::start(Options::default());
     node.add_user("ann", "admin");
     server.psql("postgres", "CREATE DATABASE shop");
     server.psql(
@@ -36,7 +37,8 @@ async fn the_mouse_leads_from_an_empty_cluster_to_a_passed_restore_test() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
     let (node, server) = empty_cluster().await;
-    let (mut ann, port) = (node.log_in("ann").await, server.port().to_string());
+    let mut ann = node.log_in("ann").await;
+    let port = server.port().to_string();
     let fields = |role| {
         [
             ("name", "shop"),

@@ -34,7 +34,8 @@ async fn fetch(uri: &str, into: &Path) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn an_encrypted_cycle_in_three_clouds_survives_kills_and_shows_nothing() {
-    let (amazon, azure) = (Seaweed::shared(), Azurite::shared());
+    let amazon = Seaweed::shared();
+    let azure = Azurite::shared();
     let google = Seaweed::start(SeaweedOptions { anonymous: true });
     let proxy = Proxy::start(google.port(), Arc::new(GoogleAdapter)).await;
     let (mut cluster, accounts) = start(3).await;

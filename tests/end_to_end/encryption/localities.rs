@@ -32,7 +32,8 @@ async fn an_encrypted_cycle_in_two_stores_survives_kills_and_shows_nothing() {
         std::fs::write(&path, content).expect("written");
         path.display().to_string()
     };
-    let (pass, wrong) = (file("pass", PASSPHRASE), file("wrong", "another canary"));
+    let pass = file("pass", PASSPHRASE);
+    let wrong = file("wrong", "another canary");
     let cli = Cli(&cluster);
     let line = format!("backups residency {} {}", stores[0], stores[1]);
     cli.fails(&line, 4, "is encrypted, and no key was given");

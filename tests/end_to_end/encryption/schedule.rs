@@ -70,7 +70,8 @@ async fn an_encrypted_schedule_goes_on_after_a_restart_and_with_other_keys() {
         std::fs::write(&path, content).expect("written");
         path.display().to_string()
     };
-    let (pass, next) = (file("pass", PASSPHRASE), file("next", NEXT));
+    let pass = file("pass", PASSPHRASE);
+    let next = file("next", NEXT);
     let kms = file("kms", &bao.key("backup"));
     let nonsense = file("nonsense", "vault://canary");
     let at = cluster.collection();
@@ -97,7 +98,8 @@ async fn an_encrypted_schedule_goes_on_after_a_restart_and_with_other_keys() {
             .expect("an id")
             .to_owned()
     };
-    let (incremental, full) = (id(0), id(1));
+    let incremental = id(0);
+    let full = id(1);
     let keys_of = |cli: &Cli<'_>, id: &str| {
         let shown = cli.succeeds(&format!("schedule show {id} --json")).json();
         shown["encryption"].clone()
@@ -206,7 +208,8 @@ async fn a_run_that_is_due_waits_for_the_kms() {
     let other = tempfile::tempdir().expect("a directory");
     let file = other.path().join("kms");
     std::fs::write(&file, &kms).expect("written");
-    let (cli, at) = (Cli(&cluster), cluster.collection());
+    let cli = Cli(&cluster);
+    let at = cluster.collection();
     let made = cli
         .succeeds(&format!(
             "schedule add bank INTO {at} --recurring @monthly --full-backup @yearly --first-run now --kms-file {} --json",
@@ -214,7 +217,8 @@ async fn a_run_that_is_due_waits_for_the_kms() {
         ))
         .json();
     let id = |number: usize| made["schedules"][number]["id"].as_str().expect("an id");
-    let (incremental, full) = (id(0), id(1));
+    let incremental = id(0);
+    let full = id(1);
     let first = ran(&cluster, full, 1).await;
 
     sealed.0.store(true, Ordering::Relaxed);

@@ -92,7 +92,8 @@ impl World {
         let job = submitted.expect("a backup job").job;
         // For a full backup, watch for the hold's start position regardless of the faults.
         let before = tokio::spawn(begins(self.server));
-        let (server, mut event_counts) = (self.server, std::mem::take(&mut self.event_counts));
+        let server = self.server;
+        let mut event_counts = std::mem::take(&mut self.event_counts);
         let late = Arc::clone(&self.is_late);
         let done = until_over(
             &mut self.cluster,
@@ -177,7 +178,8 @@ impl World {
     ) -> v1::Job {
         let submitted = self.cluster.client().submit_restore(request).await;
         let job = submitted.expect("a restore job").job;
-        let (cluster, late) = (&mut self.cluster, &self.is_late);
+        let cluster = &mut self.cluster;
+        let late = &self.is_late;
         until_over(
             cluster,
             self.server,

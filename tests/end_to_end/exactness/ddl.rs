@@ -39,7 +39,8 @@ impl Changes {
         is_late: Arc<AtomicBool>,
     ) -> Self {
         let is_over = Arc::new(AtomicBool::new(false));
-        let (over, database) = (Arc::clone(&is_over), database.to_owned());
+        let over = Arc::clone(&is_over);
+        let database = database.to_owned();
         let task = tokio::spawn(async move {
             let client = connect(server, &database).await;
             let patience = client.batch_execute("SET lock_timeout = '2s'").await;

@@ -228,7 +228,8 @@ async fn the_collection_alone_has_all_but_the_last_seconds() {
     server.stop();
 
     let other = Server::start_alike(Options::default());
-    let (from, to) = (cluster.collection(), other.dsn("postgres"));
+    let from = cluster.collection();
+    let to = other.dsn("postgres");
     let arguments = ["--database", &database, "--as-of", "latest", "--to", &to];
     let output = run(&[&["restore", "FROM", &from], &arguments[..]].concat());
     assert_eq!(output.code, 0, "{}", output.stderr);

@@ -241,7 +241,8 @@ async fn a_table_without_a_key_is_a_gap_that_starts_no_layer() {
 async fn an_incremental_joins_the_collected_log_and_the_slot() {
     let mut scene = Scene::new("").await;
     scene.run("UPDATE orders SET state = 'collected'").await;
-    let (cluster, job) = (&scene.followed.world.cluster, scene.followed.job);
+    let cluster = &scene.followed.world.cluster;
+    let job = scene.followed.job;
     cluster.control(job, "pause").await.expect("a pause");
     let is_paused = |job: &v1::Job| job.state == "paused";
     cluster.until(job, "it is paused", is_paused).await;
@@ -427,7 +428,9 @@ async fn one_command_follows_and_continues_after_a_kill() {
     server.psql(&database, SCHEMA);
     let directory = tempfile::tempdir().expect("a directory");
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let (dsn, into, state) = (server.dsn(&database), path("backups"), path("state"));
+    let dsn = server.dsn(&database);
+    let into = path("backups");
+    let state = path("state");
     let options = ["--recovery-point", "1s", "--state-dir", &state];
     let arguments = [&["backup", &dsn, "INTO", &into], &options[..]].concat();
     let arguments = arguments.into_iter().map(str::to_owned).collect();

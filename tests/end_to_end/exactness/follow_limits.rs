@@ -161,7 +161,8 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
     fs::write(&passphrase, "correct horse battery staple").expect("a file");
     scene.key = vec![format!("--passphrase-file={}", passphrase.display())];
     let mut scene = scene.follow().await;
-    let (server, busy) = (&scene.server, &scene.databases[0]);
+    let server = &scene.server;
+    let busy = &scene.databases[0];
 
     // Requests now hang, which is the hardest outage to notice.
     network.lead_nowhere();
@@ -185,7 +186,8 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
                 .await,
         );
     }
-    let (first, last) = (&jobs[0].followed[0], &jobs[2].followed[0]);
+    let first = &jobs[0].followed[0];
+    let last = &jobs[2].followed[0];
     assert_eq!(first.restorable_until, last.restorable_until);
     assert!(last.lag_seconds > first.lag_seconds);
     let slot = format!("{SLOT} AND database = '{busy}'");
@@ -220,11 +222,13 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
 async fn a_huge_transaction_needs_little_memory_and_stalls_no_other_database() {
     const MIB: u64 = 320;
     let scene = FollowedServer::prepare(Options::default(), 2).await;
-    let (huge, small) = (scene.databases[0].clone(), scene.databases[1].clone());
+    let huge = scene.databases[0].clone();
+    let small = scene.databases[1].clone();
     let seed = "INSERT INTO notes VALUES (0, 'new', repeat('x', 1 << 20))";
     scene.server.psql(&huge, seed);
     let scene = scene.follow().await;
-    let (server, before) = (&scene.server, scene.peak_memory());
+    let server = &scene.server;
+    let before = scene.peak_memory();
 
     // The server copies the compressed value, but sends each copy in full.
     let copies = format!("SELECT n, state, body FROM notes, generate_series(1, {MIB}) n");

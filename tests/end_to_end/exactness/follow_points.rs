@@ -25,7 +25,8 @@ async fn a_point_has_what_the_log_lacks_and_is_never_later_than_asked() {
                INSERT INTO nothing DEFAULT VALUES; INSERT INTO orders (state) VALUES ('late');
                SELECT lo_put(70000, 5000, 'new'), lo_unlink(70001), lo_create(70002)";
     let point = scene.run_to_point(sql).await;
-    let (server, want) = (scene.server, Truth::read(scene.server, &scene.database));
+    let server = scene.server;
+    let want = Truth::read(scene.server, &scene.database);
     scene
         .run_to_point("DELETE FROM notes; DELETE FROM orders")
         .await;
@@ -231,7 +232,8 @@ async fn a_point_is_named_while_a_new_full_takes_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_named_point_has_what_preceded_its_request() {
     let mut scene = Scene::new(NOTES).await;
-    let (server, collection) = (scene.server, scene.followed.world.cluster.collection());
+    let server = scene.server;
+    let collection = scene.followed.world.cluster.collection();
     server.psql(&scene.database, "INSERT INTO notes VALUES ('c')");
     let request = v1::CreatePointRequest {
         name: "Before-Deploy".to_owned(),

@@ -18,7 +18,9 @@ impl FollowCommand {
     async fn start(dsn: &str) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let path = |name: &str| directory.path().join(name).display().to_string();
-        let (into, state, tools) = (path("backups"), path("state"), tools());
+        let into = path("backups");
+        let state = path("state");
+        let tools = tools();
         let options = ["--recovery-point", "1s", "--state-dir", &state, &tools];
         let arguments = [&["backup", dsn, "INTO", &into], &options[..]].concat();
         let arguments = arguments.into_iter().map(str::to_owned).collect();
@@ -106,7 +108,8 @@ async fn a_promoted_standby_that_synchronises_slots_continues_the_chain() {
     command.process.kill();
 
     let from = command.directory.path().join("backups");
-    let (from, to) = (from.display().to_string(), standby.dsn("postgres"));
+    let from = from.display().to_string();
+    let to = standby.dsn("postgres");
     let restore = ["restore", "FROM", &from, "--as-of", "latest", "--to", &to];
     let names = ["--database", &database, "--new-db-name", "copy", &tools()];
     let output = run(&[&restore[..], &names[..]].concat());

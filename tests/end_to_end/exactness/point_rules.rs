@@ -18,7 +18,8 @@ const TABLES: &str = "CREATE TABLE reused AS SELECT i AS n, md5(i::text) FROM ge
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_point_sees_reused_addresses_new_files_and_subtransactions() {
     let mut scene = Scene::with(TABLES, &[BUDGET]).await;
-    let (server, database) = (scene.server, scene.database.clone());
+    let server = scene.server;
+    let database = scene.database.clone();
     scene.run_to_point("INSERT INTO victims VALUES (1)").await;
 
     // Both leave as many rows as before, at the same addresses.
@@ -135,7 +136,8 @@ async fn a_column_that_replaces_its_namesake_does_not_get_its_values() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_row_that_was_written_before_its_table_was_published_is_not_lost() {
     let mut scene = Scene::with("", &[BUDGET, ("publication", "true")]).await;
-    let (server, database) = (scene.server, scene.database.clone());
+    let server = scene.server;
+    let database = scene.database.clone();
     let writer = connect(server, &database).await;
     let create =
         "CREATE TABLE fresh (id int PRIMARY KEY); COMMIT; BEGIN; INSERT INTO fresh VALUES (1)";
@@ -178,7 +180,8 @@ async fn a_new_file_does_not_excuse_hidden_updates_of_keys() {
         format!("CREATE TABLE {table} ({columns}); {}", fill(table))
     };
     let mut scene = Scene::with(&NAMES.map(create).join(";"), &[BUDGET]).await;
-    let (server, database) = (scene.server, scene.database.clone());
+    let server = scene.server;
+    let database = scene.database.clone();
     let holder = connect(server, "postgres").await;
     // An open writer keeps the automatic incremental from ending.
     let open = "BEGIN; SELECT pg_current_xact_id()";

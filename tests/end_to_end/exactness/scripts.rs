@@ -55,10 +55,8 @@ pub(crate) fn create(server: &Server, database: &str) {
 
 fn change_rows(random: &mut StdRng, writer: u32) -> String {
     let table = TABLES[random.random_range(0..TABLES.len())];
-    let (id, big) = (
-        random.random_range(1..1000),
-        random.random_range(0..1_000_000),
-    );
+    let id = random.random_range(1..1000);
+    let big = random.random_range(0..1_000_000);
     let object = 70_000 + writer * 10 + id % 4;
     match random.random_range(0..16u32) {
         0..=2 => {
@@ -82,7 +80,8 @@ fn change_rows(random: &mut StdRng, writer: u32) -> String {
 
 fn change_definition(random: &mut StdRng) -> String {
     let table = TABLES[random.random_range(0..TABLES.len())];
-    let (n, big) = (random.random_range(0..3), random.random_range(0..1_000_000));
+    let n = random.random_range(0..3);
+    let big = random.random_range(0..1_000_000);
     match random.random_range(0..21u32) {
         0 | 1 => format!("ALTER TABLE {table} ADD c{n} int DEFAULT {big}"),
         2 => format!("ALTER TABLE {table} DROP c{n}"),
@@ -224,7 +223,8 @@ impl Scripts {
     pub(crate) async fn repeat_as_in(&self, server: &Server, copy: &str) -> (String, Timestamp) {
         let database = server.create_database("repeated");
         create(server, &database);
-        let (client, mut last) = (connect(server, &database).await, Timestamp::default());
+        let client = connect(server, &database).await;
+        let mut last = Timestamp::default();
         for (writer, steps) in self.0.iter().enumerate() {
             let done = server.psql(copy, &format!("SELECT done FROM w{writer}.steps"));
             let setup = format!("SET search_path = w{writer}; SET synchronous_commit = off");

@@ -84,7 +84,8 @@ impl Story {
     }
 
     async fn follow(&self) -> Process {
-        let (directory, port) = (&self.scene.directory, self.scene.server.port());
+        let directory = &self.scene.directory;
+        let port = self.scene.server.port();
         let [clock, into, state] = ["clock.so", "c", "follower"].map(|name| directory.path(name));
         let line = format!(
             "LD_PRELOAD={clock} {} backup postgres://postgres@127.0.0.1:{port} INTO {into} --state-dir {state} \
@@ -99,7 +100,8 @@ impl Story {
 
     /// Records the present state, and waits until the log has it.
     async fn record(&mut self, database: &'static str) {
-        let (time, state) = (self.scene.now(), self.scene.server.psql(database, STATE));
+        let time = self.scene.now();
+        let state = self.scene.server.psql(database, STATE);
         self.points.push(Point {
             database,
             time,
@@ -177,7 +179,8 @@ impl Story {
 
     /// Takes a full backup while both databases change. Each must have every row of its time.
     fn check_end_of_layer(&self) {
-        let (is_over, server) = (&AtomicBool::new(false), &self.scene.server);
+        let is_over = &AtomicBool::new(false);
+        let server = &self.scene.server;
         let backup = "export LD_PRELOAD=$PWD/clock.so; holdfast backup $SERVER INTO ./full";
         std::thread::scope(|threads| {
             for database in DATABASES {

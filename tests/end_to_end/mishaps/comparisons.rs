@@ -157,7 +157,8 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
     let cluster = Cluster::start(SMALL).await;
     register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
     scene.types("echo secret > key").assert_ok();
-    let (into, key) = (scene.directory.path("c"), scene.directory.path("key"));
+    let into = scene.directory.path("c");
+    let key = scene.directory.path("key");
     let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
     let full = format!(
         "backup fleet INTO {into} --database shop --recovery-point 1s --passphrase-file {key}"

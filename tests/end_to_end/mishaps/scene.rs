@@ -52,7 +52,8 @@ impl Scene {
 
     /// Protects `shop` continuously in the collection `c`.
     pub(crate) async fn follow(&self) -> Process {
-        let (server, into) = (self.server.dsn("shop"), self.directory.path("c"));
+        let server = self.server.dsn("shop");
+        let into = self.directory.path("c");
         let state = self.directory.path("follower");
         let words = [
             "backup",

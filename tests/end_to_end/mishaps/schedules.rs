@@ -11,7 +11,8 @@ async fn a_manual_backup_joins_an_encrypted_schedule_or_stands_aside() {
     let cluster = Cluster::start(SMALL).await;
     register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
     scene.types("echo secret > key").assert_ok();
-    let (into, key) = (scene.directory.path("c"), scene.directory.path("key"));
+    let into = scene.directory.path("c");
+    let key = scene.directory.path("key");
     let command = |line: String| cluster.command(&line.split(' ').collect::<Vec<_>>());
     command(format!(
         "schedule add fleet INTO {into} --database shop --recurring @monthly --full-backup @yearly \

@@ -48,7 +48,8 @@ impl Webhook {
             status: Arc::new(status.into()),
             requests: Arc::default(),
         };
-        let (status, requests) = (Arc::clone(&hook.status), Arc::clone(&hook.requests));
+        let status = Arc::clone(&hook.status);
+        let requests = Arc::clone(&hook.requests);
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let status = status.load(Ordering::SeqCst);

@@ -33,7 +33,8 @@ async fn send(env: &Env, url: &str, secret: &str, authority: &str) -> Result<(),
 
 #[tokio::test]
 async fn mail_and_webhooks_go_only_to_a_verified_server() {
-    let (env, servers) = (Env::system(), TlsServers::start().await);
+    let env = Env::system();
+    let servers = TlsServers::start().await;
     let ca = servers.authority.as_str();
     let starttls = format!("smtp://{USER}@localhost:{}", servers.starttls);
     let implicit = format!("smtps://{USER}@localhost:{}", servers.implicit);
@@ -80,7 +81,8 @@ async fn mail_and_webhooks_go_only_to_a_verified_server() {
 
 #[tokio::test]
 async fn only_a_success_status_counts_and_redirects_are_not_followed() {
-    let (env, hook) = (Env::system(), Webhook::start(200));
+    let env = Env::system();
+    let hook = Webhook::start(200);
     for (status, is_retryable) in [(503, true), (429, true), (404, false), (307, false)] {
         hook.respond_with(status);
         let fault = send(&env, &hook.url(), SECRET, "")
@@ -114,7 +116,8 @@ async fn the_address_policy_applies_to_every_protocol() {
 
 #[tokio::test]
 async fn a_receiver_that_is_gone_gets_nothing_but_a_test() {
-    let (env, hook) = (Env::system(), Webhook::start(410));
+    let env = Env::system();
+    let hook = Webhook::start(410);
     let settings = ChannelSettings {
         url: Secret::new(hook.url()),
         secret: Secret::new(SECRET),

@@ -23,7 +23,8 @@ const QUERIES: &str = "SELECT format('SELECT %L, count(*), coalesce(sum((''x'' |
 pub(crate) fn differences(source: &Server, copy: &Server, database: &str) -> Vec<String> {
     let mut found = of_maps(&schema(source, database), &schema(copy, database));
     for role in ["postgres", "app"] {
-        let (there, here) = (rows(source, database, role), rows(copy, database, role));
+        let there = rows(source, database, role);
+        let here = rows(copy, database, role);
         let names = of_maps(&there, &here).into_iter();
         found.extend(names.map(|name| format!("rows of {name} as {role} sees them")));
     }

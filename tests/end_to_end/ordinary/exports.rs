@@ -10,15 +10,18 @@ use super::server;
 
 /// Returns what is worse than through pg_dump, in an archive or a script.
 fn compare_exports(databases: &[Database], formats: &[&str], jobs: &str) -> Vec<String> {
-    let (source, place) = (server(), TestDirectory::create());
+    let source = server();
+    let place = TestDirectory::create();
     for database in databases {
         database.create(&source);
     }
-    let (from, state) = (source.dsn("postgres"), place.path("state"));
+    let from = source.dsn("postgres");
+    let state = place.path("state");
     run(&backup_line(&from, &place.collection(), &state, &[])).assert_ok();
     let mut wrong = Vec::new();
     for format in formats {
-        let (target, peer) = (server(), server());
+        let target = server();
+        let peer = server();
         for database in databases {
             let name = &database.name;
             let path = place.path(&format!("{name}-{format}"));

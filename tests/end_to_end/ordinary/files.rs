@@ -86,7 +86,8 @@ impl Database {
     /// # Panics
     /// If the server refuses.
     pub(crate) fn create_empty(&self, server: &Server) {
-        let (name, encoding) = (&self.name, &self.encoding);
+        let name = &self.name;
+        let encoding = &self.encoding;
         let locale = match encoding.as_str() {
             "UTF8" => "C.UTF-8",
             _ => "C",

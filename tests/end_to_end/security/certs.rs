@@ -198,7 +198,8 @@ async fn only_processes_of_the_cluster_call_raft_the_worker_link_and_members() {
         machine.ok(&format!("holdfast cert {command} {OWN}"));
     }
     machine.ok("holdfast init --key-file other.key");
-    let (listen, member) = (address(), address());
+    let listen = address();
+    let member = address();
     let node = machine.start(
         "node",
         &format!(
@@ -307,7 +308,8 @@ async fn a_member_needs_the_key_only_if_it_was_told_to() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unfinished_handshakes_hold_no_job_up_and_are_ended() {
     let machine = Machine::new();
-    let (listen, member) = (address(), address());
+    let listen = address();
+    let member = address();
     let node = machine.start(
         "node",
         &format!(

@@ -51,13 +51,16 @@ async fn the_key_changes_under_a_job_and_a_chain_continues() {
     let directory = cluster.directory().to_owned();
     let path = |name: &str| directory.join(name).display().to_string();
     // All processes read `live`. The operator edits a copy, and installs it after each step.
-    let (live, edited, old) = (path("cluster.key"), path("edited.key"), path("old.key"));
+    let live = path("cluster.key");
+    let edited = path("edited.key");
+    let old = path("old.key");
     let copy = |from: &str, to: &str| std::fs::copy(from, to).map(drop).expect("copied");
     copy(&live, &edited);
     copy(&live, &old);
     let step = |name: &str| format!("cluster-key {name} --key-file {edited}");
 
-    let (secret, into) = (path("secret"), cluster.collection());
+    let secret = path("secret");
+    let into = cluster.collection();
     std::fs::write(&secret, "canary of a passphrase").expect("written");
     let address = server.dsn_as("backup:canary", "postgres");
     let source = format!("shop --member m0={address}@zone=z0 --max-rate-mib");

@@ -90,7 +90,8 @@ async fn wrap(env: &Env, uri: &str) -> Fault {
 
 /// Calls `url` in every way that a URI can name an endpoint, and returns the errors.
 async fn call_in_every_way(env: &Env, url: &str, other: &str) -> Vec<Fault> {
-    let (at, other) = (encoded(url), encoded(other));
+    let at = encoded(url);
+    let other = encoded(other);
     let role = format!("ASSUME_ROLE=r&AWS_ENDPOINT={other}");
     let lock = "HOLDFAST_OBJECT_LOCK_MODE=GOVERNANCE&HOLDFAST_OBJECT_LOCK_RETAIN_DAYS=1";
     let mut faults = Vec::new();

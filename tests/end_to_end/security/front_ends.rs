@@ -478,7 +478,9 @@ async fn authentication_is_turned_on_while_a_job_runs() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_coordinator_beyond_loopback_says_that_it_is_open() {
-    let (machine, near, metrics) = (Machine::new(), address(), address());
+    let machine = Machine::new();
+    let near = address();
+    let metrics = address();
     let everywhere = near.replace("127.0.0.1", "0.0.0.0");
     let arguments = format!(
         "start --single --data-dir ./data --key-file ./cluster.key --listen {everywhere} \
@@ -510,7 +512,8 @@ async fn a_coordinator_beyond_loopback_says_that_it_is_open() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secure_coordinators_are_initialised_with_their_key() {
     for (start, init) in [("--secure", "--members 1=ADDRESS"), ("", "--secure")] {
-        let (machine, listen) = (Machine::new(), address());
+        let machine = Machine::new();
+        let listen = address();
         let arguments = format!(
             "start --role coordinator --data-dir ./data --key-file ./cluster.key \
              --listen {listen} {start}"

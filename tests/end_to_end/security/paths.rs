@@ -80,7 +80,8 @@ async fn links_and_encodings_do_not_lead_out_of_a_directory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_coordinators_and_workers_follow_the_switch() {
-    let (machine, listen) = (Machine::new(), address());
+    let machine = Machine::new();
+    let listen = address();
     let both = "--key-file ./cluster.key --external-io-dir ./shared";
     let _coordinator = machine.start(
         "coordinator",
@@ -106,10 +107,8 @@ async fn running_coordinators_and_workers_follow_the_switch() {
     let server = Server::start_alike(Options::default());
     server.psql("postgres", "CREATE TABLE t AS SELECT 1 AS a");
     for source in ["allowed", "private"] {
-        let (dsn, file) = (
-            server.dsn("postgres"),
-            machine.path(&format!("{source}/ca.pem")),
-        );
+        let dsn = server.dsn("postgres");
+        let file = machine.path(&format!("{source}/ca.pem"));
         machine.ok(&format!(
             "{holdfast} source add {source} --member 'm={dsn}?sslrootcert={file}'"
         ));

@@ -95,7 +95,8 @@ fn nowhere_below(directory: &Path, texts: &[&str]) {
 fn users_log_in_over_tls_and_leave_no_password_behind() {
     let files = Files::new();
     let address = format!("127.0.0.1:{}", free_port());
-    let (certificate, key) = (files.path("server.pem"), files.path("server.key"));
+    let certificate = files.path("server.pem");
+    let key = files.path("server.key");
     let mut place = SqlNode::start(&[
         "--sql-addr",
         &address,
@@ -210,8 +211,10 @@ fn change_password(place: &SqlNode, how: &str) {
 #[test]
 fn files_that_cannot_be_used_keep_a_process_from_starting() {
     let files = Files::new();
-    let (certificate, key) = (files.path("server.pem"), files.path("server.key"));
-    let (missing, stranger) = (files.path("missing.pem"), files.path("stranger.pem"));
+    let certificate = files.path("server.pem");
+    let key = files.path("server.key");
+    let missing = files.path("missing.pem");
+    let stranger = files.path("stranger.pem");
     for (certificate, key, named) in [
         (&missing, &key, &missing),
         (&certificate, &missing, &missing),

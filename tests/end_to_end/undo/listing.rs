@@ -122,10 +122,8 @@ async fn a_restore_gives_the_state_on_either_side_of_a_transaction_or_only_some_
         assert_eq!(scene.server.psql(side, &all), expected);
     }
 
-    let (as_of, table) = (
-        format!("before:{accident}"),
-        format!("{}.public.sales", scene.database),
-    );
+    let as_of = format!("before:{accident}");
+    let table = format!("{}.public.sales", scene.database);
     let restore = |condition: &str| {
         scene.holdfast(
             "restore",

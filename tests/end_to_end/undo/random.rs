@@ -87,10 +87,8 @@ impl Workload {
     async fn make_statement(&mut self) -> String {
         self.last_value += 1;
         let new = self.last_value;
-        let (parent, child) = (
-            self.pick("parents", "id").await,
-            self.pick("children", "id").await,
-        );
+        let parent = self.pick("parents", "id").await;
+        let child = self.pick("children", "id").await;
         let keyless = ["logged", "scanned"][self.random.random_range(0..2)];
         let old = self.pick(keyless, "value").await;
         match self

@@ -143,7 +143,8 @@ async fn without_the_transactions_of_a_bug_the_tables_equal_their_twins() {
                 scene.run_to_point("").await;
             }
             numbers.extend(workload.run(TRANSACTIONS / 2).await);
-            let (until, numbers) = (now(), numbers.join(","));
+            let until = now();
+            let numbers = numbers.join(",");
             scene.run("").await;
             let choice: &[&str] = if has_filter {
                 &["--since", &since, "--until", &until, "--where", "is_bug"]

@@ -122,7 +122,8 @@ pub(crate) async fn check(
 ) -> usize {
     let client = fleet.client();
     let mut left = promises(client, source, random).await;
-    let (mut copies, mut kept) = (0, 0);
+    let mut copies = 0;
+    let mut kept = 0;
     while kept < most && !left.is_empty() {
         let mut restores = Vec::new();
         while restores.len() < CONCURRENT_RESTORES.min(most - kept) && !left.is_empty() {

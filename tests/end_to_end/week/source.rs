@@ -194,7 +194,8 @@ impl Source {
             number.parse().expect("a number")
         };
         let committed = format!("pg_xact_commit_timestamp(xmin) <= '{at}'");
-        let (committed, restored) = (last(DATABASE, &committed), last(copy, "true"));
+        let committed = last(DATABASE, &committed);
+        let restored = last(copy, "true");
         assert!(
             restored == committed || is_end && restored > committed,
             "{} as of {at}: restored up to transfer {restored}, committed up to {committed}",

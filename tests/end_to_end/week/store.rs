@@ -61,7 +61,8 @@ impl Store {
 
     /// Returns the URI of a new collection.
     pub(crate) fn collection(&self) -> String {
-        let (endpoint, bucket) = (self.proxy.endpoint(), self.server.bucket());
+        let endpoint = self.proxy.endpoint();
+        let bucket = self.server.bucket();
         self.server.uri_at(&endpoint, &bucket, "")
     }
 

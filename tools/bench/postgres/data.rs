@@ -124,7 +124,8 @@ impl BenchTable {
 
     /// Returns the statements that create the primary key and the index.
     fn keys(&self) -> [String; 2] {
-        let (name, columns) = (&self.name, self.indexed());
+        let name = &self.name;
+        let columns = self.indexed();
         [
             format!("ALTER TABLE {name} ADD CONSTRAINT {name}_key PRIMARY KEY (id)"),
             format!("CREATE INDEX {name}_index ON {name} ({columns})"),
@@ -150,7 +151,8 @@ impl BenchTable {
     /// Returns the statement that fills the table. Every value derives from the row number, so the
     /// rows are the same in every run.
     fn filling(&self) -> String {
-        let (name, rows) = (&self.name, self.rows);
+        let name = &self.name;
+        let rows = self.rows;
         // Give the two tables of one kind different rows.
         let random = |seed: u64, mask: u32| {
             let seed = seed + 100 * self.stream;

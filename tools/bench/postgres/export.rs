@@ -117,10 +117,8 @@ pub(super) fn backup_program(
     collection: &str,
     more: &[&str],
 ) -> Result<Program, Fault> {
-    let (url, into) = (
-        bench.server.url(database),
-        format!("file://{}", bench.directory.join(collection).display()),
-    );
+    let url = bench.server.url(database);
+    let into = format!("file://{}", bench.directory.join(collection).display());
     let state = state_directory(bench, collection).display().to_string();
     let program = Program::of_holdfast()?
         .args(["backup", "--source", &url, "INTO", &into, "--json"])

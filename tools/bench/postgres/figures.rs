@@ -146,7 +146,8 @@ mod tests {
 
     #[test]
     fn a_round_that_was_slow_for_both_counts_no_more_than_others() {
-        let (ours, theirs) = (series(&[1.0, 30.0, 1.2]), series(&[2.0, 60.0, 2.0]));
+        let ours = series(&[1.0, 30.0, 1.2]);
+        let theirs = series(&[2.0, 60.0, 2.0]);
         assert_eq!(ours.against(&theirs, Sample::wall), Some(0.5));
         assert_eq!(ours.against(&theirs, Sample::server), None);
         assert_eq!(ours.against(&series(&[0.0, 0.0, 0.0]), Sample::wall), None);

@@ -86,7 +86,8 @@ pub(crate) async fn run(context: &Context, arguments: FollowBenchArgs) -> Result
         }
         Ok::<_, Fault>(all)
     };
-    let (server, directory) = (Server::new(server), arguments.directory.clone());
+    let server = Server::new(server);
+    let directory = arguments.directory.clone();
     let figures = with_bench(context, server, directory, (1, Vec::new()), measuring).await?;
     context.output.result(&figures, || text(&figures));
     Ok(Exit::Ok)
@@ -111,9 +112,11 @@ async fn measure(
     protection: Protection,
 ) -> Result<LoadFigures, Fault> {
     let name = format!("{protection:?}").to_lowercase();
-    let (server, directory) = (&bench.server, bench.directory.join(&name));
+    let server = &bench.server;
+    let directory = bench.directory.join(&name);
     let database = server.create(&name).await?;
-    let (url, scale) = (server.url(&database), arguments.scale.to_string());
+    let url = server.url(&database);
+    let scale = arguments.scale.to_string();
     let filling = Program::new("pgbench").args(["-i", "-q", "-s", &scale, &url]);
     server.sealed(filling).run().await?;
     // Without a key, the changes of this table would not be read.
@@ -182,7 +185,9 @@ async fn followed(
 ) -> Result<LoadFigures, Fault> {
     wait_until(|| !segments(directory).is_empty()).await?;
     let clock = &bench.meter.env.clock;
-    let (start, count, bytes) = (clock.now(), segments(directory).len(), size_of(directory));
+    let start = clock.now();
+    let count = segments(directory).len();
+    let bytes = size_of(directory);
     let mut figures = loading.await?;
     let end = clock.now();
     wait_until(|| segments(directory).iter().any(|it| it.until >= end)).await?;
@@ -220,11 +225,13 @@ async fn load(
     };
     let position = || number("SELECT pg_current_wal_lsn() - '0/0'".to_owned());
     let cpu = || bench.meter.postmaster.and_then(processor::of_server);
-    let (seconds, clients) = (arguments.seconds.to_string(), arguments.clients.to_string());
+    let seconds = arguments.seconds.to_string();
+    let clients = arguments.clients.to_string();
     let pgbench = Program::new("pgbench").args(["-n", "-M", "prepared", "-T", &seconds]);
     let pgbench = pgbench.args(["-c", &clients, &server.url(database)]);
 
-    let (wal_before, cpu_before) = (position().await?, cpu());
+    let wal_before = position().await?;
+    let cpu_before = cpu();
     let mut running = Box::pin(server.sealed(pgbench).run());
     let mut retained_bytes = 0;
     while tokio::time::timeout(POLL, &mut running)

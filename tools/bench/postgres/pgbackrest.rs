@@ -53,7 +53,10 @@ impl PgBackRest {
         };
         let mut answer = answer.lines().map(ToOwned::to_owned);
         let mut next = || answer.next().unwrap_or_default();
-        let (data, port, socket, role) = (next(), next(), next(), next());
+        let data = next();
+        let port = next();
+        let socket = next();
+        let role = next();
         let (Ok(files), Ok(own)) = (std::fs::metadata(&data), std::fs::metadata("/proc/self"))
         else {
             return Ok(Err("the server's files cannot be read".to_owned()));

@@ -184,7 +184,8 @@ impl Meter {
     /// instance of this binary.
     pub(super) async fn measure(&self, programs: Vec<Program>) -> Result<Sample, Fault> {
         let server = || self.postmaster.and_then(processor::of_server);
-        let (server_before, client_before) = (server(), processor::of_ended_children());
+        let server_before = server();
+        let client_before = processor::of_ended_children();
         let started = self.env.clock.monotonic();
         let mut running = Vec::new();
         for program in programs {

@@ -85,7 +85,8 @@ fn parse_major(text: &str) -> Option<u32> {
 /// Downloads the distribution's PostgreSQL and the libraries that this machine lacks, and unpacks
 /// them into `directory`. apt verifies them as usual.
 fn unpack_packages(directory: &Path) -> Result<()> {
-    let (apt, files) = (directory.join("apt"), directory.join("files"));
+    let apt = directory.join("apt");
+    let files = directory.join("files");
     for partial in ["lists/partial", "archives/partial"] {
         fs::create_dir_all(apt.join(partial))?;
     }
@@ -125,7 +126,8 @@ fn unpack_packages(directory: &Path) -> Result<()> {
 /// Writes a script for each unpacked program that starts it with the unpacked libraries. Holdfast
 /// gives `pg_dump` a clean environment, so a variable would not reach it.
 fn write_launchers(directory: &Path, major: u32) -> Result<()> {
-    let (files, staged) = (directory.join("files"), directory.join("staged"));
+    let files = directory.join("files");
+    let staged = directory.join("staged");
     let libraries = format!("lib/{}-linux-gnu", std::env::consts::ARCH);
     let programs = format!("usr/lib/postgresql/{major}/bin");
     let quoted = files.to_string_lossy().replace('\'', r"'\''");

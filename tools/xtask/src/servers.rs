@@ -105,7 +105,8 @@ pub(crate) fn install_packages(root: &Path, software: &[Software]) -> Result<()>
     if packages.is_empty() {
         return Ok(());
     }
-    let (names, list) = (names.join(", "), packages.join(" "));
+    let names = names.join(", ");
+    let list = packages.join(" ");
     let needed = format!("missing: {names}. Run `apt-get install {list}`");
     if !succeeds(root, "apt-get --version") {
         return Err(format!("{needed}, or put the programs in Debian's standard locations").into());

@@ -136,14 +136,12 @@ impl Exports {
                 .hint("try again in a few minutes"));
         }
         let (exporter, notes) = open_exporter(shared, spec).await?;
-        let (export, used) = (
-            Arc::new(OpenExport {
-                exporter,
-                notes,
-                reading: Default::default(),
-            }),
-            Arc::default(),
-        );
+        let export = Arc::new(OpenExport {
+            exporter,
+            notes,
+            reading: Default::default(),
+        });
+        let used = Arc::default();
         self.0
             .lock()
             .insert(order.id, (Arc::clone(&export), Arc::clone(&used)));
@@ -191,7 +189,8 @@ impl Reading {
     }
 
     async fn next_chunk(&mut self) -> Result<v1::ExportChunk, Fault> {
-        let (mut chunk, mut bytes) = (v1::ExportChunk::default(), 0);
+        let mut chunk = v1::ExportChunk::default();
+        let mut bytes = 0;
         while bytes < PIECES * PIECE_BYTES {
             let mut piece = match self.rest.take() {
                 Some(rest) => rest,

@@ -125,7 +125,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn work_goes_on_while_somebody_asks_and_ends_when_nobody_does() {
-        let (checks, started) = (LongChecks::default(), Rc::new(Cell::new(0)));
+        let checks = LongChecks::default();
+        let started = Rc::new(Cell::new(0));
         let ask = || {
             let started = Rc::clone(&started);
             checks.ask(Digest::default(), CancellationToken::new(), async move {

@@ -66,7 +66,9 @@ where
         let part = context
             .read(reading, SOURCE_SCAN_DEADLINE, reader.process(limit))
             .await?;
-        let (rows, read, last) = (part.rows.len() as u64, part.read, part.last);
+        let rows = part.rows.len() as u64;
+        let read = part.read;
+        let last = part.last;
         let mut objects = Vec::new();
         if rows > 0 {
             let name = DataName::new(context.lease().task, context.lease().epoch, objects_put);

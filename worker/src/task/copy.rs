@@ -135,8 +135,9 @@ async fn plan(
     both: &Collections<'_>,
     span_size: ByteCount,
 ) -> Result<(), Halt> {
-    let (spec, mut batches, mut relations) =
-        (both.spec, PlanBatches::new(context), (0..).map(RelationId));
+    let spec = both.spec;
+    let mut batches = PlanBatches::new(context);
+    let mut relations = (0..).map(RelationId);
     for (path, relation) in spec.layers.iter().zip(&mut relations) {
         let listing = Box::pin(skip_damage(async {
             both.copier(&path.full).await?.missing_objects(path).await
@@ -158,7 +159,8 @@ async fn plan(
         .zip(relations)
     {
         let listing = skip_damage(async {
-            let (copier, mut logs) = (both.copier(full).await?, Vec::new());
+            let copier = both.copier(full).await?;
+            let mut logs = Vec::new();
             for log in copier.logs().await? {
                 logs.push((copier.weigh_log(&log).await?, log));
             }
@@ -204,10 +206,8 @@ async fn copy_objects(
         .ok()
         .and_then(|it| both.spec.layers.get(it))
         .ok_or_else(no_such_span)?;
-    let (doing, range) = (
-        format!("copying layer {path}"),
-        context.open_range(&span.frontier, &span.end)?,
-    );
+    let doing = format!("copying layer {path}");
+    let range = context.open_range(&span.frontier, &span.end)?;
     let copier = context
         .read(&doing, STORE_DEADLINE, both.copier(&path.full))
         .await?;
@@ -219,8 +219,9 @@ async fn copy_objects(
         )
         .await?;
     objects.retain(|it| range.contains(it.key().as_bytes()));
-    let (reporter, mut frontier, mut rest) =
-        (context.reporter(), Frontier::of(span), objects.as_slice());
+    let reporter = context.reporter();
+    let mut frontier = Frontier::of(span);
+    let mut rest = objects.as_slice();
     loop {
         context.activity.committed(0);
         let mut bytes = 0;
@@ -257,11 +258,9 @@ async fn copy_logs(
     span: &SpanWork,
 ) -> Result<(), Halt> {
     let full = both.spec.chains.get(chain).ok_or_else(no_such_span)?;
-    let (range, total, activity) = (
-        context.open_range(&span.frontier, &span.end)?,
-        Mutex::new(ByteCount(0)),
-        &context.activity,
-    );
+    let range = context.open_range(&span.frontier, &span.end)?;
+    let total = Mutex::new(ByteCount(0));
+    let activity = &context.activity;
     let progress = |bytes: ByteCount| {
         *total.lock() += bytes;
         activity.read(bytes.0);

@@ -239,7 +239,9 @@ async fn next_rows(
     }
     let run = blocks.start..blocks.end.min(blocks.start + BLOCKS);
     blocks.start = run.end;
-    let (reader, file, range) = (Arc::clone(reader), file.clone(), range.clone());
+    let reader = Arc::clone(reader);
+    let file = file.clone();
+    let range = range.clone();
     let decoded = env
         .blocking(move || decode(&reader, &file, run, &range))
         .await;

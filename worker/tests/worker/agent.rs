@@ -22,7 +22,8 @@ const LEASE: Lease = Lease {
 #[test]
 fn it_finds_the_leader_by_itself() {
     local(async {
-        let (follower, leader) = (Leader::start().await, Leader::start().await);
+        let follower = Leader::start().await;
+        let leader = Leader::start().await;
         let world = World::start(1, &[&follower]).await;
         let asked = follower.greeted().await;
         assert_eq!(asked.hello.worker, "w1");

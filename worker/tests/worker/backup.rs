@@ -28,7 +28,8 @@ fn a_plan_describes_every_relation_and_tiles_it() {
             span_size: ByteCount(1000),
         };
         present.grant(&grant_full(lease(0), work)).await;
-        let (mut relations, mut spans) = (Vec::<Relation>::new(), Vec::<PlannedSpan>::new());
+        let mut relations = Vec::<Relation>::new();
+        let mut spans = Vec::<PlannedSpan>::new();
         for (index, report) in present.accept_all(lease(0)).await.into_iter().enumerate() {
             let LeaseReportBody::Plan {
                 batch,
@@ -119,7 +120,8 @@ fn the_next_part_is_not_begun_before_the_last_one_counts() {
             let work = span(relation, b"");
             present.grant(&grant_full(lease(task), work)).await;
         }
-        let (one, other) = (present.report().await, present.report().await);
+        let one = present.report().await;
+        let other = present.report().await;
         assert_ne!(one.lease, other.lease);
         for parts in 1..4 {
             // Both streams have one unacknowledged part, so neither makes progress.

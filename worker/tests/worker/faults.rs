@@ -31,7 +31,8 @@ fn a_panic_in_a_stage_fails_its_own_task_only() {
             let work = span(relation, b"");
             present.grant(&grant_full(lease(task), work)).await;
         }
-        let (mut failed, mut finished) = (false, false);
+        let mut failed = false;
+        let mut finished = false;
         while !(failed && finished) {
             let report = present.report().await;
             present.accept(&report).await;

@@ -352,7 +352,8 @@ fn a_verification_reads_every_object_once() {
         let (relations, spans) = job.plan_by(&mut present, 1000).await;
         assert!(relations.is_empty());
         assert!(spans.iter().any(|span| span.relation == RelationId(2)));
-        let (mut read, mut rows) = (0, 0);
+        let mut read = 0;
+        let mut rows = 0;
         for planned in &spans {
             for report in job
                 .run(&mut present, work(planned, &[], &planned.start))

@@ -37,7 +37,8 @@ pub(super) struct KeyFiles {
 
 impl CertificateFiles {
     pub(super) async fn read(env: &Env, options: &TlsOptions) -> Result<Self, Fault> {
-        let (disk, options) = (Arc::clone(&env.disk), options.clone());
+        let disk = Arc::clone(&env.disk);
+        let options = options.clone();
         env.blocking(move || Self::read_from(disk.as_ref(), &options))
             .await
     }

@@ -154,9 +154,12 @@ impl Listener for TlsListener {
 
     async fn accept(&mut self) -> io::Result<Connection> {
         let mut connection = self.inner.accept().await?;
-        let (tls, failures) = (self.tls.clone(), Arc::clone(&self.failures));
-        let (socket, peer) = (connection.socket, connection.peer.clone());
-        let (identity, protocol) = (connection.identity.clone(), self.protocol);
+        let tls = self.tls.clone();
+        let failures = Arc::clone(&self.failures);
+        let socket = connection.socket;
+        let peer = connection.peer.clone();
+        let identity = connection.identity.clone();
+        let protocol = self.protocol;
         connection.socket = Box::new(GuardedSocket::Opening(Box::pin(async move {
             let opening = open(&tls, socket, &identity, protocol);
             let opened = tokio::time::timeout(HANDSHAKE_TIMEOUT, opening).await?;

@@ -187,7 +187,8 @@ struct CertificateChoice {
 
 impl CertificateChoice {
     fn choose(&self, prefers_derived: bool) -> Option<Arc<CertifiedKey>> {
-        let (own, derived) = (self.own.clone(), self.derived.clone());
+        let own = self.own.clone();
+        let derived = self.derived.clone();
         if prefers_derived {
             derived.or(own)
         } else {

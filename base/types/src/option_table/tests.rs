@@ -101,7 +101,8 @@ fn options_that_do_not_apply_are_refused() {
         let options = with(name, &[value]).expect("legal");
         options.check(job, source).map_err(|fault| fault.code)
     };
-    let (mvcc, postgres) = (SourceKind::Mvcc, SourceKind::Postgres);
+    let mvcc = SourceKind::Mvcc;
+    let postgres = SourceKind::Postgres;
     let refused = Err(ErrorCode::Unsupported);
     assert_eq!(check("strict", "true", Backup, mvcc), Ok(()));
     assert_eq!(check("exclude_tables", "t", Backup, postgres), Ok(()));
@@ -116,7 +117,9 @@ fn the_manual_lists_every_option() {
     for option in JobOption::ALL {
         let sql = option.sql(&["…".to_owned()]);
         let jobs: Vec<String> = option.jobs.iter().map(ToString::to_string).collect();
-        let (flag, jobs, help) = (option.flag, jobs.join(", "), option.help);
+        let flag = option.flag;
+        let jobs = jobs.join(", ");
+        let help = option.help;
         table += &format!("| `{sql}` | `--{flag}` | {jobs} | {help} |\n");
     }
     let manual = include_str!("../../../../docs/reference/SQL.md");

@@ -58,7 +58,8 @@ pub(super) async fn follow(
     label: &str,
 ) -> Result<Exit, Fault> {
     let mut interrupted = std::pin::pin!(crate::roles::interrupted());
-    let (mut followed, mut is_test_requested) = (0, false);
+    let mut followed = 0;
+    let mut is_test_requested = false;
     let mut old_result = None;
     loop {
         // The full schedule comes last.

@@ -341,10 +341,8 @@ mod tests {
         assert!(matches!(whole.what, ChainScope::Everything(_)));
         let used = chain("a", &[], vec![table("postgres", "public.t")]);
         assert_eq!(used.databases(), ["postgres"]);
-        let (newer, older) = (
-            chain("b", &["shop"], vec![]),
-            chain("a", &["bank", "shop"], vec![]),
-        );
+        let newer = chain("b", &["shop"], vec![]);
+        let older = chain("a", &["bank", "shop"], vec![]);
         let found = candidates([&newer, &older]);
         let found: Vec<_> = (found.iter())
             .map(|one| (one.database.as_str(), one.subdir.as_str()))

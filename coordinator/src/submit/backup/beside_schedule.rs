@@ -23,7 +23,8 @@ pub(super) fn fit_to_schedule(
     let Some(schedule) = core.replica.read(|ledger| find_schedule(ledger, parsed)) else {
         return Ok(None);
     };
-    let (id, template) = (schedule.id, &schedule.template);
+    let id = schedule.id;
+    let template = &schedule.template;
     let has_own_keys = !parsed.keys.is_empty();
     let mut taken = Vec::new();
     if !has_own_keys && template.keys.is_some() {
@@ -31,7 +32,8 @@ pub(super) fn fit_to_schedule(
         parsed.former = former_rings(core, &schedule)?;
         taken.push("keys");
     }
-    let (own, usual) = (&mut parsed.job_options, &template.job_options);
+    let own = &mut parsed.job_options;
+    let usual = &template.job_options;
     let has_chain = schedule.partner.is_some() || usual.recovery_point.is_some();
     let differs = has_own_keys || parsed.target != template.target || own.exclude != usual.exclude;
     let mut note = None;

@@ -13,7 +13,8 @@ pub(super) fn hold_of(
     source: &SourceRecord,
     layer: &LayerDestination,
 ) -> Result<HoldUse, Fault> {
-    let (collection, full) = (parsed.collection.to_string(), &layer.path.full);
+    let collection = parsed.collection.to_string();
+    let full = &layer.path.full;
     if !source.kind.is_logged() {
         // The source keeps its own history, so a chain has a hold only while it is followed.
         let followed = core.replica.read(|ledger| {

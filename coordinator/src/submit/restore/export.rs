@@ -35,7 +35,8 @@ pub(crate) async fn export_spec(
     };
     let side = Box::pin(resolve_side(core, &mut request)).await?;
     let from = Collection::to_restore(core, &request.from, &request.more_from)?;
-    let (mut parsed, now) = (read(request, from)?, core.env.clock.now());
+    let mut parsed = read(request, from)?;
+    let now = core.env.clock.now();
     (parsed.is_export, parsed.last_state) = (true, !parsed.job_options.strict);
     if parsed.target == Target::Source {
         parsed.target = Target::Databases(vec![

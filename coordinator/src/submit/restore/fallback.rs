@@ -116,7 +116,9 @@ impl PointSearch<'_> {
         let limit = self.time.plus(MAX_POINT_DELAY);
         let mut later = log.run_from(first.end, Some(limit)).await?;
         later.retain(|id| first.until < id.until && id.until <= limit);
-        let (mut low, mut high, mut found) = (0, later.len(), first);
+        let mut low = 0;
+        let mut high = later.len();
+        let mut found = first;
         while low < high {
             // The answer is nearly always among the first few.
             let middle = low.midpoint(high).min(2 * low);

@@ -43,7 +43,8 @@ pub(super) fn read_choices(texts: &[String]) -> Result<Vec<MemberMapping>, Fault
         .iter()
         .map(|text| text.parse())
         .collect::<Result<_, _>>()?;
-    let (mut from, mut onto) = (BTreeSet::new(), BTreeSet::new());
+    let mut from = BTreeSet::new();
+    let mut onto = BTreeSet::new();
     for choice in &choices {
         let twice =
             |name: &MemberName| Err(Fault::invalid(format!("member {name} is named twice")));
@@ -575,7 +576,8 @@ mod tests {
         }
         let shop = Target::Databases(vec!["shop".into()]);
         let tables = |name: &str| Target::Tables(vec![name.parse().expect("a table")]);
-        let (pattern, other) = (tables("shop.public.*"), tables("shop.public.orders"));
+        let pattern = tables("shop.public.*");
+        let other = tables("shop.public.orders");
         let without_bad = Exclusions {
             tables: vec!["public.bad".into()],
             ..Exclusions::default()

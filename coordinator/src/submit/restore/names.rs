@@ -205,7 +205,8 @@ mod tests {
         let one = tables(&["a.s.t"]);
         let two = tables(&["a.s.t", "a.s.u"]);
         let pattern = tables(&["a.s.*"]);
-        let (database, more) = (databases(&["a"]), databases(&["a", "c"]));
+        let database = databases(&["a"]);
+        let more = databases(&["a", "c"]);
         let cases = [
             ("///", &Target::Source, None),
             ("b///", &one, None),

@@ -88,7 +88,8 @@ pub(super) async fn find_chain(
 
 impl ChainFinder<'_> {
     async fn open(&self, chosen: &ChainSelection) -> Result<RestoreChain, Fault> {
-        let (core, parsed) = (self.core, self.parsed);
+        let core = self.core;
+        let parsed = self.parsed;
         let opening = (parsed.keys).open(core, &parsed.collection, &self.store, &chosen.full);
         let open = opening.await?;
         let what = format!("reading the chain {} in {}", chosen.full, parsed.collection);
@@ -169,7 +170,8 @@ impl ChainFinder<'_> {
             return self.open(&self.chosen).await?.at(parsed, position).await;
         }
         // The keys may have changed since, so the newest chain need not open.
-        let (mut read, mut closed) = (Vec::new(), None);
+        let mut read = Vec::new();
+        let mut closed = None;
         match self.try_open(&self.chosen.full).await? {
             Ok(newest) => {
                 let newest = newest.at(parsed, position).await?;
@@ -480,12 +482,14 @@ impl RestoreChain {
         if self.note.is_some() {
             return self;
         }
-        let (chain, request) = (&self.chain, PointRequest::Latest);
+        let chain = &self.chain;
+        let request = PointRequest::Latest;
         // The restore does not need the log, so an error must not stop it.
         let runs = Box::pin(list_for(&self.store, chain, parsed, &request)).await;
         let latest = runs.and_then(|runs| chain.choose_point(&request, &runs));
         let note = latest.ok().filter(|it| !it.segments.is_empty()).and_then(|latest| {
-            let (end, until) = (chain.last()?.manifest.history_until().wall, latest.at.time()?);
+            let end = chain.last()?.manifest.history_until().wall;
+            let until = latest.at.time()?;
             let lost = round_up(until.as_micros().saturating_sub(end.as_micros()).div_ceil(1000));
             Some(format!(
                 "restoring the end of a backup, although the collected log continues until {until}: that leaves out up to {} of commits; restore as of 'latest' to get those commits too",

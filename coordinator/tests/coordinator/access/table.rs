@@ -185,7 +185,8 @@ fn every_call_admits_exactly_its_roles() {
         let mut callers = Vec::new();
         for role in ["viewer", "operator", "restorer", "undoer", "admin"] {
             for scope in ["", "bank", "shop"] {
-                let (name, grant) = (format!("{role}-{scope}"), format!("{role}@{scope}"));
+                let name = format!("{role}-{scope}");
+                let grant = format!("{role}@{scope}");
                 callers.push((role, scope, program(root, &name, &[&grant]).await));
             }
         }

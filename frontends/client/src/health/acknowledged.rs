@@ -54,7 +54,8 @@ mod tests {
             since: None,
             remedy: String::new(),
         };
-        let (now, until) = (Timestamp::from_millis(1000), Timestamp::from_millis(2000));
+        let now = Timestamp::from_millis(1000);
+        let until = Timestamp::from_millis(2000);
         let mut health = Health::default();
         let warning = problem(Level::Warning, "db1 retains 1.5 GiB").id();
         health.status.acknowledgements.push(v1::Acknowledgement {

@@ -302,7 +302,8 @@ mod tests {
         let now = NOW.parse().expect("a time");
         for (change, key) in cases {
             let health = changed(change);
-            let (alerts, problems) = (health.alerts(now), health.problems(now, None));
+            let alerts = health.alerts(now);
+            let problems = health.problems(now, None);
             assert_eq!(problems.len(), 1, "{key}");
             let alerts = alerts.iter();
             let found =
@@ -314,7 +315,8 @@ mod tests {
 
     #[test]
     fn an_alert_persists_until_its_end_is_certain() {
-        let (failed, budget) = ("failed/schedule/7", "log_budget/hold/5/m");
+        let failed = "failed/schedule/7";
+        let budget = "log_budget/hold/5/m";
         let cases: [(Change, &str, bool); 11] = [
             (|_| {}, failed, false),
             (

@@ -50,11 +50,9 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
     if copy.lag_seconds < limit {
         return;
     }
-    let (id, label, store) = (
-        schedule.id,
-        &schedule.label,
-        copy.stores.first().map_or("", String::as_str),
-    );
+    let id = schedule.id;
+    let label = &schedule.label;
+    let store = copy.stores.first().map_or("", String::as_str);
     let remedy = match copy.running {
         0 => format!("holdfast schedule show {id}"),
         job => format!("holdfast job show {job}"),

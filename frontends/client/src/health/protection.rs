@@ -33,7 +33,8 @@ pub fn part_protected_until(part: &v1::Protection) -> Option<Timestamp> {
 /// Returns the latest time to which a followed database can be restored with all its objects.
 #[must_use]
 pub fn restorable_whole(database: &v1::FollowedDatabase) -> Option<Timestamp> {
-    let (end, gaps) = (&database.restorable_until, &database.gaps);
+    let end = &database.restorable_until;
+    let gaps = &database.gaps;
     restorable_without_gap(end, gaps, database.gaps_total).max(time(&database.complete_until))
 }
 

@@ -10,7 +10,9 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
     let Some(test) = &schedule.restore_test else {
         return;
     };
-    let (id, label, source) = (schedule.id, &schedule.label, &schedule.source);
+    let id = schedule.id;
+    let label = &schedule.label;
+    let source = &schedule.source;
     let name = format!("schedule {id} ({label}): the restore test of source {source}");
     if !test.overdue_since.is_empty() {
         let remedy = match test.running {
@@ -89,7 +91,8 @@ mod tests {
             running: 11,
             ..ended(None)
         };
-        let (failed, cancelled) = (ErrorCode::Corrupted, ErrorCode::Cancelled);
+        let failed = ErrorCode::Corrupted;
+        let cancelled = ErrorCode::Cancelled;
         for (test, level, what, remedy) in [
             (overdue, Level::Critical, "is overdue", "job show 11"),
             (

@@ -119,7 +119,8 @@ impl Health {
         fn only<T: Clone>(all: &[T], is_own: impl Fn(&T) -> bool) -> Vec<T> {
             all.iter().filter(|it| is_own(it)).cloned().collect()
         }
-        let (name, status) = (&source.name, &self.status);
+        let name = &source.name;
+        let status = &self.status;
         let mut health = bare.clone();
         health.sources = vec![source.clone()];
         health.schedules = only(&self.schedules, |it| it.source == *name);

@@ -265,10 +265,8 @@ fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Mark
         .since
         .parse()
         .or(transaction.time.parse().map(just_before));
-    let (before, database) = (
-        before.map(|it| it.to_string()).unwrap_or_default(),
-        format!("database:{}", transaction.database),
-    );
+    let before = before.map(|it| it.to_string()).unwrap_or_default();
+    let database = format!("database:{}", transaction.database);
     let restore = ui::href(
         &format!("/sources/{}", ui::segment(source)),
         &[

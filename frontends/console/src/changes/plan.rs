@@ -108,7 +108,8 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             &[&own[..], &[("continuation", &plan.continuation)]].concat(),
         )));
     }
-    let (rows, conflicts) = (count_rows(&plan), count_conflicts(&plan));
+    let rows = count_rows(&plan);
+    let conflicts = count_conflicts(&plan);
     let is_stopped = conflicts > 0 && ["", "stop"].contains(&request.on_conflict.as_str());
     let title = match &plan.transaction {
         Some(transaction) => format!(

@@ -22,7 +22,8 @@ impl SourceChanges {
     pub(super) async fn find(cx: &Context, name: &str) -> Result<Self, Fault> {
         let (sources, schedules) =
             tokio::try_join!(cx.api.list_sources(), cx.api.list_schedules())?;
-        let (source, mut schedules) = (source::find(&sources.sources, name)?, schedules.schedules);
+        let source = source::find(&sources.sources, name)?;
+        let mut schedules = schedules.schedules;
         schedules.retain(|schedule| schedule.source == name);
         let known = known_collections(source, &schedules);
         let address = |stores: &Vec<String>| {

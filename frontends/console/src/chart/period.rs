@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn labels_are_round_in_the_readers_zone_when_the_clocks_change() {
-        let (from, to) = (at("22T12:00"), at("28T12:00"));
+        let from = at("22T12:00");
+        let to = at("28T12:00");
         let labels = Period { from, to }.labels(&Zone::named("Europe/Berlin").expect("a zone"));
         assert_eq!(labels[0], (at("22T22:00"), "23 Oct".to_owned()));
         assert_eq!(labels[4], (at("26T23:00"), "27 Oct".to_owned()));

@@ -48,7 +48,8 @@ fn key_fields() -> Markup {
 }
 
 fn ask_for_key(cx: &Context, error: Option<&Fault>) -> Reply {
-    let (uri, subdir) = (cx.param("uri"), cx.param("subdir"));
+    let uri = cx.param("uri");
+    let subdir = cx.param("subdir");
     let title = format!("Chain {subdir}");
     let content = html! {
         (ui::heading(&title, html! { "This chain is encrypted. The console does not store its key." }, html! {}))
@@ -81,7 +82,8 @@ async fn further_stores(cx: &Context, uri: &str) -> Result<Vec<String>, Fault> {
 }
 
 pub(super) async fn layers(cx: Context) -> Reply {
-    let (uri, subdir) = (cx.param("uri"), cx.param("subdir"));
+    let uri = cx.param("uri");
+    let subdir = cx.param("subdir");
     let further = further_stores(&cx, uri).await?;
     let stores = further.iter().fold(quote_text(uri), |list, store| {
         format!("{list}, {}", quote_text(store))

@@ -143,7 +143,8 @@ async fn render(cx: &Context, id: &str, error: Option<&Fault>) -> Reply {
         );
         return Err(fault.into());
     }
-    let (mut was, mut typed) = (read_values(&pair, &full), Values::new());
+    let mut was = read_values(&pair, &full);
+    let mut typed = Values::new();
     for (name, value) in &mut was {
         typed.insert(
             name,

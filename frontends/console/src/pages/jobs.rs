@@ -36,7 +36,8 @@ pub(super) async fn list(cx: Context) -> Reply {
     menus.extend(chosen("schedule").map(|id| Filter::new("schedule", "Any schedule", [id])));
     let is_match = |job: &&v1::Job| {
         let fields = [("kind", job.kind.as_str()), ("source", &job.source)];
-        let (id, error) = (job.id.to_string(), remark(job));
+        let id = job.id.to_string();
+        let error = remark(job);
         ui::matches(
             &cx,
             &fields,

@@ -134,7 +134,8 @@ fn change_action(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> M
     if !super::schedules::may_change(cx, full) || !cx.may(Role::Restorer, &full.source) {
         return html! {};
     }
-    let (id, test) = (full.id, full.restore_test.clone().unwrap_or_default());
+    let id = full.id;
+    let test = full.restore_test.clone().unwrap_or_default();
     let action = Action {
         label: match full.restore_test {
             Some(_) => "Change",

@@ -26,7 +26,8 @@ struct LayerSizes {
 impl LayerSizes {
     fn of(chains: &[v1::Chain]) -> Option<Self> {
         let mut newest: Option<(Timestamp, u64)> = None;
-        let (mut changes, mut covered) = (0, Millis(0));
+        let mut changes = 0;
+        let mut covered = Millis(0);
         for chain in chains {
             let layers = chain.backups.iter().map(|backup| {
                 let recorded = backup.recorded.as_ref()?;

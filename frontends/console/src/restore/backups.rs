@@ -33,7 +33,8 @@ impl SourceBackups {
             .iter()
             .map(|collection| list(cx, name, collection))
             .collect();
-        let (mut tracks, mut errors) = (Vec::new(), Vec::new());
+        let mut tracks = Vec::new();
+        let mut errors = Vec::new();
         for listing in join_all(listings).await {
             match listing {
                 Ok(listed) => tracks.extend(listed),

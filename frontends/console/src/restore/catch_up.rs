@@ -61,7 +61,8 @@ async fn runs(cx: &Context, schedule: u64) -> Result<Vec<v1::Job>, Fault> {
 /// Shows the progress of the job `job`, or of the first run of `schedule` after the job `after`.
 pub(super) async fn progress(cx: Context, Path(name): Path<String>) -> Reply {
     let number = |name: &str| cx.param(name).parse::<u64>().unwrap_or(0);
-    let (schedule, after) = (number("schedule"), number("after"));
+    let schedule = number("schedule");
+    let after = number("after");
     let job = match number("job") {
         0 => (runs(&cx, schedule).await?.into_iter()).rfind(|job| job.id > after),
         job => Some(cx.api.get_job(job).await?),

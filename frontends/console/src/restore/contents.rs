@@ -59,7 +59,8 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     let cursor = (resolution.as_ref()).map_or(time.min(track.end()), |(_, it)| it.instant().wall);
     let read = (resolution.as_ref()).map_or(&[][..], |(chains, _)| chains.read.as_slice());
     let has_log = read.iter().any(|chain| !chain.log_windows.is_empty());
-    let (mut tracks, mut selected) = (backups.tracks.clone(), 0);
+    let mut tracks = backups.tracks.clone();
+    let mut selected = 0;
     for (index, (drawn, listed)) in tracks.iter_mut().zip(&backups.tracks).enumerate() {
         let is_followed = backups.is_followed(listed);
         if std::ptr::eq(listed, track) {
@@ -126,7 +127,8 @@ fn selection<'a>(
     chains: &ChainSet,
     requested: Option<Timestamp>,
 ) -> Selection<'a> {
-    let (value, time) = (cx.raw_param("object"), requested.unwrap_or(track.end()));
+    let value = cx.raw_param("object");
+    let time = requested.unwrap_or(track.end());
     let object = Object::parse(value);
     let is_dropped = (object.as_ref()).is_some_and(|it| !chains.history.is_in_newest(it));
     let is_gone = is_dropped || cx.params("missing").contains(&value);

@@ -39,7 +39,8 @@ fn last_time(window: &v1::LogWindow, from: &str) -> Timestamp {
     if from != window.start || window.complete_until.is_empty() {
         return time(from);
     }
-    let (point, end) = (time(&window.complete_until), time(&window.end));
+    let point = time(&window.complete_until);
+    let end = time(&window.end);
     if end.since(point) <= USUAL_POINT_LAG {
         end
     } else {
@@ -79,7 +80,8 @@ impl LogPeriod {
 
     /// Returns the objects that the log does not restore until its end.
     pub(super) fn gaps(&self) -> Vec<ObjectGap> {
-        let (to, mut gaps) = (self.until(), Vec::new());
+        let to = self.until();
+        let mut gaps = Vec::new();
         for window in &self.windows {
             for row in window_rows(window) {
                 let (name, reason) = match row.object {
@@ -93,7 +95,8 @@ impl LogPeriod {
                         "its log was not collected",
                     ),
                 };
-                let (reason, from) = (reason.to_owned(), last_time(window, row.until));
+                let reason = reason.to_owned();
+                let from = last_time(window, row.until);
                 gaps.push(ObjectGap {
                     name,
                     reason,

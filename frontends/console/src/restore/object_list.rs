@@ -46,7 +46,8 @@ impl ServerCheck {
             }
             Some(layer) if cx.flag("check") => ask_servers(cx, source, &layer.tables).await,
             _ => {
-                let (missing, scope) = (BTreeSet::new(), None);
+                let missing = BTreeSet::new();
+                let scope = None;
                 return Self { missing, scope };
             }
         };
@@ -68,7 +69,8 @@ async fn ask_servers(cx: &Context, source: &str, tables: &[v1::LayerTable]) -> B
             held.insert((&table.member, Object::Table(name)));
         }
     }
-    let (mut databases, mut tables) = (v1::Target::default(), v1::Target::default());
+    let mut databases = v1::Target::default();
+    let mut tables = v1::Target::default();
     for object in held
         .iter()
         .map(|(_, it)| it)

@@ -99,7 +99,8 @@ impl ObjectHistory {
             for table in
                 (layer.tables.iter()).filter(|table| member.is_empty() || table.member == member)
             {
-                let (database, name) = (&table.database, &table.table);
+                let database = &table.database;
+                let name = &table.table;
                 let holders = [
                     (!name.is_empty()).then(|| Object::Table(format!("{database}.{name}"))),
                     (target.tables.is_empty()).then(|| Object::Database(database.clone())),
@@ -161,7 +162,8 @@ impl ObjectHistory {
                 (*last, *most) = (layer.end, (*most).max(*bytes));
             }
         }
-        let (newest, around) = (self.0.last().map(|it| it.end), self.around(chain, at));
+        let newest = self.0.last().map(|it| it.end);
+        let around = self.around(chain, at);
         let mut entries = Vec::new();
         for (object, (last, bytes)) in all {
             let fate = if Some(last) != newest {
@@ -265,7 +267,8 @@ mod tests {
 
     #[test]
     fn a_table_cannot_be_restored_inside_the_layer_that_dropped_it() {
-        let (history, orders) = (history(), table("orders"));
+        let history = history();
+        let orders = table("orders");
         assert!(history.has(&orders, "b", at(30)) && history.has(&orders, "a", at(15)));
         assert!(!history.has(&orders, "b", at(31)));
         let nearest = |object: &Object, second| {

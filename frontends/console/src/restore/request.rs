@@ -271,10 +271,8 @@ mod tests {
             }),
             ..request()
         };
-        let (sql, command) = (
-            sql(&Object::Source, &request),
-            command(&Object::Source, &request),
-        );
+        let sql = sql(&Object::Source, &request);
+        let command = command(&Object::Source, &request);
         assert!(
             sql.contains("IN ('external://vault/shop', 's3://b/p')"),
             "{sql}"

@@ -157,7 +157,8 @@ fn row(cx: &Context, track: &Track, cursor: Option<Timestamp>, period: Period) -
         .filter(|gap| gap.reason == GapReason::LogNotRead);
     let unread = unread.map(|gap| span(&(gap.from, gap.to)));
     let spans: Vec<String> = history.iter().map(span).chain(unread).collect();
-    let (end, value) = (track.reach(), cursor.unwrap_or(track.end()));
+    let end = track.reach();
+    let value = cursor.unwrap_or(track.end());
     let (open_class, open_title) = if track.may_reach_further() {
         ("unread", GapReason::LogNotRead.text())
     } else {
@@ -242,7 +243,8 @@ pub(super) fn table(
     failed: &[v1::Job],
     log_bytes: impl Fn(&str) -> u64,
 ) -> Markup {
-    let (gaps, partial) = (track.gaps(), track.object_gaps());
+    let gaps = track.gaps();
+    let partial = track.object_gaps();
     let chains = track.chains.iter().map(|chain| {
         (
             chain.start,
@@ -259,7 +261,8 @@ pub(super) fn table(
     let known = gaps
         .iter()
         .filter(|gap| gap.reason != GapReason::LogNotRead);
-    let (chains, gaps) = (track.chains.len(), known.count() + partial.len());
+    let chains = track.chains.len();
+    let gaps = known.count() + partial.len();
     html! {
         details.more id="chains" {
             summary {
@@ -338,7 +341,8 @@ mod tests {
 
     #[test]
     fn the_period_ends_now_unless_the_instant_is_further_back() {
-        let (first, now) = (at("20T00:00"), at("25T12:00"));
+        let first = at("20T00:00");
+        let now = at("25T12:00");
         let choose =
             |range, previous, instant| choose_period(range, previous, [first, instant, now]);
         let all = choose("", None, first);
@@ -352,7 +356,8 @@ mod tests {
 
     #[test]
     fn thousands_of_backups_make_a_few_hundred_marks() {
-        let (from, to) = (at("01T00:00"), at("30T00:00"));
+        let from = at("01T00:00");
+        let to = at("30T00:00");
         let times: Vec<_> = (0..8000)
             .map(|it| from.plus(Millis(it * 300_000)))
             .collect();

@@ -236,8 +236,10 @@ impl Track {
     /// Returns the gaps, oldest first. Gaps that touch and have the same reason are joined.
     pub(super) fn gaps(&self) -> Vec<Gap> {
         let mut gaps: Vec<Gap> = Vec::new();
-        let (mut from, mut had_history) = (self.start(), false);
-        let (mut had_log, mut is_unread) = (false, false);
+        let mut from = self.start();
+        let mut had_history = false;
+        let mut had_log = false;
+        let mut is_unread = false;
         for (window, kind, chain) in self.windows() {
             let to = window.start();
             let reason = match kind {
@@ -270,7 +272,8 @@ impl Track {
                 std::iter::once(WindowKind::Full).chain(std::iter::repeat(WindowKind::Incremental));
             windows.extend((chain.windows.iter().zip(kinds)).map(|(it, kind)| (*it, kind, chain)));
             for period in chain.log.iter().flatten() {
-                let (after, until) = (Some(Hlc::at(period.after)), Hlc::at(period.until()));
+                let after = Some(Hlc::at(period.after));
+                let until = Hlc::at(period.until());
                 windows.push((RestorableTimes { after, until }, WindowKind::Log, chain));
             }
         }

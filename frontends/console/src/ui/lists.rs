@@ -81,7 +81,8 @@ pub(crate) fn paged<'a, T>(cx: &Context, rows: &'a [T]) -> (&'a [T], Markup) {
         .parse::<usize>()
         .unwrap_or(1)
         .clamp(1, pages);
-    let (start, end) = ((page - 1) * PAGE_ROWS, rows.len().min(page * PAGE_ROWS));
+    let start = (page - 1) * PAGE_ROWS;
+    let end = rows.len().min(page * PAGE_ROWS);
     let link = |page: usize| {
         let page = page.to_string();
         let others = cx.browser.params.pairs().filter(|(key, _)| *key != "page");

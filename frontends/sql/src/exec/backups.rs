@@ -229,7 +229,8 @@ impl Execution<'_> {
         let mut text = format!("a collected log continues the backup of {}", last.start);
         if let Some(gap) = newest().find_map(|window| window.gaps.first()) {
             let total: u64 = newest().map(|window| window.gaps_total).sum();
-            let (object, reason) = (printable(&gap.object), printable(&gap.reason));
+            let object = printable(&gap.object);
+            let reason = printable(&gap.reason);
             text.push_str(&format!(
                 "; objects with a gap: {total}, such as {object} ({reason})"
             ));

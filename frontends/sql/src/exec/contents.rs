@@ -254,7 +254,8 @@ fn ids(object: &Object<'_>) -> [Value; 3] {
         0 => Value::Null,
         number => Value::count(number),
     };
-    let (database, own) = (object.relation >> 32, object.relation & u64::from(u32::MAX));
+    let database = object.relation >> 32;
+    let own = object.relation & u64::from(u32::MAX);
     match object.kind {
         "database" => [Value::Null, Value::Null, some(database)],
         _ => [some(database), Value::Null, some(own)],

@@ -74,7 +74,8 @@ impl Execution<'_> {
                     )
                 })?,
         };
-        let (options, mut rules) = (&expire.options, RetentionOptions::default());
+        let options = &expire.options;
+        let mut rules = RetentionOptions::default();
         for name in NAMES.into_iter().filter(|name| name.starts_with("keep_")) {
             rules.0.extend(
                 self.option_text(options, name)?

@@ -37,7 +37,8 @@ impl Execution<'_> {
                 let ids = Box::pin(self.schedule_ids(schedules)).await?;
                 for schedule in self.api().list_schedules().await?.schedules {
                     if ids.contains(&schedule.id) {
-                        let (id, kind) = (schedule.id, schedule.backup_type);
+                        let id = schedule.id;
+                        let kind = schedule.backup_type;
                         lines.push(format!("schedule: {id} \"{}\", {kind}", schedule.label));
                     }
                 }
@@ -164,7 +165,8 @@ impl Execution<'_> {
         lines: &mut Vec<String>,
     ) -> Result<(), SqlError> {
         let request = self.restore_request(restore).await?;
-        let (from, more_from) = (request.from.clone(), request.more_from.clone());
+        let from = request.from.clone();
+        let more_from = request.more_from.clone();
         let as_of = request.as_of.clone();
         let encryption = request.encryption.clone();
         let subdir = request.subdir.clone();
@@ -235,10 +237,8 @@ impl Execution<'_> {
         };
         let read: Vec<&v1::Layer> = chain.layers.iter().filter(is_selected).collect();
         lines.extend(read.iter().map(|layer| layer_line(layer)));
-        let (objects, bytes) = (
-            read.iter().map(|layer| layer.objects).sum::<u64>(),
-            read.iter().map(|layer| layer.file_bytes).sum(),
-        );
+        let objects = read.iter().map(|layer| layer.objects).sum::<u64>();
+        let bytes = read.iter().map(|layer| layer.file_bytes).sum();
         let bytes = ByteCount(bytes);
         lines.push(if verify.options.has("check_files") {
             format!("listed: {objects} objects, {bytes} stored; none is read")
@@ -309,7 +309,8 @@ impl Execution<'_> {
                 next => format!("{kind}: '{}', first at {next}", schedule.recurrence),
             });
             if let Some(test) = schedule.restore_test {
-                let (cron, next) = (test.recurrence, test.next_run);
+                let cron = test.recurrence;
+                let next = test.next_run;
                 lines.push(format!("restore test: '{cron}', first at {next}"));
             }
         }
@@ -346,7 +347,8 @@ fn describe_member_check(member: &v1::CheckedMember, named: &[String], lines: &m
             continue;
         }
         let number = |name: &str| size[name].as_u64().unwrap_or_default();
-        let (tables, bytes) = (number("tables"), number("bytes"));
+        let tables = number("tables");
+        let bytes = number("bytes");
         lines.push(format!(
             "  database {database}: {tables} tables, {}, in about {} parts",
             ByteCount(bytes),
@@ -355,7 +357,8 @@ fn describe_member_check(member: &v1::CheckedMember, named: &[String], lines: &m
     }
     for finding in list("findings") {
         if finding["level"] == "blocks" {
-            let (object, what) = (text(&finding["object"]), text(&finding["what"]));
+            let object = text(&finding["object"]);
+            let what = text(&finding["what"]);
             lines.push(format!("  BLOCKS {object}: {what}"));
         }
     }

@@ -167,7 +167,8 @@ impl Execution<'_> {
                 .map(Option::unwrap_or_default)
         };
         let as_of = self.restore_point(restore.as_of.as_ref())?;
-        let (zone, now) = (self.session.zone(), self.executor.env.clock.now());
+        let zone = self.session.zone();
+        let now = self.executor.env.clock.now();
         let members = text("members")?;
         let members = members.split(',').map(str::trim);
         Ok(v1::SubmitRestoreRequest {

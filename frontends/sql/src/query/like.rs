@@ -42,7 +42,8 @@ enum PatternToken {
 
 /// Matches in time proportional to the product of both lengths, for any pattern.
 fn matches_wild(text: &[char], pattern: &[PatternToken]) -> bool {
-    let (mut at, mut place) = (0, 0);
+    let mut at = 0;
+    let mut place = 0;
     // The position of the last `%`, and how much of the text it has consumed.
     let mut last: Option<(usize, usize)> = None;
     while at < text.len() {

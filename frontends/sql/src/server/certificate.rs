@@ -149,7 +149,8 @@ async fn read(
             disk.read(path)
                 .map_err(|error| Fault::not_found(format!("cannot read the file {path}: {error}")))
         };
-        let (certificate, key) = (read(&files.certificate)?, read(&files.key)?);
+        let certificate = read(&files.certificate)?;
+        let key = read(&files.key)?;
         let mut both = digest::Context::new(&SHA256);
         both.update(&certificate);
         both.update(&key);

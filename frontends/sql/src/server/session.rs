@@ -426,7 +426,8 @@ impl ClientConnection {
         let running = executor.run(session, statement, parameters, &sender, &cancelled);
         let mut running = std::pin::pin!(running);
         let mut late = std::pin::pin!(after(timeout));
-        let (mut is_late, mut is_closing) = (false, false);
+        let mut is_late = false;
+        let mut is_closing = false;
         let answer = loop {
             tokio::select! {
                 biased;

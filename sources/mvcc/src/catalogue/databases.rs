@@ -64,7 +64,8 @@ mod tests {
                 .map(|held| (held.name.to_string(), held.dropped_at.is_some()))
                 .collect::<Vec<_>>()
         };
-        let (kept, gone) = ("kept".to_owned(), "gone".to_owned());
+        let kept = "kept".to_owned();
+        let gone = "gone".to_owned();
         let all = Target::Source;
         assert_eq!(seen(&all, None, 9), []);
         assert_eq!(

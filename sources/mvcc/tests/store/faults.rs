@@ -79,7 +79,8 @@ async fn a_disk_that_fills_up_within_a_commit_loses_nothing() {
     };
     let store = with_table(env.clone(), options).await;
     disk.set_capacity(disk.used() + 512 * 1024);
-    let (mut kept, mut refused) = (Vec::new(), 0);
+    let mut kept = Vec::new();
+    let mut refused = 0;
     for n in 0..200u32 {
         let write = store.write(vec![Mutation::put(
             table(),

@@ -284,7 +284,8 @@ impl World {
 
     async fn restore(&mut self, table: usize, rows: &[(u8, u8)], publish: bool) {
         self.jobs += 1;
-        let (job, store) = (JobId(self.jobs), self.store());
+        let job = JobId(self.jobs);
+        let store = self.store();
         let restored = RestoreTable {
             relation: Relation {
                 id: RelationId(0),

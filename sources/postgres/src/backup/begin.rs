@@ -142,7 +142,8 @@ async fn plan(
         }
         fork?;
     }
-    let (mut failures, mut has_others) = (Vec::new(), false);
+    let mut failures = Vec::new();
+    let mut has_others = false;
     member.unplaced.add(backup.hold);
     for database in &chosen {
         let started = match parents.get(&database.oid) {
@@ -271,7 +272,8 @@ async fn run_preflight(
             member.idle.give_back(session);
         }
     };
-    let (env, dsn) = (&member.env, &member.dsn);
+    let env = &member.env;
+    let dsn = &member.dsn;
     let report = preflight::check_with(env, dsn, session, chosen, &request, &reuse).await?;
     // A finding about the server affects all its databases.
     omissions::refuse(blocking(&report.findings))?;

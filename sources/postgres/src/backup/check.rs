@@ -22,7 +22,8 @@ pub(crate) async fn check(
     member: &PostgresMember,
     scope: Option<&ScheduleScope>,
 ) -> Result<MemberCheck, Fault> {
-    let (env, dsn) = (&member.env, &member.dsn);
+    let env = &member.env;
+    let dsn = &member.dsn;
     let refusal = preflight::find_refusal(env, dsn, Plugin::TestDecoding).await;
     let request = Request {
         connections: throttle::max_member_sessions(member.limits.streams),
@@ -38,7 +39,8 @@ pub(crate) async fn check(
     let names = Vec::from_iter(names.map(String::as_str));
     let chosen = (!names.is_empty()).then_some(names.as_slice());
     let report = preflight::check(env, dsn, chosen, &request).await?;
-    let (major, minor) = (report.version / 10_000, report.version % 10_000);
+    let major = report.version / 10_000;
+    let minor = report.version % 10_000;
     let (word, mode) = mode(&report);
     let tool = tool(member, major).await?;
     let mut findings = vec![tool.clone()];

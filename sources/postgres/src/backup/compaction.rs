@@ -282,7 +282,8 @@ impl LayerMerge<'_> {
         columns: u16,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(Vec<String>, u64), Fault> {
-        let (mut copied, mut bytes) = (Vec::with_capacity(names.len()), 0);
+        let mut copied = Vec::with_capacity(names.len());
+        let mut bytes = 0;
         for name in names {
             layer_writer.begin_tuples(columns).await?;
             let mut blocks = self.layer_reader.tuples(layer, name);

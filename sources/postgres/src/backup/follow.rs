@@ -262,7 +262,8 @@ impl Follower {
         session: &Session,
         sink: &mut dyn LogSink,
     ) -> Result<LogRound, Fault> {
-        let (mut read, mut reads) = (RoundSummary::default(), 0);
+        let mut read = RoundSummary::default();
+        let mut reads = 0;
         read.alerts.rule = self.request.job_options.alert_rows;
         let read_end = loop {
             let read_end = Box::pin(self.read_log(session, sink, &mut read)).await?;
@@ -310,7 +311,8 @@ impl Follower {
         } else {
             read_end.now
         };
-        let (mut summary, mut details) = (read.changes, observation.details);
+        let mut summary = read.changes;
+        let mut details = observation.details;
         let mut times = (read_end.now, read_end.now);
         if observation.has_new_description {
             times.1 = clock(session).await?;
@@ -350,7 +352,8 @@ impl Follower {
 
     /// Connects to the slot anew, in the way that the follower's seat allows.
     async fn reopen_feed(&mut self, session: &Session) -> Result<(), Fault> {
-        let (member, base) = (&self.server.member, &self.base.catalog);
+        let member = &self.server.member;
+        let base = &self.base.catalog;
         let names = member.hold_names(self.request.hold, base.database)?;
         self.feed = Box::pin(Feed::open(
             &self.server,
@@ -448,7 +451,8 @@ impl LogFollower for Follower {
     }
 
     fn point_maker(&self, previous: Option<CompletePoint>) -> Option<Box<dyn PointMaker>> {
-        let (server, request) = (self.server.clone(), self.request.clone());
+        let server = self.server.clone();
+        let request = self.request.clone();
         let changes = Arc::clone(&self.summaries.of_points);
         Some(Box::new(DatabasePoints::new(
             server,

@@ -301,7 +301,8 @@ pub(super) fn report_unknown_sequences(
     sequences: &[SequenceValue],
 ) -> Result<(), Fault> {
     for sequence in sequences.iter().filter(|sequence| sequence.is_unknown) {
-        let (schema, name) = (&sequence.schema, &sequence.name);
+        let schema = &sequence.schema;
+        let name = &sequence.name;
         let about = format!("{schema}.{name}");
         let why = sequence.why_unknown.as_deref();
         let what = format!(

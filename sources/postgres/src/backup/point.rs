@@ -180,7 +180,8 @@ impl DatabasePoints {
         let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
         control.execute(begin).await?;
         let snapshot: Visibility = definition_marks::snapshot(control).await?.parse()?;
-        let (time, end) = (clock(control).await?, log_end(control).await?);
+        let time = clock(control).await?;
+        let end = log_end(control).await?;
         let exported = "SELECT pg_catalog.pg_export_snapshot()";
         let exported: String = control.query_one(exported, &[]).await?.get(0);
         prepare(control).await?;
@@ -345,7 +346,8 @@ impl DatabasePoints {
         let tables = BTreeMap::from_iter(tables.map(|table| (table.layout.oid, table)));
         self.scanner.keep_only(|oid| tables.contains_key(&oid));
         for (oid, table) in &tables {
-            let (began, member) = (meter.cost(), &self.server.member);
+            let began = meter.cost();
+            let member = &self.server.member;
             let scanning = self.scanner.scan(member, session, table, snapshot, meter);
             let Err(fault) = scanning.await else {
                 meter.note(began, &table.layout.display_name(), &table.advice);

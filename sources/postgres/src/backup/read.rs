@@ -81,7 +81,8 @@ pub(crate) async fn read(
             // explains the change and empties it.
             Ok(OpenOutcome::Changed(..)) => break,
             Err(fault) => {
-                let (of, at) = ((database, &hold), (&plan.layout, part.start));
+                let of = (database, &hold);
+                let at = (&plan.layout, part.start);
                 unreadable_objects::give_up_ranges(member, backup, of, at, fault).await?;
                 break;
             }
@@ -98,7 +99,8 @@ pub(crate) async fn read(
             Ok(session) => session,
             Err(fault) => {
                 let fault = rows.cut_short(fault).await;
-                let (of, at) = ((database, &hold), (&plan.layout, part.start));
+                let of = (database, &hold);
+                let at = (&plan.layout, part.start);
                 unreadable_objects::give_up_ranges(member, backup, of, at, fault).await?;
                 break;
             }

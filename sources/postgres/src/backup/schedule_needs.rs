@@ -99,10 +99,8 @@ pub(super) async fn add(
     report: &Report,
     scope: &ScheduleScope,
 ) -> Result<(), Fault> {
-    let (capacity, provider) = (
-        Capacity::read(session).await?,
-        Provider::find(session).await?,
-    );
+    let capacity = Capacity::read(session).await?;
+    let provider = Provider::find(session).await?;
     let readable = report.databases.iter().filter(|it| it.obstacle().is_none());
     let databases = i64::try_from(readable.count()).unwrap_or(i64::MAX);
     let followed = if scope.is_followed { databases } else { 0 };
@@ -170,7 +168,8 @@ fn count_slots(databases: i64) -> i64 {
 
 fn check_slots(capacity: &Capacity, provider: Provider, databases: i64) -> Vec<Lack> {
     let mut lacks = Vec::new();
-    let (used, needed) = (capacity.used_slots, count_slots(databases));
+    let used = capacity.used_slots;
+    let needed = count_slots(databases);
     if used + needed > capacity.slots {
         let what = format!(
             "max_replication_slots: {used} of {} are in use, and a new full of {} needs {needed}",

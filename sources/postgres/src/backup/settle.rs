@@ -181,7 +181,8 @@ async fn settle_database(
         sessions: Sessions::Named(&settling.session.info().application_name),
         is_cheap: false,
     };
-    let (mut tries, mut missed) = (0, None);
+    let mut tries = 0;
+    let mut missed = None;
     loop {
         tries += 1;
         let attempt = Box::pin(settle_once(&settling, layer_writer));
@@ -335,7 +336,8 @@ impl SettleContext<'_> {
                     .collect_from_slot(log, &layouts, gathered, upto, layer_writer)
                     .await;
             };
-            let (logs, end) = ((log, collected), (upto, reach));
+            let logs = (log, collected);
+            let end = (upto, reach);
             self.collect_from_log(logs, &layouts, gathered, end, layer_writer)
                 .await
         };

@@ -113,7 +113,8 @@ pub(super) fn write<'a>(
             .map_ok(move |(step, fraction)| (step, (before + weight * fraction) / total))
             .boxed()
     });
-    let (mut file, mut joiner) = (String::new(), Joiner::begin(writer.method).0);
+    let mut file = String::new();
+    let mut joiner = Joiner::begin(writer.method).0;
     let pieces = stream::iter([Ok(toc)])
         .chain(data)
         .map_ok(move |(step, fraction)| {
@@ -150,7 +151,8 @@ pub(super) fn write<'a>(
 
 impl<'a> Writer<'a> {
     fn write_toc(self, entries: &[(Entry, Data<'_>)], level: u32) -> Result<Bytes, Fault> {
-        let (mut toc, archive) = (BytesMut::from(HEADER), &self.contents.archive);
+        let mut toc = BytesMut::from(HEADER);
+        let archive = &self.contents.archive;
         // The table of contents of a directory has the code of the tar format.
         toc.put_u8(if self.is_custom { 1 } else { 3 });
         toc.put_number(level.cast_signed());

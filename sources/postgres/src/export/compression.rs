@@ -49,7 +49,8 @@ impl Method {
     }
 
     fn try_to_compress(self, plain: Bytes) -> io::Result<Block> {
-        let (length, buffer) = (plain.len() as u64, || Vec::with_capacity(plain.len() / 2));
+        let length = plain.len() as u64;
+        let buffer = || Vec::with_capacity(plain.len() / 2);
         let (bytes, checksum) = match self {
             Self::None => (plain, 1),
             Self::Gzip(level) => {

@@ -34,11 +34,9 @@ pub(super) fn of_chunk(chunk: &LargeObjectChunk) -> Bytes {
 
 fn take(buffer: &mut BytesMut) -> Option<(Bytes, u64, u64)> {
     let mut header = buffer.get(..HEADER_BYTES)?;
-    let (length, number, offset) = (
-        usize::try_from(header.get_u64()).ok()?,
-        header.get_u64(),
-        header.get_u64(),
-    );
+    let length = usize::try_from(header.get_u64()).ok()?;
+    let number = header.get_u64();
+    let offset = header.get_u64();
     if buffer.len() - HEADER_BYTES < length {
         return None;
     }

@@ -252,7 +252,8 @@ impl<'a> ScratchDatabase<'a> {
         let mut archive = self.archive.clone();
         (archive.entries)
             .retain(|entry| entry.section != Section::After || needed.contains(&entry.id));
-        let (plan, work_db) = (Plan::of(&archive, &self.options), &self.database.work_db);
+        let plan = Plan::of(&archive, &self.options);
+        let work_db = &self.database.work_db;
         work_db
             .indexes(&plan.indexes, INDEX_LIMITS, &self.reporter)
             .await?;
@@ -294,7 +295,8 @@ impl<'a> ScratchDatabase<'a> {
     pub async fn open_to_clients(&mut self) -> Result<Dsn, Fault> {
         self.note_differences("").await?;
         Box::pin(self.complete()).await?;
-        let (session, facts) = (self.database.session().await?, &self.contents.facts);
+        let session = self.database.session().await?;
+        let facts = &self.contents.facts;
         let alter = format!("ALTER DATABASE {} SET", quote(self.database.hidden()));
         for setting in facts.result_settings().for_tables() {
             // A value that the server lacks was noted.

@@ -52,7 +52,8 @@ pub(super) fn name_columns(table: &Table, spelling: Spelling) -> String {
 
 impl TableData {
     pub(super) fn of(table: &Table, contents: &Contents) -> Self {
-        let (layout, encoding) = (&table.layout, &contents.facts.locale.encoding);
+        let layout = &table.layout;
+        let encoding = &contents.facts.locale.encoding;
         let spelling = Spelling::of(encoding);
         let shape_of = |column: &Column| match &contents.shapes {
             None if column.type_oid >= FIRST_USER_OID && !column.as_text => {
@@ -62,7 +63,8 @@ impl TableData {
         };
         let values = LoadableValues::new(layout.columns.iter().map(shape_of).collect());
         let detours = values.list_detours(&layout.columns);
-        let (mut statement, mut destination) = (String::new(), name_destination(table, spelling));
+        let mut statement = String::new();
+        let mut destination = name_destination(table, spelling);
         if detours.iter().any(|it| *it != Detour::None) {
             let halfway = format!("pg_temp.holdfast_rows_{}", layout.oid);
             statement = create_halfway(table, &detours, &halfway, spelling);
@@ -83,12 +85,11 @@ impl TableData {
 
 fn create_halfway(table: &Table, detours: &[Detour], halfway: &str, spelling: Spelling) -> String {
     let layout = &table.layout;
-    let (mut columns, mut values) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut values = Vec::new();
     for (number, (column, detour)) in layout.columns.iter().zip(detours).enumerate() {
-        let (name, own) = (
-            quote(&format!("c{number}")),
-            spelling.identifier(&column.name),
-        );
+        let name = quote(&format!("c{number}"));
+        let own = spelling.identifier(&column.name);
         columns.push(if *detour == Detour::Text {
             format!("NULL::pg_catalog.text AS {name}")
         } else {

@@ -132,12 +132,14 @@ impl<'a> Builder<'a> {
     }
 
     fn add_large_object(&mut self, object: &LargeObject) {
-        let (oid, owner) = (object.oid, Some(object.owner.clone()));
+        let oid = object.oid;
+        let owner = Some(object.owner.clone());
         let entry = self.add("BLOB", Section::Before, &oid.to_string(), Data::None);
         (entry.catalog, entry.oid, entry.owner) = (PG_LARGEOBJECT, oid, owner.clone());
         entry.definition = format!("SELECT pg_catalog.lo_create('{oid}');\n");
         entry.drop = format!("SELECT pg_catalog.lo_unlink('{oid}');\n");
-        let (id, name) = (entry.id, format!("LARGE OBJECT {oid}"));
+        let id = entry.id;
+        let name = format!("LARGE OBJECT {oid}");
         let comment = object
             .comment
             .as_ref()
@@ -162,9 +164,11 @@ impl<'a> Builder<'a> {
         }
 
         let relations = contents.archive.relations();
-        let (mut loads, mut last_of_extension) = (BTreeMap::new(), None);
+        let mut loads = BTreeMap::new();
+        let mut last_of_extension = None;
         for table in &contents.tables {
-            let (layout, own) = (&table.layout, relations.get(&table.layout.oid));
+            let layout = &table.layout;
+            let own = relations.get(&table.layout.oid);
             let entry = self.add("TABLE DATA", Section::Rows, &layout.name, Data::Rows(table));
             (entry.oid, entry.schema) = (layout.oid, Some(layout.schema.clone()));
             entry.owner = own.and_then(|it| it.owner.clone());

@@ -530,7 +530,8 @@ mod tests {
 
     #[test]
     fn a_projection_picks_columns_and_widens_integers() {
-        let (small, negative) = (7_i16.to_be_bytes(), (-2_i32).to_be_bytes());
+        let small = 7_i16.to_be_bytes();
+        let negative = (-2_i32).to_be_bytes();
         let row = [
             Field::Value(b"gone"),
             Field::Value(&small),
@@ -549,7 +550,8 @@ mod tests {
         };
         let projected =
             projection.apply(Side::Before, &Tuple::build(row.into_iter()).expect("a row"));
-        let (small, negative) = (7_i32.to_be_bytes(), (-2_i64).to_be_bytes());
+        let small = 7_i32.to_be_bytes();
+        let negative = (-2_i64).to_be_bytes();
         assert_eq!(
             projected,
             Tuple::build([Field::Value(&small), Field::Null, Field::Value(&negative)].into_iter())

@@ -128,7 +128,8 @@ struct Timeline<'a> {
 
 impl Timeline<'_> {
     fn place_of(&self, time: Timestamp) -> Option<usize> {
-        let (since, until) = (self.scope.since.as_micros(), self.scope.until.as_micros());
+        let since = self.scope.since.as_micros();
+        let until = self.scope.until.as_micros();
         let offset = time
             .as_micros()
             .checked_sub(since + 1)
@@ -150,10 +151,8 @@ impl Visitor for Timeline<'_> {
         _: &[TransactionSummary],
         part: &Part,
     ) -> bool {
-        let (length, period) = (
-            part.until.since(part.since),
-            self.scope.until.since(self.scope.since),
-        );
+        let length = part.until.since(part.since);
+        let period = self.scope.until.since(self.scope.since);
         let is_short = length.0
             <= (period.0 / self.buckets.len() as u64).max(if part.is_rollup { 0 } else { 60_000 });
         let middle =

@@ -57,7 +57,8 @@ struct KeyVersions<'a> {
 
 impl KeyVersions<'_> {
     fn add(&mut self, mut version: KeyVersion) -> Result<(), Fault> {
-        let (scope, time) = (&self.query.scope, version.transaction.time);
+        let scope = &self.query.scope;
+        let time = version.transaction.time;
         if time <= scope.since || scope.until < time {
             return Ok(());
         }
@@ -465,7 +466,8 @@ impl DatabaseHistory<'_> {
         layout: &Layout,
         versions: &mut KeyVersions<'_>,
     ) -> Result<bool, Fault> {
-        let (layer, layer_reader) = (&self.layers[window.place + 1], self.chain.layer_reader);
+        let layer = &self.layers[window.place + 1];
+        let layer_reader = self.chain.layer_reader;
         if layer
             .relation(layout.oid)
             .is_none_or(|entry| entry.content != Content::Continued)

@@ -157,7 +157,8 @@ impl DatabaseHistory<'_> {
                 .flat_map(|it| it.segments.iter().flatten())
                 .copied(),
         );
-        let (mut low, mut high) = (0, segments.len());
+        let mut low = 0;
+        let mut high = segments.len();
         while low < high {
             let middle = low.midpoint(high);
             let point = self.read_point(segments[middle]).await?;
@@ -216,7 +217,8 @@ impl DatabaseHistory<'_> {
         is_late: EntryTest<'_>,
     ) -> Result<[Option<WholeTable>; 2], Fault> {
         let mut found = [None, None];
-        let (mut low, mut high) = (0, segments.len());
+        let mut low = 0;
+        let mut high = segments.len();
         while low < high {
             let middle = low.midpoint(high);
             let is_late = match self.read_point(segments[middle]).await? {

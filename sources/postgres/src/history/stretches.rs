@@ -163,7 +163,8 @@ impl<'a> OwnWindow<'a> {
                 && then.stamp.as_ref().is_some_and(continues)
         };
         let history = self.history;
-        let (mut low, mut high) = (0, segments.len() - 1);
+        let mut low = 0;
+        let mut high = segments.len() - 1;
         while low < high {
             let middle = low.midpoint(high);
             let state = SegmentState::read(history.chain.log, history.id, segments[middle]).await?;

@@ -203,10 +203,8 @@ pub(super) struct TransactionTally {
 
 impl TransactionTally {
     pub(super) fn add(&mut self, transaction: &TransactionSummary) {
-        let (since, until) = (
-            transaction.since.unwrap_or(transaction.time),
-            transaction.time,
-        );
+        let since = transaction.since.unwrap_or(transaction.time);
+        let until = transaction.time;
         let [first, last] = self.times.unwrap_or([since, until]);
         self.times = Some([first.min(since), last.max(until)]);
         self.count += 1;

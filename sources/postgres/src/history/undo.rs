@@ -100,10 +100,8 @@ impl PreparedUndo {
     /// Begins the transaction in which the rows are compared. It yields to the application's locks,
     /// and ends if this process freezes.
     async fn begin(&self, isolation: &str) -> Result<(), Fault> {
-        let (wait, path) = (
-            self.session.wait_briefly(),
-            set_path(&self.work.search_path),
-        );
+        let wait = self.session.wait_briefly();
+        let path = set_path(&self.work.search_path);
         let sql = format!(
             "BEGIN ISOLATION LEVEL {isolation}; {wait} SET LOCAL idle_in_transaction_session_timeout = '15s'; {path}"
         );
@@ -178,7 +176,8 @@ impl PreparedUndo {
     }
 
     async fn write(&self) -> Result<report::Outcome, Fault> {
-        let (session, work) = (&self.session, &self.work);
+        let session = &self.session;
+        let work = &self.work;
         self.begin("READ COMMITTED").await?;
         if work.silences_triggers() {
             run(session, CONTEXT, SILENCE_TRIGGERS).await?;

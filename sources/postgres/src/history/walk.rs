@@ -194,7 +194,8 @@ impl DatabaseHistory<'_> {
     }
 
     async fn read_details(&self, segments: Vec<SegmentId>) -> Result<Vec<Details>, Fault> {
-        let (log, database) = (self.chain.log, self.id);
+        let log = self.chain.log;
+        let database = self.id;
         let reading = stream::iter(segments)
             .map(|id| async move { from_json(&log.details(database, id).await?) });
         reading.buffered(AT_ONCE).try_collect().await
@@ -264,7 +265,8 @@ impl DatabaseHistory<'_> {
 
     /// Returns a stand-in for the definitions that differ between a layer and the one before.
     fn find_layer_changes(&self, place: usize) -> Option<TransactionSummary> {
-        let (then, now) = (self.catalog(place - 1), self.catalog(place));
+        let then = self.catalog(place - 1);
+        let now = self.catalog(place);
         let schema = NamedMarks::of_layer(now)?.changes_since(&NamedMarks::of_layer(then)?);
         (!schema.is_empty()).then(|| TransactionSummary {
             time: now.ended_at,
@@ -280,7 +282,8 @@ impl DatabaseHistory<'_> {
         layer: &LayerCatalog,
         times: &CommitTimes,
     ) -> Result<BTreeMap<u64, TransactionSummary>, Fault> {
-        let (layer_reader, catalog) = (self.chain.layer_reader, &layer.catalog);
+        let layer_reader = self.chain.layer_reader;
+        let catalog = &layer.catalog;
         let entries = layer_reader.blob(layer.layer, &times.object).await?;
         let begin = |(commit, time): (WalPosition, Option<Timestamp>)| {
             (
@@ -340,7 +343,8 @@ impl DatabaseHistory<'_> {
 
 /// Gives each segment the part of a window that no earlier one has.
 fn split(window: &Window, segments: &[SegmentId]) -> Vec<SegmentPart> {
-    let (mut start, mut since) = (window.commits.start, window.since);
+    let mut start = window.commits.start;
+    let mut since = window.since;
     let part = |id: &SegmentId| {
         let end = WalPosition(id.end).clamp(start, window.commits.end);
         let part = Part {

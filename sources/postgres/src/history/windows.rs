@@ -65,7 +65,8 @@ impl<'a> DatabaseHistory<'a> {
             let Some(newest) = layers.last().map(|it| &it.catalog) else {
                 continue;
             };
-            let (id, name) = (newest.relation_id(Oid(0)), newest.facts.name.clone());
+            let id = newest.relation_id(Oid(0));
+            let name = newest.facts.name.clone();
             if scope
                 .database
                 .as_ref()
@@ -119,10 +120,8 @@ impl<'a> DatabaseHistory<'a> {
             .rposition(|it| it.catalog.ended_at <= since);
         let mut run: Vec<SegmentId> = Vec::new();
         for place in first.unwrap_or_default()..self.layers.len() {
-            let (layer, next) = (
-                self.catalog(place),
-                self.layers.get(place + 1).map(|it| &it.catalog),
-            );
+            let layer = self.catalog(place);
+            let next = self.layers.get(place + 1).map(|it| &it.catalog);
             let has_end =
                 |last: &SegmentId| last.timeline == layer.timeline && last.end >= layer.end.0;
             if !run.last().is_some_and(has_end) {

@@ -63,7 +63,8 @@ impl EntryWriter {
         part_size: u64,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<WrittenObjects, Fault> {
-        let (mut written, mut part) = (WrittenObjects::default(), 0);
+        let mut written = WrittenObjects::default();
+        let mut part = 0;
         loop {
             let (back, batch) = env
                 .blocking(move || {

@@ -229,7 +229,8 @@ mod tests {
             chunk in 1usize..40,
         ) {
             // Each row's value is the step that wrote it.
-            let (mut table, mut copies) = (BTreeMap::new(), Vec::new());
+            let mut table = BTreeMap::new();
+            let mut copies = Vec::new();
             for (step, changes) in (0u8..).zip(&steps) {
                 for (address, writes) in changes {
                     if *writes { table.insert(*address, step) } else { table.remove(address) };
@@ -242,7 +243,8 @@ mod tests {
                 encoder.end_range();
                 copies.push((encoder.bytes, Vec::from_iter(changed.iter().map(|range| *range..range + 1))));
             }
-            let (mut live, mut found) = (LiveRows::default(), Vec::new());
+            let mut live = LiveRows::default();
+            let mut found = Vec::new();
             for (bytes, ranges) in copies.iter().rev() {
                 for bytes in bytes.chunks(chunk) {
                     live.feed(bytes, |address, row| { found.push((address, row[0])); Ok(()) }).expect("records");

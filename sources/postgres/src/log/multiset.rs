@@ -28,10 +28,8 @@ const SORT_MEMORY: usize = 16 << 20;
 
 /// Returns the key of a change. Those of equal rows are adjacent, with the removals first.
 pub(crate) fn change_key(row: &[u8], adds: bool, position: ChangePosition) -> Result<Key, Fault> {
-    let (commit, ordinal) = (
-        position.commit.0.to_be_bytes(),
-        position.ordinal.to_be_bytes(),
-    );
+    let commit = position.commit.0.to_be_bytes();
+    let ordinal = position.ordinal.to_be_bytes();
     let own = [&[u8::from(adds)][..], &commit, &ordinal].concat();
     Key::join(&[Some(digest(&SHA256, row).as_ref()), Some(&own)])
 }
@@ -67,10 +65,14 @@ pub(crate) async fn merge(
     changes: &NetChanges,
     mut base: BoxStream<'_, Result<TupleBlock, Fault>>,
 ) -> Result<MergedMultiset, Fault> {
-    let (env, relation, columns) = (scratch.env(), layout.oid, layout.columns.len());
-    let (own, mut entries) = (scratch.clone(), changes.rows());
+    let env = scratch.env();
+    let relation = layout.oid;
+    let columns = layout.columns.len();
+    let own = scratch.clone();
+    let mut entries = changes.rows();
     let splitting = move || {
-        let (mut all, mut removed) = (new_fold(&own, "all")?, new_fold(&own, "removed")?);
+        let mut all = new_fold(&own, "all")?;
+        let mut removed = new_fold(&own, "removed")?;
         while let Some(entry) = entries.next_entry()? {
             if entry.op == Op::Delete && !fail_point::is_active("keeps-removed-rows") {
                 removed.put(make_entry(
@@ -122,8 +124,10 @@ pub(crate) async fn merge(
 /// Lets each removal take one equal row. Returns the rows that remain, and the number of removals
 /// that do. Blocking.
 fn cancel_out(all: &NetChanges, mut remaining: Fold) -> Result<(NetChanges, i64), Fault> {
-    let (mut entries, mut content) = (all.rows(), None);
-    let (mut removals, mut surplus) = (0, 0);
+    let mut entries = all.rows();
+    let mut content = None;
+    let mut removals = 0;
+    let mut surplus = 0;
     while let Some(entry) = entries.next_entry()? {
         let own = Some(content_of(&entry.version.key)?);
         if own != content {

@@ -285,7 +285,8 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fa
     if row.get::<_, i64>(0) != 1 {
         return Ok(RelationState::Changed(LayoutChange::Gone));
     }
-    let (seen, now) = (FileNode(row.get(1)), FileNode(row.get(2)));
+    let seen = FileNode(row.get(1));
+    let now = FileNode(row.get(2));
     if seen != planned || now != planned {
         return Ok(RelationState::Changed(LayoutChange::Rewritten));
     }
@@ -476,10 +477,8 @@ pub(crate) fn copy_unplanned(layout: &Layout, spelling: Spelling) -> Option<Stri
     let names: Vec<String> = names
         .map(|column| spelling.identifier(&column.name))
         .collect();
-    let (table, names) = (
-        spelling.qualified(&layout.schema, &layout.name),
-        names.join(", "),
-    );
+    let table = spelling.qualified(&layout.schema, &layout.name);
+    let names = names.join(", ");
     Some(format!("COPY {table} ({names}) TO STDOUT (FORMAT binary)"))
 }
 

@@ -47,7 +47,8 @@ impl ScratchDirs {
     pub(crate) async fn take(self: &Arc<Self>) -> Result<ScratchDir, Fault> {
         self.emptied
             .get_or_try_init(|| async {
-                let (disk, directory) = (Arc::clone(&self.env.disk), self.directory.clone());
+                let disk = Arc::clone(&self.env.disk);
+                let directory = self.directory.clone();
                 let emptied = self
                     .env
                     .blocking(move || {

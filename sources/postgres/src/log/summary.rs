@@ -92,7 +92,8 @@ impl Summary {
     }
 
     fn add_other(&mut self, transaction: TransactionSummary) {
-        let (total, number) = (transaction.total(), transaction.number.unwrap_or_default());
+        let total = transaction.total();
+        let number = transaction.number.unwrap_or_default();
         self.add_others(OtherTransactions {
             total,
             max_weight: total.weight(),
@@ -141,7 +142,8 @@ mod tests {
         fn every_transaction_is_named_or_within_the_bounds(
             parts in prop::collection::vec(prop::collection::vec((0..3_u8, 1..50_u64), 0..60), 1..4)
         ) {
-            let (mut merged, mut all) = (Summary::default(), Vec::new());
+            let mut merged = Summary::default();
+            let mut all = Vec::new();
             for part in parts {
                 let mut summary = Summary::default();
                 for (table, rows) in part {

@@ -143,10 +143,8 @@ impl Restorer {
         new: &DatabaseRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<BTreeSet<Oid>, Fault> {
-        let (steps, reporter) = (
-            definitions.steps(),
-            RestoreReporter::of(restore, &selected.name),
-        );
+        let steps = definitions.steps();
+        let reporter = RestoreReporter::of(restore, &selected.name);
         match new.before(&steps, &reporter).await {
             Err(fault) if is_rejection(&fault) && selected.chosen().is_none() => {
                 Box::pin(self.load_extension_tables(restore, selected, new, layer_reader)).await?;

@@ -93,7 +93,8 @@ impl Restorer {
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
         let rest = first.find_rest(all).ok_or_else(|| broken(MISMATCH))?;
-        let (maintenance, marks) = (self.target.maintenance().await?, last_marks(restore, first));
+        let maintenance = self.target.maintenance().await?;
+        let marks = last_marks(restore, first);
         let target = TargetFacts::read(&maintenance).await?;
         let whole = first.join(rest, &definitions.archive);
         let Destination::New(fallback) = self.destination(restore, &whole).await? else {
@@ -104,7 +105,8 @@ impl Restorer {
             .has_database(&maintenance, fallback.hidden())
             .await?;
         drop(maintenance);
-        let (options, reporter) = (restore.options, RestoreReporter::of(restore, &first.name));
+        let options = restore.options;
+        let reporter = RestoreReporter::of(restore, &first.name);
         let tablespaces = definitions.options.tablespaces.clone();
         if !was_refused {
             self.build(
@@ -277,10 +279,8 @@ impl Restorer {
         if let Some(it) = findings.find(|it| matches!(it.level, Level::Blocks | Level::Missing)) {
             return Err(Fault::precondition(format!("{}: {}", it.object, it.what)));
         }
-        let (tool, reporter) = (
-            self.tool(target.major).await?,
-            RestoreReporter::of(restore, &rest.name),
-        );
+        let tool = self.tool(target.major).await?;
+        let reporter = RestoreReporter::of(restore, &rest.name);
         tables.prepare(&plan, &tool, &reporter).await
     }
 
@@ -295,10 +295,8 @@ impl Restorer {
         let Stage::First(late) = &first.stage else {
             return Ok(());
         };
-        let (catalog, name) = (
-            &first.newest()?.catalog,
-            RestoreName::of_last_objects(restore.job, first.number),
-        );
+        let catalog = &first.newest()?.catalog;
+        let name = RestoreName::of_last_objects(restore.job, first.number);
         let open = DatabaseRestore::new(
             self.target.clone(),
             &name,
@@ -322,12 +320,11 @@ impl Restorer {
             .subset
             .entries
             .retain(|entry| last.contains(&entry.id));
-        let (steps, mut views) = (definitions.steps(), catalog.matviews.clone());
+        let steps = definitions.steps();
+        let mut views = catalog.matviews.clone();
         definitions.keep_created(&mut views);
-        let (limits, reporter) = (
-            self.index_limits(),
-            RestoreReporter::of(restore, &first.name),
-        );
+        let limits = self.index_limits();
+        let reporter = RestoreReporter::of(restore, &first.name);
         open.work_db
             .in_order(
                 &session,

@@ -399,7 +399,8 @@ impl Restorer {
             if may_be_absent && !is_present(&session, layout).await? {
                 continue;
             }
-            let (mut schema, mut table) = (&layout.schema, &layout.name);
+            let mut schema = &layout.schema;
+            let mut table = &layout.name;
             if let TargetDatabase::Existing(tables) = &database.into
                 && let Some(staged) = tables.iter().find(|staged| staged.oid == layout.oid)
             {

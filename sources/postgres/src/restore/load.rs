@@ -441,7 +441,8 @@ impl PartLoader<'_> {
         parts: &Arc<Mutex<ChangedParts>>,
         sum: &Arc<Mutex<TableSum>>,
     ) -> Result<RowBlock, Fault> {
-        let (parts, sum) = (Arc::clone(parts), Arc::clone(sum));
+        let parts = Arc::clone(parts);
+        let sum = Arc::clone(sum);
         let forms = Arc::clone(&self.forms);
         let work = move || {
             let mut own = TableSum::default();

@@ -281,10 +281,8 @@ fn statement(major: u32) -> String {
       AND (x.classoid <> 'pg_catalog.pg_publication'::pg_catalog.regclass OR {})",
         ours.replace("{}", "objoid")
     );
-    let (catalog, home) = (
-        "coalesce(r.catalog, x.classoid)",
-        "coalesce(r.home, x.objoid)",
-    );
+    let catalog = "coalesce(r.catalog, x.classoid)";
+    let home = "coalesce(r.home, x.objoid)";
     for (name, which) in [
         ("pg_description", "x.objoid || '.' || x.objsubid"),
         ("pg_seclabel", "x.objoid || '.' || x.objsubid || x.provider"),

@@ -31,7 +31,8 @@ impl Archive {
         let mut late =
             self.ids(|entry| entry.kind() == Kind::Table && may_wait(entry) && !is_read(entry));
         loop {
-            let (before, needed) = (late.len(), self.find_needed_early(&late));
+            let before = late.len();
+            let needed = self.find_needed_early(&late);
             late.retain(|table| !needed.contains(table));
             if late.len() == before {
                 break;
@@ -76,10 +77,8 @@ impl Archive {
     /// Returns the entries that cannot follow, if exactly the tables in `late` are meant to.
     fn find_needed_early(&self, late: &BTreeSet<EntryId>) -> BTreeSet<EntryId> {
         let first = self.ids(|entry| entry.is_table() && !late.contains(&entry.id));
-        let (waiting, own) = (
-            self.with_dependents(late.clone()),
-            self.with_own_objects(late),
-        );
+        let waiting = self.with_dependents(late.clone());
+        let own = self.with_own_objects(late);
         let mut needed = self.with_own_objects(&first);
         needed.extend(self.ids(|entry| {
             let is_waiting = waiting.contains(&entry.id);
@@ -95,7 +94,8 @@ impl Archive {
                 _ => entry.label == "TABLE ATTACH" && needs_any(&first),
             }
         }));
-        let (by_id, mut open) = (self.by_id(), Vec::from_iter(needed.iter().copied()));
+        let by_id = self.by_id();
+        let mut open = Vec::from_iter(needed.iter().copied());
         while let Some(id) = open.pop() {
             let needs = by_id.get(&id).into_iter().flat_map(|entry| &entry.needs);
             open.extend(needs.filter(|need| needed.insert(**need)));

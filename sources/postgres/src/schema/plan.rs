@@ -443,7 +443,9 @@ mod tests {
 
     #[test]
     fn every_entry_goes_to_its_phase() {
-        let (before, after, none) = (Section::Before, Section::After, Section::None);
+        let before = Section::Before;
+        let after = Section::After;
+        let none = Section::None;
         let mut database_rights = entry(3, "ACL", none, &[1]);
         database_rights.name = "DATABASE \"d\"".to_owned();
         let mut ours = entry(13, "PUBLICATION", after, &[]);

@@ -282,7 +282,8 @@ pub async fn restore(session: &Session, values: &[SequenceValue]) -> Result<Vec<
         }
         for (value, sql) in batch.iter().zip(&sql) {
             refused.extend(try_to_run(session, sql).await?.map(|fault| {
-                let (name, last) = (value.name.escape_debug(), value.last_value);
+                let name = value.name.escape_debug();
+                let last = value.last_value;
                 format!(
                     "sequence {name} does not have its value {last}: {}",
                     fault.message
@@ -330,7 +331,8 @@ fn set_statement(value: &SequenceValue) -> String {
 /// that. Only values count that the sequence could give out, and that leave it another one.
 fn raise_statement(value: &SequenceValue) -> Option<String> {
     let (schema, table, column) = value.owned_by.as_ref()?;
-    let (table, column) = (qualified(schema, table), format!("t.{}", quote(column)));
+    let table = qualified(schema, table);
+    let column = format!("t.{}", quote(column));
     let (furthest, reaches, bounds) = if value.increment < 0 {
         ("min", "<=", "s.seqmin - s.seqincrement AND s.seqmax")
     } else {

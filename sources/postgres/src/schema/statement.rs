@@ -131,7 +131,8 @@ pub(crate) fn write_owner(entry: &Entry) -> Option<String> {
         "PUBLICATION" => ("pg_publication", "pub"),
         _ => return None,
     };
-    let (name, owner) = (literal(&entry.name), literal(entry.owner.as_deref()?));
+    let name = literal(&entry.name);
+    let owner = literal(entry.owner.as_deref()?);
     let role = format!("(SELECT oid FROM pg_catalog.pg_roles WHERE rolname = {owner})");
     let class = format!("'pg_catalog.{catalog}'::pg_catalog.regclass");
     let object = format!("(SELECT oid FROM pg_catalog.{catalog} WHERE {prefix}name = {name})");
@@ -322,7 +323,8 @@ impl<'a> Scanner<'a> {
         if !text.starts_with('(') {
             return None;
         }
-        let (mut depth, mut at) = (0usize, 0usize);
+        let mut depth = 0usize;
+        let mut at = 0usize;
         for token in split_tokens(text) {
             match token {
                 "(" => depth += 1,

@@ -43,7 +43,8 @@ impl Archive {
 
     /// Returns some tables, their own objects and the dependencies of both.
     pub(super) fn with_own_objects(&self, tables: &BTreeSet<EntryId>) -> BTreeSet<EntryId> {
-        let (by_id, mut kept) = (self.by_id(), BTreeSet::new());
+        let by_id = self.by_id();
+        let mut kept = BTreeSet::new();
         let mut open: Vec<EntryId> = tables.iter().copied().collect();
         // A table's own objects have comments and privileges too, so repeat until nothing is added.
         loop {

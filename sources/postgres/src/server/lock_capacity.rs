@@ -33,7 +33,8 @@ impl LockCapacity {
                 'max_prepared_transactions', 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders']) AS name)";
         let rows = query_rows(session, "cannot read the size of the lock table", SETTINGS).await?;
         let number = |column| rows.first().map_or(Ok(0), |row| row.number::<i64>(column));
-        let (locks, transactions) = (number(0)?, number(1)?);
+        let locks = number(0)?;
+        let transactions = number(1)?;
         Ok(Self {
             locks: locks.saturating_mul(transactions),
             transactions,

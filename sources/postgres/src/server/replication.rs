@@ -211,7 +211,9 @@ impl Drop for ReplicationSession {
             return;
         }
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            let (env, dsn, key) = (self.env.clone(), self.dsn.clone(), self.key);
+            let env = self.env.clone();
+            let dsn = self.dsn.clone();
+            let key = self.key;
             runtime.spawn(async move {
                 let asked = tokio::time::timeout(COMMAND_DEADLINE, wire::cancel(&env, &dsn, key));
                 if !matches!(asked.await, Ok(Ok(()))) {

@@ -89,7 +89,8 @@ fn undouble(text: &[u8], quote: u8) -> Cow<'_, [u8]> {
     if memchr(quote, text).is_none() {
         return Cow::Borrowed(text);
     }
-    let (mut plain, mut rest) = (Vec::with_capacity(text.len()), text);
+    let mut plain = Vec::with_capacity(text.len());
+    let mut rest = text;
     while let Some(place) = memchr(quote, rest) {
         plain.extend_from_slice(&rest[..=place]);
         rest = rest.get(place + 2..).unwrap_or_default();

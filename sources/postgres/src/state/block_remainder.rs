@@ -42,7 +42,8 @@ impl<'a> BlockRemainder<'a> {
 
     /// Adds a row from outside the block.
     pub(super) fn put(&mut self, row: &[u8]) {
-        let (block, run) = (self.block, self.run.clone());
+        let block = self.block;
+        let run = self.run.clone();
         let copied = self.copied.get_or_insert_with(|| {
             let mut copied = BytesMut::with_capacity(block.len());
             copied.extend_from_slice(block.get(run).unwrap_or_default());

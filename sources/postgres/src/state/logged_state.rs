@@ -221,7 +221,8 @@ impl LoggedVersions {
         scratch: ScratchDir,
         stream: &mut ChangeStream<'_>,
     ) -> Result<Self, Fault> {
-        let (env, own) = (scratch.env(), scratch.clone());
+        let env = scratch.env();
+        let own = scratch.clone();
         let directory = env.blocking(move || own.part("log")).await?;
         let disk = Arc::clone(&env.disk);
         let fold = Fold::new(KeepVersions::All, disk, &directory, SORT_MEMORY);

@@ -88,7 +88,9 @@ impl TableReader {
         let sum = Arc::new(Mutex::new(self.start_sum()));
         let steps = self.objects.len() as f64 + 1.0;
         let base = {
-            let (table, forms, sum) = (Arc::clone(self), Arc::clone(&forms), Arc::clone(&sum));
+            let table = Arc::clone(self);
+            let forms = Arc::clone(&forms);
+            let sum = Arc::clone(&sum);
             stream::iter(0..self.objects.len()).flat_map(move |number| {
                 let blocks = table.read_base_object(number, &forms, &sum, layer_reader);
                 blocks.map_ok(move |block| (block, number as f64 / steps))
@@ -155,9 +157,13 @@ impl TableReader {
         layer_reader: &dyn LayerReader,
     ) -> BoxStream<'static, Result<RowBlock, Fault>> {
         let blocks = self.objects[number].blocks(layer_reader, self.layer, self.layout.oid);
-        let (table, forms, sum) = (Arc::clone(self), Arc::clone(forms), Arc::clone(sum));
+        let table = Arc::clone(self);
+        let forms = Arc::clone(forms);
+        let sum = Arc::clone(sum);
         let filtered = blocks.map_ok(move |block| {
-            let (table, forms, sum) = (Arc::clone(&table), Arc::clone(&forms), Arc::clone(&sum));
+            let table = Arc::clone(&table);
+            let forms = Arc::clone(&forms);
+            let sum = Arc::clone(&sum);
             async move {
                 let env = table.env.clone();
                 let filtering = move || {
@@ -186,9 +192,13 @@ impl TableReader {
         let Some(parts) = self.changed_parts(u64::MAX) else {
             return stream::empty().boxed();
         };
-        let (table, forms, sum) = (Arc::clone(self), Arc::clone(forms), Arc::clone(sum));
+        let table = Arc::clone(self);
+        let forms = Arc::clone(forms);
+        let sum = Arc::clone(sum);
         let blocks = stream::try_unfold(parts, move |mut parts| {
-            let (table, forms, sum) = (Arc::clone(&table), Arc::clone(&forms), Arc::clone(&sum));
+            let table = Arc::clone(&table);
+            let forms = Arc::clone(&forms);
+            let sum = Arc::clone(&sum);
             async move {
                 let reading = move || {
                     let block = parts.next_rows(&forms, &mut sum.lock())?;
@@ -268,9 +278,11 @@ impl TableReader {
             })
             .flatten_unordered(AT_ONCE);
         let picked = {
-            let (shared, env) = (Arc::clone(&shared), env.clone());
+            let shared = Arc::clone(&shared);
+            let env = env.clone();
             blocks.map_ok(move |block| {
-                let (shared, env) = (Arc::clone(&shared), env.clone());
+                let shared = Arc::clone(&shared);
+                let env = env.clone();
                 async move {
                     env.blocking(move || Ok(TableItem::Rows(shared.pick(block)?, 0.0)))
                         .await

@@ -35,7 +35,8 @@ pub(crate) fn without_keys(
 }
 
 fn joined(group: &[Row]) -> TupleBlock {
-    let (mut bytes, mut rows) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut rows = Vec::new();
     for row in group {
         let Change::Put(value) = &row.change else {
             panic!("a numbered row is deleted");

@@ -49,7 +49,8 @@ impl ChainCopier {
     /// # Errors
     /// A store's error.
     pub async fn logs(&self) -> Result<Vec<LogToCopy>, Fault> {
-        let (root, mut logs) = (directory(&self.full), Vec::new());
+        let root = directory(&self.full);
+        let mut logs = Vec::new();
         for store in 0..self.places.len() {
             let names = self
                 .from
@@ -80,7 +81,8 @@ impl ChainCopier {
             self.stores(log.store)?,
             directory(&self.full).join(log.name.as_str()),
         );
-        let (copied, mut missing) = (to.list_hours(&root).await?, Vec::new());
+        let copied = to.list_hours(&root).await?;
+        let mut missing = Vec::new();
         let first = copied.last().filter(|_| scan == LogScan::Tail);
         for hour in from
             .list_hours(&root)

@@ -54,7 +54,8 @@ impl CollectionStore {
     /// # Errors
     /// A store's error, other than a refused removal.
     pub async fn shed_chain(&self, full: &str) -> Result<ExpiryReport, Fault> {
-        let (default_store, mut report) = (self.default_store(), ExpiryReport::default());
+        let default_store = self.default_store();
+        let mut report = ExpiryReport::default();
         default_store
             .put_once(&layout::shed(full), vec![Bytes::from_static(RECORD)])
             .await?;

@@ -26,7 +26,8 @@ async fn open(store: &CollectionStore) -> DatabaseLog {
 
 /// Writes a segment whose time is `until` milliseconds.
 async fn put(log: &DatabaseLog, start: u64, end: u64, until: u64) -> Segment {
-    let (job, epoch) = (JobId(7), Epoch(1));
+    let job = JobId(7);
+    let epoch = Epoch(1);
     let name = DataName::catalog(TaskId { job, index: 0 }, epoch, 0);
     let description = log.put_data(name, Bytes::from_static(b"secret")).await;
     let segment = Segment {
@@ -115,7 +116,8 @@ async fn a_segment_under_another_name_is_rejected() {
         end: 30,
         ..segment.id
     };
-    let (from, to) = (log.segment_key(&segment.id), log.segment_key(&longer));
+    let from = log.segment_key(&segment.id);
+    let to = log.segment_key(&longer);
     store.objects().copy(&from, &to).await.expect("a copy");
     let fault = log.segment(&longer).await.expect_err("another range");
     assert_eq!(fault.code, ErrorCode::Corrupted);

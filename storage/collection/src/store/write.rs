@@ -100,7 +100,8 @@ impl CollectionStore {
                     ))),
                     _ => fault,
                 })?;
-                let (provider, uri) = (Arc::clone(&self.inner.provider), self.store_uri().clone());
+                let provider = Arc::clone(&self.inner.provider);
+                let uri = self.store_uri().clone();
                 let key = at.to_string();
                 self.env()
                     .blocking(move || provider.make_durable(&uri, &key))

@@ -38,7 +38,8 @@ impl Location {
                 ))),
             };
         }
-        let (mut defaults, mut others) = (Vec::new(), Vec::new());
+        let mut defaults = Vec::new();
+        let mut others = Vec::new();
         let mut tiers = BTreeSet::new();
         for store in stores {
             match store.locality() {

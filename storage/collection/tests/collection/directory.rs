@@ -435,7 +435,8 @@ async fn a_file_for_encryption_is_not_stored_in_clear() {
         job: JobId(1),
         index: 0,
     };
-    let (path, name) = (path(), DataName::tuples(task, Epoch(1), 0));
+    let path = path();
+    let name = DataName::tuples(task, Epoch(1), 0);
     let put = place.store.put_tuples(&path, name, vec![bytes], &summary);
     assert_eq!(put.await.expect_err("no key").code, ErrorCode::Internal);
 }

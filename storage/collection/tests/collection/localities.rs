@@ -87,7 +87,8 @@ impl World {
     }
 
     async fn copy(&self, from: &str, to: &str) {
-        let (from_store, to_store) = (self.raw(from), self.raw(to));
+        let from_store = self.raw(from);
+        let to_store = self.raw(to);
         for key in self.keys(from).await {
             let at = Path::from(key);
             let bytes = from_store.get(&at).await.expect("there").bytes().await;

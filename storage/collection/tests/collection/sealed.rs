@@ -121,7 +121,8 @@ fn name(sequence: u32, kind: ObjectKind) -> DataName {
 /// Commits a layer with one object of each kind, of which the first has several chunks, and a
 /// second object of that first kind.
 async fn layer(world: &World, key: &DataKey, second: u64) -> Vec<ManifestEntry> {
-    let (store, path) = (world.sealed(key), path(second));
+    let store = world.sealed(key);
+    let path = path(second);
     store.claim(&path, CLAIM).await.expect("free");
     let wrap = KeyWrap {
         kind: WrapKind::Aws,

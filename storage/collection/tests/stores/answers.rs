@@ -82,7 +82,8 @@ async fn leave_something(store: &CollectionStore) {
 }
 
 async fn by_way_of(deletes: Deletes) -> [(Proxy, CollectionStore); 2] {
-    let (weed, azurite) = (Seaweed::shared(), Azurite::shared());
+    let weed = Seaweed::shared();
+    let azurite = Azurite::shared();
     let proxy = Proxy::start(weed.port(), Arc::new(deletes)).await;
     let uri = weed.uri_at(&proxy.endpoint(), &weed.bucket(), "");
     let s3 = (proxy, open(&uri).await);

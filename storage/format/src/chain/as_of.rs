@@ -369,7 +369,8 @@ mod tests {
     #[test]
     fn a_side_line_stays_restorable() {
         let base = full(10);
-        let (short, long) = (incremental(&base, 20), incremental(&base, 25));
+        let short = incremental(&base, 20);
+        let long = incremental(&base, 25);
         let chain = Chain::assemble(vec![base, short, long]).expect("a chain");
         assert_eq!(
             chain

@@ -100,7 +100,8 @@ impl RestorePlan {
     pub fn of_merged(layers: &[Layer]) -> Result<Self, Fault> {
         let gap = layers.windows(2).find_map(|pair| {
             let [before, layer] = pair else { return None };
-            let (ended, next) = (&before.manifest, &layer.manifest);
+            let ended = &before.manifest;
+            let next = &layer.manifest;
             let ends = ended
                 .members
                 .iter()

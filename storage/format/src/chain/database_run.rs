@@ -85,7 +85,8 @@ impl DatabaseRun {
 
 impl fmt::Display for DatabaseRun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, member) = (self.name.escape_debug(), &self.member);
+        let name = self.name.escape_debug();
+        let member = &self.member;
         write!(f, "the collected log of database {name} of member {member}")
     }
 }

@@ -143,7 +143,8 @@ mod tests {
             let found = chain().nearest_with(&orders, at(asked));
             assert_eq!(found, Some(at(nearest)), "{asked}");
         }
-        let (own, other) = ("m1".parse().expect("a name"), "m2".parse().expect("a name"));
+        let own = "m1".parse().expect("a name");
+        let other = "m2".parse().expect("a name");
         assert_eq!(chain().newest_with(&orders, &[&own]), Some(at(20)));
         assert_eq!(chain().newest_with(&orders, &[&other]), None);
     }
@@ -171,10 +172,8 @@ mod tests {
         let mut next = incremental(&base, 20);
         next.manifest.members[1].relations.clear();
         let chain = Chain::assemble(vec![base, sealed(next)]).expect("a chain");
-        let (orders, first) = (
-            Target::Tables(vec![table("shop.orders")]),
-            "m1".parse().expect("a name"),
-        );
+        let orders = Target::Tables(vec![table("shop.orders")]);
+        let first = "m1".parse().expect("a name");
         assert_eq!(chain.newest_with(&orders, &[]), Some(at(10)));
         assert_eq!(chain.newest_with(&orders, &[&first]), Some(at(20)));
     }

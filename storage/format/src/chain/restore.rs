@@ -496,10 +496,8 @@ mod tests {
                 introduced: id > 1,
             }
         };
-        let (bank, shop) = (
-            TableName::of_database("bank"),
-            TableName::of_database("shop"),
-        );
+        let bank = TableName::of_database("bank");
+        let shop = TableName::of_database("shop");
         let mut base = full(10);
         let mut next = incremental(&base, 20);
         for (layer, after, upto) in [(&mut base, None, 7), (&mut next, Some(7), 9)] {

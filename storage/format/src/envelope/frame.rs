@@ -120,7 +120,8 @@ impl Frame {
         if decoder.raw(MAGIC.len()).ok() != Some(MAGIC.as_slice()) {
             return Err(corrupted(&what(), "it is not encrypted, but its chain is"));
         }
-        let (version, suite) = (decoder.u16()?, decoder.u16()?);
+        let version = decoder.u16()?;
+        let suite = decoder.u16()?;
         let size = decoder.u32()?;
         if (version, suite, u64::from(size)) != (VERSION, SUITE, CHUNK) {
             return Err(Fault::unsupported(format!(
@@ -194,13 +195,12 @@ impl Frame {
             };
         };
         let chunks = chunks_of(clear);
-        let (chunk, tag) = (
-            usize::try_from(STORED_CHUNK).unwrap_or_default(),
-            usize::try_from(TAG).unwrap_or_default(),
-        );
+        let chunk = usize::try_from(STORED_CHUNK).unwrap_or_default();
+        let tag = usize::try_from(TAG).unwrap_or_default();
         // Decrypt in place unless the buffer is shared: allocating costs more than the cipher.
         let mut opened = BytesMut::from(stored);
-        let (mut at, mut from) = (0usize, 0usize);
+        let mut at = 0usize;
+        let mut from = 0usize;
         for index in chunks.clone() {
             let end = from.saturating_add(chunk).min(opened.len());
             let is_last = index.saturating_add(1) == sealed.chunks;

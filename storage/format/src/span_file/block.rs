@@ -221,7 +221,8 @@ pub(super) fn decode(
         versions,
     };
     let is_before = |left: &Version, right: &Version| {
-        let (left_key, right_key) = (decoded.key(left), decoded.key(right));
+        let left_key = decoded.key(left);
+        let right_key = decoded.key(right);
         order(left_key, left.position, right_key, right.position).is_lt()
     };
     if decoded.versions.is_sorted_by(is_before) {

@@ -71,7 +71,8 @@ impl ColumnWriter {
             stored.push(head::ALL_NULL);
             return Ok(());
         };
-        let (encoder, is_by_words) = (&mut self.encoder, &mut plan.is_by_words);
+        let encoder = &mut self.encoder;
+        let is_by_words = &mut plan.is_by_words;
         let output = &mut ColumnOutput {
             compressor: self.compressor.as_mut(),
             choices: &mut plan.searches,

@@ -87,7 +87,8 @@ pub(super) fn write(number: i64, scale: u16, fields: &mut Vec<u8>) {
         _ => (whole / 10_000, whole % 10_000),
     };
     // The digits, 16 bits each, with the last one in the lowest bits.
-    let (mut digits, mut count) = (u128::from(last), 1u32);
+    let mut digits = u128::from(last);
+    let mut count = 1u32;
     while rest != 0 {
         digits |= u128::from(rest % 10_000).wrapping_shl(count << 4);
         rest /= 10_000;

@@ -103,7 +103,8 @@ impl Dictionary {
     #[inline]
     fn index_of(&mut self, data: &[u8], start: &[u8], length: usize) -> Option<u16> {
         let signature = signature(start, length);
-        let (first, mask) = (mix(signature) as usize, self.table.len().wrapping_sub(1));
+        let first = mix(signature) as usize;
+        let mask = self.table.len().wrapping_sub(1);
         for probe in 0..MAX_PROBES {
             let slot = self.table.get_mut(first.wrapping_add(probe) & mask)?;
             let index = slot.wrapping_sub(1);
@@ -221,7 +222,8 @@ pub(super) fn read(
     if count == 0 || count > size.max_entries() as u64 {
         return Err(unknown_encoding());
     }
-    let (mut values, mut sizes) = (Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut sizes = Vec::new();
     let indices = match size {
         Size::Small => {
             for _ in 0..count {
@@ -288,7 +290,8 @@ mod tests {
 
     /// Returns the number of entries, after checking that each row's index gives its value.
     fn entries_of(values: &[Vec<u8>], size: Size) -> Option<usize> {
-        let (data, mut dictionary) = (values.concat(), Dictionary::default());
+        let data = values.concat();
+        let mut dictionary = Dictionary::default();
         let lengths: Vec<u32> = values.iter().map(|value| value.len() as u32).collect();
         if !dictionary.build(Fields::of(&data, &lengths), size) {
             return None;

@@ -84,7 +84,9 @@ impl TupleIndex {
         let mut decoder = Decoder::new(footer, FORM.what);
         let count = decoder.u32()?;
         let mut blocks: Vec<TupleBlock> = Vec::new();
-        let (mut offset, mut rows, mut logical) = (HEADER_LENGTH, 0u64, 0u64);
+        let mut offset = HEADER_LENGTH;
+        let mut rows = 0u64;
+        let mut logical = 0u64;
         for _ in 0..count {
             let block = parse_block(&mut decoder, offset, columns)?;
             offset = block.bytes.end;

@@ -37,19 +37,22 @@ impl Packing {
         let least = least.unwrap_or(0);
         let step = step_of(numbers, least as u64);
         let scaled = |number: u64| step.divide(number.wrapping_sub(least as u64));
-        let (mut direct, mut differences) = (0u64, 0u64);
+        let mut direct = 0u64;
+        let mut differences = 0u64;
         let distance = match numbers.len() {
             MIN_SAMPLED.. => SAMPLE_DISTANCE,
             _ => 1,
         };
         for [before, number] in numbers.array_windows().step_by(distance) {
-            let (before, number) = (scaled(*before), scaled(*number));
+            let before = scaled(*before);
+            let number = scaled(*number);
             let difference = bits(zigzag(number.wrapping_sub(before)));
             direct = direct.wrapping_add(bits(number));
             differences = differences.wrapping_add(difference.wrapping_add(MIN_DELTA_GAIN_BITS));
         }
         let is_delta = differences < direct;
-        let (mut all, mut before) = (0u64, 0u64);
+        let mut all = 0u64;
+        let mut before = 0u64;
         for number in numbers {
             let own = scaled(*number);
             *number = if is_delta {

@@ -145,7 +145,8 @@ impl Compressor {
             SearchChoice::Due => {
                 let end = stored.len();
                 self.compress(BRIEF, bytes, planes, stored)?;
-                let (full, brief) = (end.wrapping_sub(start), stored.len().wrapping_sub(end));
+                let full = end.wrapping_sub(start);
+                let brief = stored.len().wrapping_sub(end);
                 if brief < full {
                     *choice = SearchChoice::Brief;
                     stored.drain(start..end);
@@ -183,7 +184,8 @@ impl Compressor {
         };
         let bound = zstd::zstd_safe::compress_bound(bytes.len());
         stored.reserve(bound.saturating_add(planes.saturating_mul(BLOCK_OVERHEAD)));
-        let (context, end) = (self.zstd.context_mut(), stored.len());
+        let context = self.zstd.context_mut();
+        let end = stored.len();
         let mut output = OutBuffer::around_pos(stored, end);
         let failed = |code| refused(zstd::zstd_safe::get_error_name(code));
         (context.set_pledged_src_size(Some(bytes.len() as u64))).map_err(failed)?;

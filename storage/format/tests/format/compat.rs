@@ -199,10 +199,8 @@ fn dictionary_file() -> Bytes {
 }
 
 fn listed() -> Vec<ManifestEntry> {
-    let (raw, zstd) = (
-        fixture("format-v1/rows-raw.hfs"),
-        fixture("format-v1/rows-zstd.hfs"),
-    );
+    let raw = fixture("format-v1/rows-raw.hfs");
+    let zstd = fixture("format-v1/rows-zstd.hfs");
     let entry = |file: &Bytes, start: &'static str, end: &'static str, name: &str| {
         let summary = SpanFileReader::check(file).expect("sound");
         ManifestEntry {

@@ -52,7 +52,8 @@ fn open_range(
     let start = Bytes::copy_from_slice(&stored[..start]);
     let (frame, _) = envelope.open_start(path, &start, stored.len() as u64)?;
     let cover = frame.cover(&range);
-    let (from, to) = (cover.start as usize, cover.end as usize);
+    let from = cover.start as usize;
+    let to = cover.end as usize;
     if to > stored.len() || from > to {
         return Err(Fault::corrupted("it ends too early"));
     }

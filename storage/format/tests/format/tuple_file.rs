@@ -177,7 +177,8 @@ proptest! {
         let bytes = copy_rows(&rows);
         let (file, _) = write(columns, &bytes, small(Some(1), 9));
         let mut hostile = file.to_vec();
-        let (trailer, footer) = (hostile.len() - 56, footer_of(&hostile));
+        let trailer = hostile.len() - 56;
+        let footer = footer_of(&hostile);
         let at = at.index(16 + trailer - footer);
         hostile[if at < 16 { at } else { footer + at - 16 }] = value;
         reseal(&mut hostile);

@@ -82,10 +82,8 @@ impl AwsKey {
             let given = parameters.take(name).map(|text| endpoint(name, &text));
             given.unwrap_or_else(|| Ok(format!("https://{service}.{region}.{domain}")))
         };
-        let (kms, sts) = (
-            address("AWS_ENDPOINT", "kms")?,
-            address("AWS_STS_ENDPOINT", "sts")?,
-        );
+        let kms = address("AWS_ENDPOINT", "kms")?;
+        let sts = address("AWS_STS_ENDPOINT", "sts")?;
         let roles = parameters.take("ASSUME_ROLE");
         Ok(Self {
             key,
@@ -197,7 +195,8 @@ impl Aws {
             }
         };
         for role in &self.key.roles {
-            let (endpoint, region) = (&self.key.sts_endpoint, &self.key.region);
+            let endpoint = &self.key.sts_endpoint;
+            let region = &self.key.region;
             credential = assume(&self.kms_client, endpoint, region, &credential, role).await?;
         }
         Ok(credential)

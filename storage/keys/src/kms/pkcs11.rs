@@ -221,8 +221,10 @@ impl fmt::Debug for Token {
 #[async_trait]
 impl Kms for Token {
     async fn wrap(&self, context: &str, key: &[u8; 32]) -> Result<Bytes, Fault> {
-        let (token, env) = (self.key.clone(), self.env.clone());
-        let (context, plain) = (context.to_owned(), Zeroizing::new(*key));
+        let token = self.key.clone();
+        let env = self.env.clone();
+        let context = context.to_owned();
+        let plain = Zeroizing::new(*key);
         let work = move || {
             let mut iv = [0u8; IV];
             env.entropy.fill(&mut iv);
@@ -243,8 +245,10 @@ impl Kms for Token {
     }
 
     async fn unwrap(&self, context: &str, wrapped: &[u8]) -> Result<UnwrapOutcome, Fault> {
-        let (token, env) = (self.key.clone(), self.env.clone());
-        let (context, wrapped) = (context.to_owned(), wrapped.to_vec());
+        let token = self.key.clone();
+        let env = self.env.clone();
+        let context = context.to_owned();
+        let wrapped = wrapped.to_vec();
         let work = move || {
             let Some((iv, sealed)) = wrapped.split_at_checked(IV) else {
                 return Ok(UnwrapOutcome::NotMine);

@@ -33,13 +33,15 @@ impl Relay {
             behind: address(),
             streams: Streams::default(),
         };
-        let (behind, streams) = (relay.behind.clone(), Arc::clone(&relay.streams));
+        let behind = relay.behind.clone();
+        let streams = Arc::clone(&relay.streams);
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let Ok(server) = TcpStream::connect(&behind).await else {
                     continue;
                 };
-                let (client, server) = (client.into_split(), server.into_split());
+                let client = client.into_split();
+                let server = server.into_split();
                 tokio::spawn(record(client.0, server.1, Arc::clone(&streams)));
                 tokio::spawn(record(server.0, client.1, Arc::clone(&streams)));
             }
@@ -81,7 +83,8 @@ async fn a_capture_of_a_backup_has_no_row_and_no_password() {
     let machine = Machine::new();
     let key = "--key-file ./cluster.key";
     let relays = [Relay::start().await, Relay::start().await];
-    let (member, keyless) = (Relay::start().await, Relay::start().await);
+    let member = Relay::start().await;
+    let keyless = Relay::start().await;
     let mut processes = Vec::new();
     for (node, relay) in (1..).zip(&relays) {
         let arguments = format!(

@@ -304,7 +304,8 @@ fn link_libraries(package: &Path) {
     let list: serde_json::Value = serde_json::from_slice(&list).expect("the list is JSON");
     for link in list.as_array().expect("an array") {
         let path = |name: &str| package.join(link[name].as_str().expect("a path"));
-        let (file, link) = (path("source"), path("target"));
+        let file = path("source");
+        let link = path("target");
         let name = file.file_name().expect("a file name");
         assert_eq!(
             file.parent(),

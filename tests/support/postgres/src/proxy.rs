@@ -29,7 +29,8 @@ impl Proxy {
         let port = listener.local_addr().expect("an address").port();
         let connections: Arc<Mutex<Vec<AbortHandle>>> = Arc::default();
         let to = Arc::new(AtomicU16::new(to));
-        let (kept, leads_to) = (Arc::clone(&connections), Arc::clone(&to));
+        let kept = Arc::clone(&connections);
+        let leads_to = Arc::clone(&to);
         let accepting = tokio::spawn(async move {
             while let Ok((mut client, _)) = listener.accept().await {
                 let to = leads_to.load(Ordering::Relaxed);

@@ -29,7 +29,8 @@ pub(super) async fn reads_are_exact_while_writers_run(fixture: &mut dyn Fixture)
     let transfers = async {
         let mut balances = vec![100u64; ACCOUNTS as usize];
         for round in 0..150u32 {
-            let (from, to) = (round % ACCOUNTS, (round * 7 + 13) % ACCOUNTS);
+            let from = round % ACCOUNTS;
+            let to = (round * 7 + 13) % ACCOUNTS;
             if from == to || balances[from as usize] == 0 {
                 continue;
             }

@@ -50,7 +50,9 @@ async fn with_rows(
 
 pub(super) async fn restores_are_invisible_until_published(fixture: &mut dyn Fixture) {
     let (source, application, _, described, rows) = with_rows(fixture).await;
-    let (job, name, other) = (JobId(7), target_table("t"), target_table("u"));
+    let job = JobId(7);
+    let name = target_table("t");
+    let other = target_table("u");
     let tables = [
         restore_table(&described, &name),
         restore_table(&described, &other),
@@ -94,7 +96,8 @@ pub(super) async fn restores_are_invisible_until_published(fixture: &mut dyn Fix
 
 pub(super) async fn loading_is_idempotent_and_in_any_order(fixture: &mut dyn Fixture) {
     let (source, application, _, described, rows) = with_rows(fixture).await;
-    let (job, name) = (JobId(8), target_table("t"));
+    let job = JobId(8);
+    let name = target_table("t");
     let load = source.load(job, &name, rows.clone()).await;
     assert_code(load, ErrorCode::NotFound, "loading without preparing");
     source
@@ -117,7 +120,8 @@ pub(super) async fn loading_is_idempotent_and_in_any_order(fixture: &mut dyn Fix
 
 pub(super) async fn discard_leaves_nothing(fixture: &mut dyn Fixture) {
     let (source, application, _, described, rows) = with_rows(fixture).await;
-    let (job, name) = (JobId(10), target_table("t"));
+    let job = JobId(10);
+    let name = target_table("t");
     let tables = [restore_table(&described, &name)];
     source.discard_restore(job).await.expect("nothing to undo");
     source
@@ -144,7 +148,8 @@ pub(super) async fn discard_leaves_nothing(fixture: &mut dyn Fixture) {
 
 pub(super) async fn name_conflicts_are_refused(fixture: &mut dyn Fixture) {
     let (source, application, name, described, _) = with_rows(fixture).await;
-    let (job, other) = (JobId(11), JobId(12));
+    let job = JobId(11);
+    let other = JobId(12);
     let onto = [restore_table(&described, &name)];
     let result = source.prepare_restore(job, &onto, true).await;
     assert_code(result, ErrorCode::AlreadyExists, "a table that exists");
@@ -178,7 +183,8 @@ pub(super) async fn name_conflicts_are_refused(fixture: &mut dyn Fixture) {
 
 pub(super) async fn restored_tables_can_be_backed_up(fixture: &mut dyn Fixture) {
     let (source, application, _, described, rows) = with_rows(fixture).await;
-    let (job, name) = (JobId(13), target_table("t"));
+    let job = JobId(13);
+    let name = target_table("t");
     let start = now(&*source).await;
     source
         .prepare_restore(job, &[restore_table(&described, &name)], false)
@@ -229,7 +235,8 @@ pub(super) async fn fingerprints_add_up(fixture: &mut dyn Fixture) {
     for (key, value) in contents(&rows) {
         expected.add(&key, &value);
     }
-    let (job, target) = (JobId(14), target_table("t"));
+    let job = JobId(14);
+    let target = target_table("t");
     source
         .prepare_restore(job, &[restore_table(&described, &target)], false)
         .await

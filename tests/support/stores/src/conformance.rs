@@ -254,7 +254,8 @@ async fn an_empty_collection_says_so(store: &CollectionStore) -> Check {
 
 async fn an_object_is_put_once(store: &CollectionStore) -> Check {
     const RULE: &str = "an object is put once";
-    let (path, name) = (full_path(1), data_name(1, 0));
+    let path = full_path(1);
+    let name = data_name(1, 0);
     let object = kept(RULE, put(store, &path, name, 1).await)?;
     let again = kept(RULE, put(store, &path, name, 1).await)?;
     ensure(RULE, object == again, || format!("{object:?} {again:?}"))?;
@@ -273,7 +274,8 @@ async fn an_object_is_put_once(store: &CollectionStore) -> Check {
 
 async fn racing_writers_of_one_key_have_one_winner(store: &CollectionStore) -> Check {
     const RULE: &str = "racing writers of one key have one winner";
-    let (path, name) = (full_path(2), data_name(2, 0));
+    let path = full_path(2);
+    let name = data_name(2, 0);
     let writers = (0..8u8).map(|salt| put(store, &path, name, salt));
     let outcomes = futures::future::join_all(writers).await;
     let winners: Vec<&ObjectRef> = outcomes.iter().flatten().collect();
@@ -418,7 +420,8 @@ async fn a_chain_is_listed_in_order(store: &CollectionStore, raw: &dyn ObjectSto
 
 async fn rows_are_read_back_by_range(store: &CollectionStore) -> Check {
     const RULE: &str = "rows are read back by range";
-    let (path, name) = (full_path(200), data_name(200, 0));
+    let path = full_path(200);
+    let name = data_name(200, 0);
     let (chunks, summary) = kept(RULE, span_file(5_000, 7))?;
     let object = kept(RULE, store.put_data(&path, name, chunks, &summary).await)?;
     let span = kept(RULE, store.open_span(&path, &object).await)?;

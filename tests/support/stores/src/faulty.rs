@@ -129,9 +129,11 @@ impl FaultyStore {
         at: &Path,
         pieces: BoxStream<'static, Result<Bytes>>,
     ) -> BoxStream<'static, Result<Bytes>> {
-        let (store, at) = (self.clone(), at.to_string());
+        let store = self.clone();
+        let at = at.to_string();
         let gated = futures::stream::try_unfold(Some(pieces), move |pieces| {
-            let (store, at) = (store.clone(), at.clone());
+            let store = store.clone();
+            let at = at.clone();
             async move {
                 let Some(mut pieces) = pieces else {
                     return Ok(None);
@@ -221,8 +223,10 @@ impl ObjectStore for FaultyStore {
         if operation == StoreOp::Head {
             return Ok(result);
         }
-        let (meta, range) = (result.meta.clone(), result.range.clone());
-        let (attributes, extensions) = (result.attributes.clone(), result.extensions.clone());
+        let meta = result.meta.clone();
+        let range = result.range.clone();
+        let attributes = result.attributes.clone();
+        let extensions = result.extensions.clone();
         let pieces = self.pieces(location, result.into_stream());
         Ok(GetResult {
             payload: GetResultPayload::Stream(pieces),
@@ -266,7 +270,8 @@ impl ObjectStore for FaultyStore {
         futures::stream::once(start)
             .try_flatten()
             .and_then(move |meta| {
-                let (store, directory) = (store.clone(), directory.clone());
+                let store = store.clone();
+                let directory = directory.clone();
                 async move {
                     store
                         .through(StoreOp::Listed, &directory, async { Ok(meta) })

@@ -167,7 +167,9 @@ impl<'a> CollectedRows<'a> {
             return Err(incomplete("a segment is missing"));
         }
         let mut chunks = self.log.changes(ALL_DATABASES.0, segments);
-        let (mut buffer, mut rows, mut bytes) = (BytesMut::new(), ChangedRows::new(), 0);
+        let mut buffer = BytesMut::new();
+        let mut rows = ChangedRows::new();
+        let mut bytes = 0;
         let size = |entry: &Entry| {
             ROW_OVERHEAD + entry.key.len() + entry.change.value().map_or(0, Bytes::len)
         };

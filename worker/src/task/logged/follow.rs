@@ -251,7 +251,8 @@ impl MemberFollower<'_> {
         let relations = (own.relations.iter().map(|held| &held.relation))
             .filter(|relation| !manifest.kind.is_logged() && relation.dropped_at.is_none());
         let relations = relations.cloned().collect();
-        let (end, until) = (manifest.end, own.complete_until.unwrap_or(manifest.end));
+        let end = manifest.end;
+        let until = own.complete_until.unwrap_or(manifest.end);
         let layers = JobLayers::of_layers(self.store.clone(), vec![layer]);
         Ok(BaseLayer {
             reader: JobLayerReader::without_task(&self.context.shared, layers, name),

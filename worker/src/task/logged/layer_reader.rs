@@ -163,7 +163,8 @@ impl JobLayerReader {
     ) -> Result<BoxStream<'static, Result<TupleBlock, Fault>>, Fault> {
         let (store, path, object) = self.locate(layer, &name).await?;
         let opened = store.open_tuples(&path, &object).await?;
-        let (gate, activity) = (self.gate.clone(), self.activity.clone());
+        let gate = self.gate.clone();
+        let activity = self.activity.clone();
         let blocks = opened.read().map(move |rows| {
             gate.check()?;
             let block = block(&rows?);
@@ -313,7 +314,8 @@ impl LayerReader for JobLayerReader {
         names: &[String],
         range: KeyRange,
     ) -> BoxStream<'static, Result<RowBatch, Fault>> {
-        let (layer_reader, names) = (self.clone(), names.to_vec());
+        let layer_reader = self.clone();
+        let names = names.to_vec();
         let activity = self.activity.clone();
         let opening = async move {
             let layer_member = layer_reader
@@ -323,7 +325,8 @@ impl LayerReader for JobLayerReader {
                 .layers
                 .find_objects(layer_member, &names)
                 .await?;
-            let (layers, path) = (&layer_reader.layers, layer_reader.path(layer));
+            let layers = &layer_reader.layers;
+            let path = layer_reader.path(layer);
             let merge = ObjectMerge::open(
                 layers,
                 layer_member,

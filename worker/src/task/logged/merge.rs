@@ -42,7 +42,8 @@ impl ObjectMerge {
         gate: Gate,
     ) -> Result<Self, Fault> {
         let key_lookups = stream::iter(objects).map(|object| {
-            let (path, gate) = (&path, &gate);
+            let path = &path;
+            let gate = &gate;
             async move {
                 gate.check()?;
                 let keys = layers.keys_of(place, path, &object).await?;
@@ -125,7 +126,9 @@ impl ObjectMerge {
     async fn next(&mut self) -> Result<Option<Entry>, Fault> {
         let mut first: Option<(usize, &Entry)> = None;
         for at in 0..self.runs.len() {
-            let (store, path, range) = (&self.store, &self.path, &self.range);
+            let store = &self.store;
+            let path = &self.path;
+            let range = &self.range;
             if let Some(run) = self.runs.get_mut(at) {
                 run.fill(store, path, range, &self.gate).await?;
             }

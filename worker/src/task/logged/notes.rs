@@ -24,9 +24,11 @@ pub(super) async fn send_notes(context: &TaskContext, notes: &Notes) -> Result<(
 /// Builds the report, truncating each text to the length that a job stores. Statements can be long,
 /// and the leader refuses a report of more than 1 MiB, which ends the task.
 fn report_of(noted: Vec<Note>) -> LeaseReportBody {
-    let (mut notes, mut problems) = (Vec::new(), Vec::new());
+    let mut notes = Vec::new();
+    let mut problems = Vec::new();
     for note in noted {
-        let (mut text, is_problem) = (note.text, note.is_problem);
+        let mut text = note.text;
+        let is_problem = note.is_problem;
         // Log at debug level only, because notes are shown with the job.
         tracing::debug!(note = text, is_problem, "noted");
         text.truncate(text.floor_char_boundary(MAX_NOTE_BYTES));

@@ -84,7 +84,8 @@ impl SpanObjects {
 
     pub(super) fn name(&self, kind: ObjectKind) -> Result<DataName, Fault> {
         let next = |sequence: u32| sequence.checked_add(1);
-        let (all, none) = (Ordering::Relaxed, Ordering::Relaxed);
+        let all = Ordering::Relaxed;
+        let none = Ordering::Relaxed;
         let sequence = self.sequence.fetch_update(all, none, next).map_err(|_| {
             Fault::new(
                 ErrorCode::ResourceExhausted,

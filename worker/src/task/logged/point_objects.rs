@@ -4,7 +4,8 @@
 use holdfast_types::{ByteCount, Fault, ObjectRef, RelationId, RowCount};
 
 pub(super) fn encode_name(database: RelationId, object: &ObjectRef) -> String {
-    let (length, digest) = (object.length.0, object.digest);
+    let length = object.length.0;
+    let digest = object.digest;
     format!("{}/{}/{length}/{digest}", database.0, object.name)
 }
 

@@ -86,7 +86,8 @@ impl Job {
             member: 0,
             span_size: ByteCount(span_size),
         };
-        let (mut relations, mut spans) = (Vec::new(), Vec::new());
+        let mut relations = Vec::new();
+        let mut spans = Vec::new();
         for report in self.run(leader, work).await {
             match report.body {
                 LeaseReportBody::Plan {

@@ -121,7 +121,8 @@ impl Conversation {
     ) -> Self {
         let (sender, heard) = mpsc::channel(64);
         let deaf = Arc::new(AtomicBool::new(false));
-        let (answers, ignores) = (outbound.clone(), Arc::clone(&deaf));
+        let answers = outbound.clone();
+        let ignores = Arc::clone(&deaf);
         let pump = tokio::spawn(async move {
             while let Ok(Some(message)) = inbound.message().await {
                 match message.body.expect("a body") {

@@ -274,7 +274,8 @@ impl FakeLog {
         range: &KeyRange,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        let (row, none) = (self.page(0).slice(..18), ByteCount(0));
+        let row = self.page(0).slice(..18);
+        let none = ByteCount(0);
         match misuse {
             Misuse::CutsRow => {
                 layer_writer.begin_tuples(2).await?;
@@ -434,7 +435,8 @@ impl LoggedSource for FakeLog {
         if let Some(misuse) = self.misuse() {
             return self.misread(misuse, &range, layer_writer).await;
         }
-        let (first, end) = (page_of(&range.start, 0), page_of(&range.end, PAGES));
+        let first = page_of(&range.start, 0);
+        let end = page_of(&range.end, PAGES);
         for page in first..end {
             self.permit().await;
             let rows = self.page(page);
@@ -538,7 +540,8 @@ impl LoggedSource for FakeLog {
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
         let rows = Self::final_rows(restore, relation.id, layer_reader).await?;
-        let (first, end) = (page_of(&range.start, 0), page_of(&range.end, PAGES));
+        let first = page_of(&range.start, 0);
+        let end = page_of(&range.end, PAGES);
         for page in first..end {
             self.permit().await;
             let part = rows.range(numbers(page));
@@ -550,7 +553,8 @@ impl LoggedSource for FakeLog {
                 state.restored.extend(part);
             }
             let next = (page + 1).to_be_bytes().to_vec().into();
-            let (read, written) = (ByteCount(count * 18), ByteCount(count * 8));
+            let read = ByteCount(count * 18);
+            let written = ByteCount(count * 8);
             progress
                 .advance(
                     (page + 1 < end).then_some(next),

@@ -316,7 +316,8 @@ async fn the_windows_of_the_log_name_the_objects_that_differ() {
         ("crm", "", &start, "no collected log"),
     ];
     let expected = expected.map(|(database, object, until, reason)| {
-        let (object, reason) = (Value::some_text(object), Value::some_text(reason));
+        let object = Value::some_text(object);
+        let reason = Value::some_text(reason);
         [Value::text(database), object, Value::time(until), reason]
     });
     assert_eq!(scene.rows(query).await.rows, expected);
@@ -339,7 +340,8 @@ async fn definitions_rights_and_numbers_are_shown_where_they_are_asked_for() {
     );
     let rows = scene.rows(&query).await.rows;
     let text = Value::text;
-    let (seven, none) = (Value::Int(7), Value::Null);
+    let seven = Value::Int(7);
+    let none = Value::Null;
     assert_eq!(
         rows,
         [

@@ -111,7 +111,9 @@ async fn converse(scene: &Scene, messages: &[Message]) -> (Vec<u8>, String) {
     let read = tokio::time::timeout(Duration::from_secs(20), reading).await;
     // Unread input may abort the connection, but no reply is lost.
     let _ = read.expect("the session ends");
-    let (mut kinds, mut text, mut rest) = (Vec::new(), String::new(), answers.as_slice());
+    let mut kinds = Vec::new();
+    let mut text = String::new();
+    let mut rest = answers.as_slice();
     while let [kind, a, b, c, d, ..] = rest {
         let length = u32::from_be_bytes([*a, *b, *c, *d]) as usize + 1;
         let Some((message, after)) = rest.split_at_checked(length) else {

@@ -266,7 +266,8 @@ impl Parser<'_> {
             self.expect("IN")?;
         }
         let collection = self.uris()?;
-        let (mut older_than, mut keep_fulls) = (None, None);
+        let mut older_than = None;
+        let mut keep_fulls = None;
         loop {
             let start = self.at;
             let (is_twice, name) = if self.phrase("OLDER", "THAN")? {
@@ -304,7 +305,8 @@ impl Parser<'_> {
     pub(super) fn show_backups(&mut self) -> ParseResult<Statement> {
         self.expect("IN")?;
         let collection = self.uris()?;
-        let (mut newer_than, mut older_than) = (None, None);
+        let mut newer_than = None;
+        let mut older_than = None;
         loop {
             let start = self.at;
             let (which, name) = if self.phrase("NEWER", "THAN")? {
@@ -320,7 +322,8 @@ impl Parser<'_> {
             }
             *which = Some(self.operand()?);
         }
-        let (mut has_index, mut has_revision_start) = (false, false);
+        let mut has_index = false;
+        let mut has_revision_start = false;
         if self.word("WITH") {
             let is_closed = self.word("OPTIONS");
             if is_closed {

@@ -102,7 +102,8 @@ impl Parser<'_> {
         } else {
             Vec::new()
         };
-        let (mut limit, mut offset) = (None, None);
+        let mut limit = None;
+        let mut offset = None;
         // Accept either order, as PostgreSQL does.
         for _ in 0..2 {
             if limit.is_none() && self.word("LIMIT") {

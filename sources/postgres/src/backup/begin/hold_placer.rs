@@ -32,7 +32,9 @@ pub(super) struct HoldPlacer<'a> {
 impl HoldPlacer<'_> {
     /// Takes over the hold of an earlier attempt, or places one for the relations that were `seen`.
     pub(super) async fn find_or_place(&self, seen: Vec<RelationSize>) -> Result<HoldStart, Fault> {
-        let (member, backup, session) = (self.member, self.backup, self.session);
+        let member = self.member;
+        let backup = self.backup;
+        let session = self.session;
         let reporter =
             WaitReporter::new(Arc::clone(&member.env.clock), &backup.notes, &backup.steps);
         let show = |waiting: &HoldWait| reporter.report(waiting);
@@ -71,7 +73,9 @@ impl HoldPlacer<'_> {
         mut seen: Vec<RelationSize>,
         show: &(dyn Fn(&HoldWait) + Send + Sync),
     ) -> Result<HoldStart, Fault> {
-        let (member, session, names) = (self.member, self.session, self.names);
+        let member = self.member;
+        let session = self.session;
+        let names = self.names;
         hold::release(session, names).await?;
         let mut stamps = DatabaseStamps::default();
         if !with_spans(&seen, member.limits.small_relation).is_empty() {
@@ -83,10 +87,8 @@ impl HoldPlacer<'_> {
             // the slot's start.
             (seen, stamps) = self.read_relations().await?;
         }
-        let (dsn, deadline) = (
-            member.dsn.with_database(self.database),
-            member.limits.hold_deadline,
-        );
+        let dsn = member.dsn.with_database(self.database);
+        let deadline = member.limits.hold_deadline;
         let published = self.list_published(&seen);
         let placing = hold::place(
             &member.env,
@@ -121,7 +123,8 @@ impl HoldPlacer<'_> {
 
     /// Reads the covered relations that are not left out, with their stamps, under one snapshot.
     async fn read_relations(&self) -> Result<(Vec<RelationSize>, DatabaseStamps), Fault> {
-        let (session, names) = (self.session, self.names);
+        let session = self.session;
+        let names = self.names;
         let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
         session.execute(begin).await?;
         let mut facts = system_catalog::read(session, self.plugin).await?;

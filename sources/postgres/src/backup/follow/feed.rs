@@ -99,8 +99,10 @@ impl Feed {
         let member = &server.member;
         // Connect one database at a time, so that each counts the WAL senders of the others.
         let _turn = member.connecting.lock().await;
-        let (slot, name) = (names.slot.as_str(), base.facts.name.as_str());
-        let (dsn, plugin) = (member.dsn.with_database(name), base.plugin());
+        let slot = names.slot.as_str();
+        let name = base.facts.name.as_str();
+        let dsn = member.dsn.with_database(name);
+        let plugin = base.plugin();
         let connecting = ReplicationSession::connect(&member.env, &dsn);
         let mut sender = control.unless_database_wanted(connecting).await?;
         let now = sender.identify().await?;
@@ -177,10 +179,8 @@ impl Feed {
         summary: &mut RoundSummary,
     ) -> Result<WalPosition, Fault> {
         self.filter.restart(window.start);
-        let (end, is_text) = (
-            window.end.min(window.start.plus(STEP)),
-            self.decoder.is_some(),
-        );
+        let end = window.end.min(window.start.plus(STEP));
+        let is_text = self.decoder.is_some();
         let mut writer = WindowWriter {
             window: window.start..end,
             furthest: if is_text { window.end } else { end },

@@ -60,7 +60,8 @@ async fn read_tracked(
     request: &LoggedFollow,
     base: &DatabaseCatalog,
 ) -> Result<Vec<Arc<Layout>>, Fault> {
-    let (target, database) = (&request.target, &base.facts.name);
+    let target = &request.target;
+    let database = &base.facts.name;
     let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
     session.execute(begin).await?;
     let relations =

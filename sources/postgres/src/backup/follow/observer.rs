@@ -255,7 +255,8 @@ impl Observer {
         if digest == self.digest {
             return Ok(None);
         }
-        let (publication, slot) = (self.names.publication_for(self.plugin), &self.names.slot);
+        let publication = self.names.publication_for(self.plugin);
+        let slot = &self.names.slot;
         let mut stamps = stamps::read(session, publication, slot).await?;
         let mut relations = BTreeMap::new();
         for row in session.query(RELATIONS, &[]).await? {

@@ -144,7 +144,8 @@ mod tests {
         let seats = Arc::new(Seats::default());
         let mut taken = Vec::from_iter(std::iter::from_fn(|| seats.take(FREE)));
         assert_eq!(taken.len(), 3);
-        let (start, later) = (Duration::ZERO, 2 * QUIET_TIME);
+        let start = Duration::ZERO;
+        let later = 2 * QUIET_TIME;
         assert!(!seats.must_leave(FREE, start, later));
         seats.ask(later);
         assert!(!seats.must_leave(FREE, later, later));

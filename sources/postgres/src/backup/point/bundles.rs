@@ -43,7 +43,8 @@ impl Bundles {
             let start = self.pending.len();
             let (fitting, rest) = bytes.split_at(bytes.len().min(OBJECT_BYTES - start));
             self.pending.extend_from_slice(fitting);
-            let (object, end) = (self.current, self.pending.len());
+            let object = self.current;
+            let end = self.pending.len();
             match pieces.last_mut().filter(|last| last.object == object) {
                 Some(last) => last.bytes.end = end,
                 None => pieces.push(Piece {

@@ -167,7 +167,8 @@ async fn find_omitted(
     base: &PointBase,
     relations: &[RelationFacts],
 ) -> Result<OmittedObjects, Fault> {
-    let (name, left_out) = (&base.layer.catalog.facts.name, &base.layer.catalog.left_out);
+    let name = &base.layer.catalog.facts.name;
+    let left_out = &base.layer.catalog.left_out;
     let mut omitted =
         OmittedObjects::find(session, &request.target, &left_out.exclude, name).await?;
     let reasons = left_out.unread_ids.iter();
@@ -293,7 +294,9 @@ impl DumpedSchema {
         now: &Definitions,
         meter: &mut Meter<'_>,
     ) -> Result<Self, Fault> {
-        let (member, info, asked) = (&server.member, control.info(), meter.now());
+        let member = &server.member;
+        let info = control.info();
+        let asked = meter.now();
         let tool = member.dump_tool_for(info.major(), &now.exclusions).await?;
         let dsn = server.dsn.with_fresh_password(&member.env).await?;
         let turn = member.dumping.lock().await;

@@ -76,7 +76,8 @@ impl LargeObjectList {
         definitions: &Definitions,
         meter: &mut Meter<'_>,
     ) -> Result<LargeObjectParts, Fault> {
-        let (began, mut parts) = (meter.cost(), LargeObjectParts::default());
+        let began = meter.cost();
+        let mut parts = LargeObjectParts::default();
         let Some(digest) = session
             .query_one(DIGEST, &[])
             .await?

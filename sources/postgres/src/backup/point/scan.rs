@@ -221,7 +221,8 @@ impl KnownTable {
         {
             return NextCopy::Full;
         }
-        let (mut kept, mut level) = (copies.len(), 0);
+        let mut kept = copies.len();
+        let mut level = 0;
         while kept >= FAN_IN
             && copies[kept + 1 - FAN_IN..kept]
                 .iter()
@@ -272,7 +273,8 @@ async fn lock_within_limit(session: &Session, table: &TableToScan) -> Result<(),
     if bytes.unsigned_abs() <= limit.0 {
         return Ok(());
     }
-    let (name, advice) = (layout.display_name(), &table.advice);
+    let name = layout.display_name();
+    let advice = &table.advice;
     Err(Fault::precondition(format!(
         "{name} is larger than {limit}, which is too large to scan: {advice}"
     )))

@@ -88,7 +88,8 @@ impl TableToScan {
 
     /// Reads the digests, and leaves the table unlocked.
     pub(super) async fn read_digests(&self, session: &Session) -> Result<RangeDigests, Fault> {
-        let (layout, spelling) = (&self.layout, session.spelling());
+        let layout = &self.layout;
+        let spelling = session.spelling();
         let table = spelling.qualified(&layout.schema, &layout.name);
         let digests = if self.has_addresses() {
             if self.traits.has_expressions {
@@ -100,7 +101,8 @@ impl TableToScan {
             )
         } else {
             lock_unchanged(session, layout).await?;
-            let (columns, filter) = (select_list(layout, spelling), layout.filter.as_deref());
+            let columns = select_list(layout, spelling);
+            let filter = layout.filter.as_deref();
             format!(
                 "SELECT '0', pg_catalog.count(*), pg_catalog.sum(pg_catalog.hashtextextended(ROW({columns})::pg_catalog.text, 0)) \
                  FROM ONLY {table} {}",
@@ -164,7 +166,8 @@ impl TableToScan {
         is_listed: &str,
         is_read: &str,
     ) -> Result<TableRows<'_>, Fault> {
-        let (layout, spelling) = (&self.layout, session.spelling());
+        let layout = &self.layout;
+        let spelling = session.spelling();
         let sql = format!(
             "COPY (SELECT ctid, CASE WHEN {is_read} THEN ROW({}) END FROM ONLY {} WHERE {is_listed}) TO STDOUT (FORMAT binary)",
             select_list(layout, spelling),

@@ -87,7 +87,8 @@ async fn inside(
     }
     let is_published = report.plugin == Plugin::Pgoutput;
     if is_published && !database.may_create {
-        let (name, role) = (quote(&database.name), quote(&dsn.user));
+        let name = quote(&database.name);
+        let role = quote(&dsn.user);
         let what = "the role may not create a publication in it";
         let finding = Finding::new(Severity::NoLog, about_database(&database.name), what);
         report

@@ -161,7 +161,8 @@ fn whole(facts: &RelationFacts, reason: WholeReason, plugin: Plugin, role: &str)
         SCANNED_BYTES.. => "; checking it makes complete points rarer",
         _ => "",
     };
-    let (layout, size) = (&facts.layout, facts.total_bytes >> 20);
+    let layout = &facts.layout;
+    let size = facts.total_bytes >> 20;
     let message = if plugin == Plugin::Pgoutput || !layout.is_multiset() {
         format!(
             "{why}: every backup copies it whole ({size} MiB), and history does not include its changes{rarer}"

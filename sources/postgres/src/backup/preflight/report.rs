@@ -245,7 +245,8 @@ impl fmt::Display for Report {
             Mode::Log => "log mode",
             Mode::Snapshot => "snapshot mode",
         };
-        let (major, minor) = (self.version / 10_000, self.version % 10_000);
+        let major = self.version / 10_000;
+        let minor = self.version % 10_000;
         writeln!(f, "PostgreSQL {major}.{minor}, role {}: {mode}", self.role)?;
         for reason in &self.reasons {
             writeln!(f, "  because {reason}")?;

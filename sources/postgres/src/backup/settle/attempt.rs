@@ -139,7 +139,9 @@ impl<'a> Attempt<'a> {
         collector: Option<&mut ChangeCollector>,
         writer: &mut dyn LayerWriter,
     ) -> Result<(DatabaseSnapshot, SchemaDump), Fault> {
-        let (settling, held, omitted) = (self.settling, &self.held, &self.omitted);
+        let settling = self.settling;
+        let held = &self.held;
+        let omitted = &self.omitted;
         let small = &mut self.small;
         let defined = Box::pin(SnapshotSchema::compare(settling, held, omitted)).shared();
         let dumping = async {
@@ -216,7 +218,8 @@ impl<'a> Attempt<'a> {
 
     async fn report_omissions(&self, view: &DatabaseSnapshot) -> Result<(), Fault> {
         let settling = self.settling;
-        let (notes, database) = (&settling.backup.notes, settling.plan.name.as_str());
+        let notes = &settling.backup.notes;
+        let database = settling.plan.name.as_str();
         self.omitted.report(notes, database)?;
         Box::pin(settling.report_unseen(view, &self.omitted)).await?;
         if view.sequences.iter().any(|it| it.is_unknown) {
@@ -284,7 +287,8 @@ impl<'a> Attempt<'a> {
         catalog: &mut DatabaseCatalog,
         writer: &mut dyn LayerWriter,
     ) -> Result<u64, Fault> {
-        let (settling, small) = (self.settling, std::mem::take(&mut self.small));
+        let settling = self.settling;
+        let small = std::mem::take(&mut self.small);
         let mut read = small.bytes;
         small.record_in(catalog);
         read += whole_tables::copy_all(settling, view, &mut self.held, catalog, writer).await?;
@@ -322,9 +326,11 @@ impl<'a> Attempt<'a> {
 }
 
 async fn take_snapshot(settling: &SettleContext<'_>) -> Result<HeldSnapshot, Fault> {
-    let (env, dsn) = (&settling.member.env, &settling.dsn);
+    let env = &settling.member.env;
+    let dsn = &settling.dsn;
     let held = if settling.plan.log.is_some() || settling.plan.is_exact {
-        let (notes, steps) = (&settling.backup.notes, &settling.backup.steps);
+        let notes = &settling.backup.notes;
+        let steps = &settling.backup.steps;
         steps.begin("taking the final snapshot", 0, 0);
         let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
         let show = |waiting: &HoldWait| reporter.report(waiting);

@@ -81,7 +81,8 @@ impl SettleContext<'_> {
             timeline: self.plan.timeline,
             flushed: log.start,
         };
-        let (slot, database) = (&log.names.slot, &self.plan.name);
+        let slot = &log.names.slot;
+        let database = &self.plan.name;
         let from = needed_from(self.backup, log.start);
         hold::verify_present(&self.session, slot, database, from, &then, &now).await?;
         self.check_wal_budget().await
@@ -105,8 +106,10 @@ impl SettleContext<'_> {
         let Some(log) = &self.plan.log else {
             return Ok(());
         };
-        let (member, hold) = (self.member, self.backup.hold);
-        let (session, notes) = (&self.session, &self.backup.notes);
+        let member = self.member;
+        let hold = self.backup.hold;
+        let session = &self.session;
+        let notes = &self.backup.notes;
         let checked =
             wal_budget::check_now_and_then(member, session, hold, &log.names, notes).await;
         if let Err(fault) = &checked

@@ -45,7 +45,8 @@ impl SettleContext<'_> {
         (upto, reach): (WalPosition, Reach),
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        let (env, database) = (&self.member.env, relation_id(self.plan.database, Oid(0)));
+        let env = &self.member.env;
+        let database = relation_id(self.plan.database, Oid(0));
         if reach == Reach::Complete {
             ask_for_segments(&self.session).await;
         }

@@ -253,7 +253,8 @@ pub(super) async fn schema(
 
 /// Notes that a restore may misread the archive's `money` constants, if so.
 async fn note_unreadable_money(settling: &SettleContext<'_>, archive: &[u8]) -> Result<(), Fault> {
-    let (env, session) = (&settling.member.env, &settling.session);
+    let env = &settling.member.env;
+    let session = &settling.session;
     if let Some(locale) = money::unreadable_locale(env, &settling.dsn, session, archive).await? {
         settling.backup.notes.add(format!(
             "database {}: a restore may misread money constants in definitions, because the pooler leaves pg_dump in the locale {}; \

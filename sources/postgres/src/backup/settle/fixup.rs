@@ -232,7 +232,8 @@ async fn reread(
     let rows = rows.map_err(|error| fault(&error));
     pin_mut!(rows);
     let mut pending_keys = BTreeSet::from_iter(&keys);
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     loop {
         let row = rows.next().await.transpose()?;
         let is_over = row.is_none();
@@ -246,7 +247,8 @@ async fn reread(
             }
         }
         if is_over || bytes >= BATCH_BYTES {
-            let (rows, relation) = (std::mem::take(&mut batch), layout.oid);
+            let rows = std::mem::take(&mut batch);
+            let relation = layout.oid;
             bytes = 0;
             let mut sorter = fixes.take().ok_or_else(lost)?;
             let storing = move || {

@@ -153,10 +153,8 @@ impl ObjectChanges {
         let bounds = |objects: &[LargeObject]| Some((objects.first()?.oid, objects.last()?.oid));
         let (first, last) = bounds(page).unwrap_or_default();
         let earlier = self.earlier.partition_point(|oid| *oid <= last);
-        let (then, now) = (
-            BTreeSet::from_iter(self.earlier.drain(..earlier)),
-            page.iter().map(|it| it.oid).collect(),
-        );
+        let then = BTreeSet::from_iter(self.earlier.drain(..earlier));
+        let now = page.iter().map(|it| it.oid).collect();
         self.changed.extend(then.symmetric_difference(&now));
         // If a page is damaged, reading the objects finds out which.
         let written = session

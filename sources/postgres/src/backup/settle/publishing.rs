@@ -65,7 +65,8 @@ impl SettleContext<'_> {
         {
             return Ok(());
         }
-        let (notes, steps) = (&self.backup.notes, &self.backup.steps);
+        let notes = &self.backup.notes;
+        let steps = &self.backup.steps;
         let reporter = WaitReporter::new(Arc::clone(&self.member.env.clock), notes, steps);
         let deadline = self.member.limits.hold_deadline;
         hold::wait_for_writers(&self.session, deadline, &|waiting| reporter.report(waiting))

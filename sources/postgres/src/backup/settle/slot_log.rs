@@ -57,7 +57,9 @@ impl SettleContext<'_> {
         gathered: &mut ChangeCollector,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        let (env, window, mut decoder) = (&self.member.env, request.window, None);
+        let env = &self.member.env;
+        let window = request.window;
+        let mut decoder = None;
         if self.plugin() == Plugin::TestDecoding {
             let decoder =
                 decoder.insert(TextDecoder::new(&request.slot, &self.member.scratch_dirs));

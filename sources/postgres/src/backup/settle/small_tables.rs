@@ -206,7 +206,8 @@ impl SmallCopies {
             let Some((then, now)) = &stamps else {
                 return true;
             };
-            let (then, now) = (then.relations.get(oid), now.relations.get(oid));
+            let then = then.relations.get(oid);
+            let now = now.relations.get(oid);
             let is_same = then
                 .zip(now)
                 .is_some_and(|(then, now)| now.standing.has_form_of(&then.standing));

@@ -137,7 +137,8 @@ impl SettleContext<'_> {
             return Ok(());
         }
         let unread = unread.into_values().collect();
-        let (session, name) = (&self.session, &self.plan.name);
+        let session = &self.session;
+        let name = &self.plan.name;
         omitted
             .add(session, &self.backup.target, name, unread)
             .await?;

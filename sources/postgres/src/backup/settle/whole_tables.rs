@@ -178,7 +178,8 @@ impl CopyPool<'_> {
             Some(session) => session,
             None => settling.member.data(&settling.plan.name).await?,
         };
-        let (steps, name) = (&settling.backup.steps, relation_part.name());
+        let steps = &settling.backup.steps;
+        let name = relation_part.name();
         steps.started(&name);
         // Each part has its own transaction, so a relation is only locked while it is read.
         let snapshot = lock(&self.snapshot).clone();
@@ -215,7 +216,8 @@ impl CopyPool<'_> {
         session: Session,
         layer_writer: &mut dyn TupleWriter,
     ) -> Result<(Session, CopiedPart), Fault> {
-        let (settling, layout) = (self.settling, &relation_part.layout);
+        let settling = self.settling;
+        let layout = &relation_part.layout;
         let forms = RowForms::read(&session, layout, &layout.schema, &layout.name).await?;
         let forms = Arc::new(forms);
         let opened = match relation_part.range {
@@ -251,7 +253,8 @@ impl CopyPool<'_> {
             let Some(rows) = rows else {
                 continue;
             };
-            let (forms, own) = (Arc::clone(&forms), rows.clone());
+            let forms = Arc::clone(&forms);
+            let own = rows.clone();
             let summing = (settling.member.env).blocking(move || sum_of(&forms, &own, columns));
             let (sum, ()) = futures::try_join!(summing, writer.push(rows))?;
             copied.sum.merge(&sum);

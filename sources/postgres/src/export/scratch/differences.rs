@@ -91,8 +91,10 @@ impl ScratchDatabase<'_> {
     }
 
     async fn note_missing_settings(&self, has_money: bool) -> Result<(), Fault> {
-        let (facts, session) = (&self.contents.facts, &self.maintenance);
-        let (settings, mut missing) = (facts.result_settings(), Vec::new());
+        let facts = &self.contents.facts;
+        let session = &self.maintenance;
+        let settings = facts.result_settings();
+        let mut missing = Vec::new();
         run(session, CONTEXT, "BEGIN").await?;
         for (name, value) in settings.values(settings.owners.first()) {
             let set = format!("SET LOCAL {name} = {}", literal(value));

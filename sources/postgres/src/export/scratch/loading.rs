@@ -86,8 +86,10 @@ impl ScratchDatabase<'_> {
     }
 
     async fn load_table(&self, session: &Session, table: &Table) -> Result<(), Fault> {
-        let (layout, marks) = (&table.layout, self.database.marks());
-        let (name, part) = (layout.display_name(), layout.oid.to_string());
+        let layout = &table.layout;
+        let marks = self.database.marks();
+        let name = layout.display_name();
+        let part = layout.oid.to_string();
         self.reporter.progress.show(&format!("rows of {name}"));
         let mut target = LoadTarget {
             search_path: table.search_path.clone(),
@@ -135,10 +137,8 @@ impl ScratchDatabase<'_> {
             return Ok(());
         }
         self.reporter.progress.show("large objects");
-        let (session, chunks) = (
-            self.database.session().await?,
-            frames::read_chunks(self.export.read(ExportPart::LargeObjects)),
-        );
+        let session = self.database.session().await?;
+        let chunks = frames::read_chunks(self.export.read(ExportPart::LargeObjects));
         load_large_objects(
             &session,
             self.database.marks(),

@@ -170,7 +170,8 @@ impl ScratchDatabase<'_> {
 
 /// Whether a statement may contain a name. It errs towards yes.
 fn may_name(statement: &str, name: &str) -> bool {
-    let (statement, name) = (statement.to_lowercase(), name.to_lowercase());
+    let statement = statement.to_lowercase();
+    let name = name.to_lowercase();
     let is_of_word = |letter: char| letter.is_alphanumeric() || letter == '_';
     let is_word = name.chars().all(is_of_word);
     let mut words = statement.split(|letter| !is_of_word(letter));

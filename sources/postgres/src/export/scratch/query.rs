@@ -173,7 +173,8 @@ pub(super) fn rejected(error: &tokio_postgres::Error) -> Fault {
 
 /// Removes the semicolons at the end of a statement, and the comments around them.
 fn without_semicolons(statement: &str) -> &str {
-    let (mut at, mut end) = (0, None);
+    let mut at = 0;
+    let mut end = None;
     for token in split_tokens(statement) {
         if token == ";" {
             end = end.or(Some(at));

@@ -92,7 +92,8 @@ impl ScratchDatabase<'_> {
     /// Gives the database what a condition needs beside the rows of tables.
     async fn prepare_condition(&mut self, condition: &str) -> Result<(), Fault> {
         self.prepare_queries(condition).await?;
-        let (contents, session) = (self.contents, self.open_for_text(TextStyle::Exact).await?);
+        let contents = self.contents;
+        let session = self.open_for_text(TextStyle::Exact).await?;
         for table in contents
             .tables
             .iter()
@@ -111,7 +112,8 @@ impl ScratchDatabase<'_> {
         condition: Option<&str>,
         output: &mut impl AsyncFnMut(&[u8]) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let (layout, name) = (&table.layout, table.layout.display_name());
+        let layout = &table.layout;
+        let name = table.layout.display_name();
         if self.empty.contains(&name_of(table)) || is_of_cron(self.contents, table) {
             return self.reporter.problem(
                 &format!(
@@ -122,10 +124,8 @@ impl ScratchDatabase<'_> {
             );
         }
         self.reporter.progress.show(&format!("text of {name}"));
-        let (table_name, columns) = (
-            qualified(&layout.schema, &layout.name),
-            name_columns(table, Spelling::Direct),
-        );
+        let table_name = qualified(&layout.schema, &layout.name);
+        let columns = name_columns(table, Spelling::Direct);
         run(session, CONTEXT, "BEGIN").await?;
         // An extension has brought rows of its own.
         let mut filter = layout.filter.clone();

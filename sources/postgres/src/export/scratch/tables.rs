@@ -40,13 +40,15 @@ impl ScratchDatabase<'_> {
         let own = entries.filter(|entry| entry.kind() == Kind::Table);
         let own =
             BTreeSet::from_iter(own.filter_map(|it| Some((it.schema.clone()?, it.name.clone()))));
-        let (mut tables, mut left_out) = (Vec::new(), Vec::new());
+        let mut tables = Vec::new();
+        let mut left_out = Vec::new();
         for row in query_rows(&self.database.session().await?, CONTEXT, TABLES).await? {
             let place = (row.text(0), row.text(1));
             if !own.contains(&place) {
                 continue;
             }
-            let (name, mut columns) = (format!("{}.{}", place.0, place.1), row.list(3)?);
+            let name = format!("{}.{}", place.0, place.1);
+            let mut columns = row.list(3)?;
             if is_for_copy {
                 let generated = row.list(4)?;
                 columns.retain(|column| !generated.contains(column));

@@ -144,7 +144,8 @@ impl UndoTable {
             .map(|name| quote(name))
             .zip(&self.columns.operators);
         join_all(columns.map(|(name, operator)| {
-            let (live, staged) = (format!("l.{name}"), value_of(&name));
+            let live = format!("l.{name}");
+            let staged = value_of(&name);
             format!(
                 "{} AND ROW({live})::text = ROW({staged})::text",
                 operator.compare(&live, &staged)

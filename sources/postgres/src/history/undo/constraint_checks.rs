@@ -421,7 +421,8 @@ UPDATE {target} t SET holdfast_wave = w.wave FROM (SELECT number, max(wave) AS w
                 key.cascades.on_delete, key.cascades.on_update
             );
             has_child = work.tables_at(&key.child).fold(has_child, |others, child| {
-                let (target, is_own) = (child.target(), key.connect("p", "c"));
+                let target = child.target();
+                let is_own = key.connect("p", "c");
                 format!("{others}\n  OR {cascades} AND EXISTS (SELECT FROM {target} c WHERE {WRITTEN} AND {is_own})")
             });
         }

@@ -240,7 +240,8 @@ async fn is_in_log(
 
 /// Whether the lines between two states have a key, and no other column in them has this name.
 fn has_named_lines(base: &WholeTable, next: &WholeTable, column: &Column) -> bool {
-    let (then, now) = (&base.entry, &next.entry);
+    let then = &base.entry;
+    let now = &next.entry;
     then.layout.is_tracked()
         && then
             .layout

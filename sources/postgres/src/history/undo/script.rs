@@ -54,10 +54,8 @@ async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Resul
             quote(name)
         )
     };
-    let (staged, values) = (
-        table.staged(side),
-        Vec::from_iter(table.names().map(text)).join(", "),
-    );
+    let staged = table.staged(side);
+    let values = Vec::from_iter(table.names().map(text)).join(", ");
     let sql = format!(
         "SELECT concat_ws(', ', {}), to_json(ARRAY[{values}]) FROM {staged} ORDER BY holdfast_row",
         LEADING_COLUMNS.join(", ")

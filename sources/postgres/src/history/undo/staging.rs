@@ -137,7 +137,8 @@ pub(super) async fn send_rows(
         };
         let blocks = stream::try_unfold(table.difference.rows_of(side), |(mut entries, left)| {
             env.blocking(move || {
-                let (mut bytes, mut rows) = (BytesMut::new(), 0);
+                let mut bytes = BytesMut::new();
+                let mut rows = 0;
                 while rows < left
                     && bytes.len() < BLOCK_BYTES
                     && let Some(Entry {

@@ -75,7 +75,8 @@ impl UndoTable {
 
     /// Returns the statement for an action, which returns the addresses of the new rows.
     fn write(&self, action: Action, work: &UndoWork) -> Option<String> {
-        let (table, target) = (&self.live.quoted, self.target());
+        let table = &self.live.quoted;
+        let target = self.target();
         let is_own = format!(
             "t.holdfast_applies AND t.holdfast_action = '{}'",
             action.privilege().to_lowercase()
@@ -124,7 +125,8 @@ impl UndoTable {
 
     /// Returns the statements that fail if the rows are not as planned at the end.
     fn check_result(&self, work: &UndoWork) -> Vec<String> {
-        let (live, target) = (&self.live, self.target());
+        let live = &self.live;
+        let target = self.target();
         let written = format!(
             "pg_temp.holdfast_written w WHERE w.relation = {}",
             live.regclass()
@@ -172,10 +174,8 @@ impl UndoTable {
 
     /// Moves a sequence past the rows that come back, because `TRUNCATE` may have restarted it.
     fn advance(&self, sequence: &OwnedSequence) -> String {
-        let (name, increment) = (
-            format!("{}::regclass", literal(&sequence.name)),
-            sequence.increment,
-        );
+        let name = format!("{}::regclass", literal(&sequence.name));
+        let increment = sequence.increment;
         let (furthest, is_past) = if increment > 0 {
             ("max", ">=")
         } else {

@@ -164,7 +164,8 @@ fn a_newer_version_is_refused_by_its_number() {
 /// Each database of a server looks for its own, so decoding all would take quadratic time.
 #[test]
 fn a_catalog_is_found_without_decoding_the_others() {
-    let (mut own, mut other) = (catalog(1), catalog(1));
+    let mut own = catalog(1);
+    let mut other = catalog(1);
     other.database = Oid(own.database.0 + 1);
     let start_of_other = other.encode().expect("JSON").slice(..200);
     let files = [start_of_other, own.encode().expect("JSON")];

@@ -55,7 +55,8 @@ impl<'de, T: DeserializeOwned> Visitor<'de> for &mut FieldSearch<T> {
 }
 
 fn unreadable(error: &serde_json::Error) -> Fault {
-    let (line, column) = (error.line(), error.column());
+    let line = error.line();
+    let column = error.column();
     Fault::corrupted(format!(
         "a catalog cannot be read: line {line}, column {column}"
     ))

@@ -124,7 +124,8 @@ impl CellMap {
         relation: &Relation,
     ) -> Option<Self> {
         let mut logged = relation.columns.iter().enumerate();
-        let (mut sources, mut keys) = (Vec::with_capacity(layout.columns.len()), 0);
+        let mut sources = Vec::with_capacity(layout.columns.len());
+        let mut keys = 0;
         for (index, now) in layout.columns.iter().enumerate() {
             let found = if index < carried.kept && carried.has_dropped {
                 logged.find(|(_, column)| column.name == now.name.as_bytes())

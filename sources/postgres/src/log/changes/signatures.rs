@@ -148,7 +148,8 @@ impl Signatures {
         let schema = to_utf8(session, &unquote(table.schema)).await?;
         let name = (schema, to_utf8(session, &unquote(table.name)).await?);
         let layout = self.tables.get(&name).cloned();
-        let (mut columns, mut sources) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut sources = Vec::new();
         let mut key = Vec::new();
         let mut has_types = true;
         for (place, field) in fields.iter().enumerate() {

@@ -277,7 +277,8 @@ mod tests {
             [begin(30, 3), about(b'U', 3), about(b'D', 4), commit()],
             [begin(40, 4), about(b'U', 5), about(b'D', 6), commit()],
         ];
-        let (description, update) = (about(b'R', 2), about(b'U', 3));
+        let description = about(b'R', 2);
+        let update = about(b'U', 3);
         let expected = [begin(30, 3), description, update, about(b'D', 4), commit()];
         assert_eq!(read(&stored.concat(), 21..40, 99).await, expected);
     }

@@ -115,7 +115,8 @@ impl TextDecoder {
     pub(crate) async fn convert(&mut self, session: &Session) -> Result<(), Fault> {
         let lines = std::mem::take(&mut self.lines);
         self.line_bytes = 0;
-        let (mut server, mut out) = (ServerValues::default(), BytesMut::new());
+        let mut server = ServerValues::default();
+        let mut out = BytesMut::new();
         let mut converted = Vec::with_capacity(lines.len());
         for (position, line) in &lines {
             match parse(line)? {
@@ -145,8 +146,8 @@ impl TextDecoder {
                         _ => LineKind::Row,
                     };
                     let found = (self.signatures).find(session, change.table, &change.fields, line);
-                    let (signature, misses) =
-                        (describe(found.await?, &mut converted), server.misses);
+                    let signature = describe(found.await?, &mut converted);
+                    let misses = server.misses;
                     self.unusable.extend(&signature.spoils);
                     if signature.lacks_key(&change) {
                         self.unusable.extend(signature.table);

@@ -117,7 +117,8 @@ impl Spill {
     }
 
     async fn append(&mut self, bytes: BytesMut) -> Result<(), Fault> {
-        let (file, offset) = (Arc::clone(&self.file), self.unread.end);
+        let file = Arc::clone(&self.file);
+        let offset = self.unread.end;
         self.unread.end += bytes.len() as u64;
         let writing = (self.scratch.env()).blocking(move || file.write_all_at(offset, &bytes));
         writing
@@ -126,7 +127,8 @@ impl Spill {
     }
 
     async fn read(&mut self) -> Result<Vec<u8>, Fault> {
-        let (file, offset) = (Arc::clone(&self.file), self.unread.start);
+        let file = Arc::clone(&self.file);
+        let offset = self.unread.start;
         let left = usize::try_from(self.unread.end - offset).unwrap_or(usize::MAX);
         let mut bytes = vec![0; left.min(CHUNK_BYTES)];
         self.unread.start += bytes.len() as u64;

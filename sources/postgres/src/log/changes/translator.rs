@@ -255,7 +255,8 @@ impl Translator {
     }
 
     fn relation(&mut self, relation: Relation) -> Option<Event> {
-        let (number, is_named) = (relation.oid, relation.is_named());
+        let number = relation.oid;
+        let is_named = relation.is_named();
         let name = (lossy(&relation.schema), lossy(&relation.name));
         let planned = if is_named {
             self.by_name.get(&name)

@@ -62,7 +62,9 @@ impl ChangedKeys {
             run: Arc::clone(&run),
         };
         let mut reader = RunReader::new(run, 0);
-        let (mut stride, mut next_block, mut index_bytes) = (STRIDE, 0, 0);
+        let mut stride = STRIDE;
+        let mut next_block = 0;
+        let mut index_bytes = 0;
         loop {
             let offset = reader.position();
             let Some((relation, key)) = reader.peek_key()? else {
@@ -162,7 +164,8 @@ impl KeyCursor<'_> {
         {
             return Ok(false);
         }
-        let (index, target) = (&self.keys.index, (relation, key));
+        let index = &self.keys.index;
+        let target = (relation, key);
         let is_reached =
             |(relation, key, _): &(Oid, Key, u64)| (*relation, &key.bytes()[..]) <= target;
         let is_near = |block: usize| index.get(block + 2).is_none_or(|it| !is_reached(it));

@@ -110,7 +110,8 @@ impl NetChanges {
     /// # Errors
     /// The disk fails.
     pub fn count_live_rows(&self) -> Result<BTreeMap<Oid, i64>, Fault> {
-        let (mut rows, mut counts) = (self.rows(), BTreeMap::new());
+        let mut rows = self.rows();
+        let mut counts = BTreeMap::new();
         while let Some(entry) = rows.next_entry()? {
             *counts.entry(entry.version.relation).or_default() += i64::from(entry.op != Op::Delete);
         }

@@ -73,7 +73,8 @@ impl Sorter {
             return Ok(());
         }
         self.close()?;
-        let (position, bytes) = (version.position, memory(&version, &op));
+        let position = version.position;
+        let bytes = memory(&version, &op);
         if self.keep == KeepVersions::Last {
             version.position = ChangePosition::start_of(WalPosition::ZERO);
         }
@@ -196,7 +197,8 @@ impl Sorter {
 
     /// Adds a run to a level, and merges full levels.
     fn add(&mut self, level: usize, run: Arc<SortedRun>) -> Result<(), Fault> {
-        let (mut level, mut run) = (level, run);
+        let mut level = level;
+        let mut run = run;
         loop {
             if self.levels.len() <= level {
                 self.levels.resize_with(level + 1, Vec::new);

@@ -80,7 +80,8 @@ fn tell(steps: Vec<(u8, Step)>) -> Story {
         })
         .collect();
     let before = rows.clone();
-    let (mut events, mut states) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut states = Vec::new();
     let mut position = ChangePosition::start_of(WalPosition(100));
     let mut stamp = 1000;
     for (relation, step) in steps {
@@ -181,7 +182,8 @@ fn over(older: &Rows, folded: &NetChanges) -> Rows {
     }
     let mut entries = folded.rows();
     while let Some(entry) = entries.next_entry().expect("readable") {
-        let (relation, key) = (entry.version.relation, entry.version.key);
+        let relation = entry.version.relation;
+        let key = entry.version.key;
         if let Op::Put { row, origin } = entry.op {
             let row = if row.is_whole() {
                 row
@@ -248,7 +250,8 @@ proptest! {
         }
         let resumed = resumed.finish().expect("room");
         prop_assert_eq!(whole.truncated(), resumed.truncated());
-        let (mut left, mut right) = (whole.rows(), resumed.rows());
+        let mut left = whole.rows();
+        let mut right = resumed.rows();
         loop {
             let entry = left.next_entry().expect("readable");
             prop_assert_eq!(&entry, &right.next_entry().expect("readable"));

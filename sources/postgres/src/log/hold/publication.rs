@@ -375,10 +375,8 @@ pub(crate) async fn refresh_decoding(session: &Session, publication: &str) -> Re
     let Some(table) = present.iter().rfind(|it| it.reachable) else {
         return Ok(());
     };
-    let (name, table) = (
-        quote(&format!("{publication}_new")),
-        PublishedTable::of(table).name,
-    );
+    let name = quote(&format!("{publication}_new"));
+    let table = PublishedTable::of(table).name;
     let sql = format!("CREATE PUBLICATION {name} FOR TABLE {table}; DROP PUBLICATION {name}");
     let refreshed = execute_ddl(session, &sql).await;
     refreshed.map_err(|fault| fault.context("publishing relations"))

@@ -96,7 +96,8 @@ mod tests {
     #[test]
     fn who_is_waited_for_long_is_noted_once() {
         let clock = Arc::new(At(Env::system().clock, Mutex::default()));
-        let (notes, steps) = (Notes::default(), Steps::default());
+        let notes = Notes::default();
+        let steps = Steps::default();
         let reporter = WaitReporter::new(Arc::clone(&clock) as Arc<dyn Clock>, &notes, &steps);
         let blocker = |xid| Blocker {
             xid,

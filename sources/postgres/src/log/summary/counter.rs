@@ -67,7 +67,8 @@ impl TransactionCounter {
             Message::Relation(relation) => {
                 // The number may have been another table's.
                 self.name_counts();
-                let (schema, name) = (&relation.schema, &relation.name);
+                let schema = &relation.schema;
+                let name = &relation.name;
                 let name = [schema.as_ref(), b".", name.as_ref()].concat();
                 self.names
                     .insert(relation.oid, String::from_utf8_lossy(&name).into_owned());

@@ -38,7 +38,8 @@ impl Restorer {
         database: &SelectedDatabase,
         session: &Session,
     ) -> Result<bool, Fault> {
-        let (target, name) = (&self.target, &database.name);
+        let target = &self.target;
+        let name = &database.name;
         let hidden = RestoreName::new(restore.job, database.number);
         if target.has_database(session, hidden.database()).await? {
             return Ok(false);

@@ -214,7 +214,8 @@ impl WorkDatabase {
                 break;
             }
             for check in checks {
-                let (object, name) = (check.text(0), check.text(1));
+                let object = check.text(0);
+                let name = check.text(1);
                 let definition = check.text(2);
                 let uses = of_constraint(session, check.oid(3)?).await?;
                 let path = running_paths.get(&(check.text(4), check.text(5)));

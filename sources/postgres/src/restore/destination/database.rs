@@ -161,7 +161,8 @@ impl DatabaseRestore {
         if query_rows(session, context, &sql).await?.is_empty() {
             return Ok(());
         }
-        let (database, owner) = (quote(self.hidden()), quote(owner));
+        let database = quote(self.hidden());
+        let owner = quote(owner);
         let sql = format!("ALTER DATABASE {database} OWNER TO {owner}");
         match run(session, context, &sql).await {
             // This is retried at the end, where a failure is reported as a problem.
@@ -225,7 +226,8 @@ impl DatabaseRestore {
             }
         }
         if let Some(comment) = self.facts.comment.as_ref().filter(|it| text::has_bytes(it)) {
-            let (name, comment) = (quote(self.hidden()), literal(comment));
+            let name = quote(self.hidden());
+            let comment = literal(comment);
             let step = crate::schema::Step {
                 mark: "entry/comment on the database".to_owned(),
                 name: "the comment on the database".to_owned(),

@@ -205,7 +205,8 @@ impl WorkDatabase {
         remedy: &str,
         progress: &dyn RestoreProgress,
     ) -> Result<String, Fault> {
-        let (what, remedy) = (self.with_final_names(what), self.with_final_names(remedy));
+        let what = self.with_final_names(what);
+        let remedy = self.with_final_names(remedy);
         let mark = format!("{kind}{mark}");
         // An object that matches the source is only reported at the end.
         if kind != AS_IT_WAS {
@@ -267,13 +268,15 @@ impl WorkDatabase {
         if !session.info().superuser {
             return None;
         }
-        let (name, hidden) = (literal(name), literal(&self.database));
+        let name = literal(name);
+        let hidden = literal(&self.database);
         let aside = literal(&format!("{}_aside", self.database));
         let rename = |from: &str, to: &str| {
             format!("UPDATE pg_catalog.pg_database SET datname = {to} WHERE datname = {from};\n")
         };
         if self.test_mark.is_some() {
-            let (there, back) = (rename(&hidden, &name), rename(&name, &hidden));
+            let there = rename(&hidden, &name);
+            let back = rename(&name, &hidden);
             return Some(format!("{there}{sql}\n{back}"));
         }
         Some(format!(

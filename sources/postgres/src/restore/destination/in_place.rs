@@ -40,7 +40,8 @@ impl DatabaseRestore {
     /// # Errors
     /// The reason that it cannot, or a server error.
     pub(crate) async fn check_in_place(&self, maintenance: &Session) -> Result<String, Fault> {
-        let (target, name) = (&self.work_db.target, &self.name);
+        let target = &self.work_db.target;
+        let name = &self.name;
         let shown = name.escape_debug();
         if !target.has_database(maintenance, name).await? {
             let message = format!(
@@ -75,7 +76,8 @@ impl DatabaseRestore {
         if is_occupied(&session, &self.sign()).await? {
             return Ok(());
         }
-        let (sign, database) = (quote(&self.sign()), quote(&self.name));
+        let sign = quote(&self.sign());
+        let database = quote(&self.name);
         let sql = format!(
             "BEGIN; CREATE SCHEMA {sign}; \
              DO $$ BEGIN EXECUTE pg_catalog.format('COMMENT ON SCHEMA {} IS %L', pg_catalog.concat_ws(', ', \
@@ -105,7 +107,8 @@ async fn is_occupied(session: &Session, sign: &str) -> Result<bool, Fault> {
 
 /// Describes an encoding mismatch, which prevents loading the rows.
 fn other_encoding(facts: &DatabaseFacts, there: &DatabaseFacts) -> Option<String> {
-    let (from, to) = (&facts.locale.encoding, &there.locale.encoding);
+    let from = &facts.locale.encoding;
+    let to = &there.locale.encoding;
     (from != to).then(|| format!("its encoding is {to}, but the backup's is {from}"))
 }
 
@@ -115,7 +118,8 @@ fn other_order(facts: &DatabaseFacts, there: &DatabaseFacts) -> Option<String> {
         let locale = &facts.locale;
         locale.locale.clone().unwrap_or(locale.collate.clone())
     };
-    let (from, to) = (order(facts), order(there));
+    let from = order(facts);
+    let to = order(there);
     (from != to).then(|| format!("its collation is {to}, but the source's is {from}"))
 }
 

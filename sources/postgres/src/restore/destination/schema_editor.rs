@@ -91,7 +91,8 @@ impl TableRestore {
         tool: &DumpTool,
         options: &PlanOptions,
     ) -> Result<(Vec<u8>, Vec<Expression>), Fault> {
-        let (target, scratch) = (&self.work_db.target, self.hidden.scratch());
+        let target = &self.work_db.target;
+        let scratch = self.hidden.scratch();
         let maintenance = target.maintenance().await?;
         self.drop_scratch(&maintenance).await?;
         // Use the target database's locale, so that whatever would fail there also fails here.
@@ -140,8 +141,10 @@ impl TableRestore {
         }
         // Stage the dependencies that the target lacks along with the tables.
         for row in query_rows(session, CONTEXT, DEPENDENCIES_QUERY).await? {
-            let (kind, schema) = (row.text(0), row.text(1));
-            let (reference, finder) = (row.text(2), row.text(3));
+            let kind = row.text(0);
+            let schema = row.text(1);
+            let reference = row.text(2);
+            let finder = row.text(3);
             if let Some(stage) = self.stages.get(&schema)
                 && !exists(outside, &finder, &reference).await?
             {

@@ -53,7 +53,8 @@ impl StagedTable {
     /// Returns the kind and new name for messages, in the same format as for other objects.
     #[must_use]
     pub fn new_name(&self) -> String {
-        let (schema, name) = (self.to_schema.escape_debug(), self.to_name.escape_debug());
+        let schema = self.to_schema.escape_debug();
+        let name = self.to_name.escape_debug();
         format!("table {schema}.{name}")
     }
 }
@@ -271,7 +272,8 @@ impl TableRestore {
             .map(|staged| ((staged.schema.as_str(), staged.name.as_str()), staged))
             .collect();
         // The staged sequences, by their owning column or else by their own name.
-        let (mut owned, mut free) = (BTreeMap::new(), BTreeSet::new());
+        let mut owned = BTreeMap::new();
+        let mut free = BTreeSet::new();
         for row in query_rows(&session, "cannot list sequences", &self.staged_sequences()).await? {
             match row.maybe(2) {
                 Some(table) => {

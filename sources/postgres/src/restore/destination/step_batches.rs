@@ -31,7 +31,8 @@ pub(crate) fn in_groups<T, S: PartialEq>(
     shared: impl Fn(&T) -> Option<S>,
 ) -> VecDeque<Vec<T>> {
     let mut groups: VecDeque<Vec<T>> = VecDeque::new();
-    let (mut last, mut bytes) = (None, 0);
+    let mut last = None;
+    let mut bytes = 0;
     for item in items {
         let own = shared(&item);
         bytes += size(&item);

@@ -127,7 +127,8 @@ impl WorkDatabase {
         let names = ResultSettings::built_in().filter(|name| is_applied(name));
         let mut statements: Vec<String> = names.map(|name| format!("RESET {name};")).collect();
         for setting in settings.iter().filter(|setting| is_applied(&setting.name)) {
-            let (name, value) = (literal(&setting.name), literal(&setting.value));
+            let name = literal(&setting.name);
+            let value = literal(&setting.value);
             statements.push(format!(
                 "SELECT pg_catalog.set_config({name}, {value}, false);"
             ));
@@ -219,7 +220,8 @@ impl WorkDatabase {
             .map(|validated| validated.table.clone())
             .collect();
         let facts = table_facts(&session, &tables).await?;
-        let (mut ordered, mut checks) = (Vec::new(), Vec::new());
+        let mut ordered = Vec::new();
+        let mut checks = Vec::new();
         for step in steps {
             match &step.validated {
                 // Before version 18, a partitioned table cannot have a `NOT VALID` foreign key.

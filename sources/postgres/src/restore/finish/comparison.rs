@@ -60,7 +60,8 @@ impl Restorer {
         run_on_sessions(self.sessions, largest_first, |relations| async move {
             let session = destination.data_session().await?;
             for relation in relations {
-                let (name, sum) = (relation.layout.display_name(), sum_of(relation));
+                let name = relation.layout.display_name();
+                let sum = sum_of(relation);
                 reporter.started(&name);
                 let target = destination.load_target(database, &relation.layout)?;
                 let mismatch = compare_one(&session, &relation.layout, &target, &sum).await?;
@@ -222,7 +223,8 @@ pub(super) async fn sum_kept(
     database: &SelectedDatabase,
     destination: &Destination,
 ) -> Result<RowSum, Fault> {
-    let (session, mut total) = (destination.data_session().await?, RowSum::default());
+    let session = destination.data_session().await?;
+    let mut total = RowSum::default();
     for relation in &database.state.relations {
         let target = destination.load_target(database, &relation.layout)?;
         total.merge(&fingerprint(&session, &relation.layout, &target.schema, &target.table).await?);

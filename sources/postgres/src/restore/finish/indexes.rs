@@ -65,7 +65,8 @@ impl WorkDatabase {
         let facts = table_facts(&session, &tables).await?;
         let done = self.marks.with_prefix(&session, "entry/").await?;
         let of = |step: &IndexStep| step.table.as_ref().and_then(|table| facts.get(table));
-        let (mut builds, mut constraints) = (Vec::new(), Vec::new());
+        let mut builds = Vec::new();
+        let mut constraints = Vec::new();
         // A transaction with several steps locks several tables. All sessions use the same table
         // order, so they cannot deadlock.
         let mut steps: Vec<&IndexStep> = steps.iter().collect();

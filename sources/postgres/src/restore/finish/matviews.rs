@@ -158,7 +158,8 @@ impl WorkDatabase {
         if session.info().major() < OWN_PATH_SINCE {
             return Ok(None);
         }
-        let (mut paths, mut functions) = (Vec::new(), Vec::new());
+        let mut paths = Vec::new();
+        let mut functions = Vec::new();
         let context = "cannot read the functions that a materialized view calls";
         for row in query_rows(session, context, &runs(view)).await? {
             match row.maybe(2) {
@@ -177,7 +178,8 @@ impl WorkDatabase {
                 functions.map(|function| format!("ALTER FUNCTION {function} {how};\n"));
             statements.collect()
         };
-        let (give, take) = (format!("SET search_path = {path}"), "RESET search_path");
+        let give = format!("SET search_path = {path}");
+        let take = "RESET search_path";
         Ok(Some(format!("{}{refresh}\n{}", alter(&give), alter(take))))
     }
 }
@@ -257,7 +259,8 @@ mod tests {
             (4, [3].into()),
         ]
         .into();
-        let (mut seen, mut order) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut order = Vec::new();
         for start in [1, 2, 3] {
             visit(start, &reads, &mut seen, &mut order);
         }

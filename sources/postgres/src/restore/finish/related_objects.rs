@@ -141,7 +141,8 @@ format!(
                 )
 });
         }
-        let (mut keys, mut others) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut others = Vec::new();
         for key in &self.keys {
             if let Some(remedy) = key.missing(session).await? {
                 keys.push((&key.object, remedy));
@@ -279,12 +280,13 @@ async fn next_steps(
     let Some(names) = names.first() else {
         return Ok(Vec::new());
     };
-    let (old, new, name, aside) = (names.text(0), names.text(1), names.text(2), names.text(3));
+    let old = names.text(0);
+    let new = names.text(1);
+    let name = names.text(2);
+    let aside = names.text(3);
     let class = |name: &str| format!("pg_catalog.to_regclass({})", literal(name));
-    let (living, restored) = (
-        class(&living),
-        class(&qualified(&table.to_schema, &table.to_name)),
-    );
+    let living = class(&living);
+    let restored = class(&qualified(&table.to_schema, &table.to_name));
     let sql = format!(
         "SELECT pg_catalog.quote_ident(a.attname), a.attnum = ANY (i.indkey) \
          FROM pg_catalog.pg_attribute AS a JOIN pg_catalog.pg_attribute AS b ON b.attrelid = {restored} AND b.attname = a.attname \
@@ -365,7 +367,9 @@ impl RowStatements {
                 .filter(|column| is_key.is_none_or(|is_key| column.1 == is_key));
             Vec::from_iter(chosen.map(|(name, _)| format!("{prefix}{name}"))).join(", ")
         };
-        let (all, keys, others) = (list(None, ""), list(Some(true), ""), list(Some(false), ""));
+        let all = list(None, "");
+        let keys = list(Some(true), "");
+        let others = list(Some(false), "");
         (!keys.is_empty()).then(|| Self {
             insert: format!(
                 "INSERT INTO {old} ({all}) OVERRIDING SYSTEM VALUE SELECT {all} FROM {only}{new} ON CONFLICT ({keys}) DO NOTHING;"

@@ -80,7 +80,8 @@ impl Restorer {
                 Ok::<_, Fault>(ahead.upto(last).await?.map(|chunk| (chunk, ahead)))
             });
             let part = number.to_string();
-            let (owners, grants) = (restore.options.owners, restore.options.grants);
+            let owners = restore.options.owners;
+            let grants = restore.options.grants;
             let own = own.boxed();
             load_large_objects(session, marks, &part, &objects, own, owners, grants).await?;
             // Skip the chunks that an earlier call restored.
@@ -101,7 +102,8 @@ pub(crate) async fn read_chunks<'a>(
         return Ok(merge(&database.state.layers, layer_reader).await?.0);
     };
     // A complete point has the pages of `pg_largeobject` in any order.
-    let (env, scratch) = (env.clone(), scratch_dirs.take().await?);
+    let env = env.clone();
+    let scratch = scratch_dirs.take().await?;
     let own = scratch.clone();
     let fold = env
         .blocking(move || new_fold(&own, KeepVersions::Last, "pages"))
@@ -109,7 +111,8 @@ pub(crate) async fn read_chunks<'a>(
     let table = (PG_LARGEOBJECT, COLUMNS.into(), RowOrder::Columns(&[0, 1]));
     let fold = point.fold_rows(&env, table, fold, layer_reader).await?;
     let sorted = env.blocking(move || fold.finish()).await?;
-    let (page_bytes, rows) = (point.contents.page_bytes, sorted.rows());
+    let page_bytes = point.contents.page_bytes;
+    let rows = sorted.rows();
     // The files must outlive their reader.
     let batches = stream::try_unfold((rows, (sorted, scratch)), move |(mut rows, files)| {
         let env = env.clone();

@@ -84,7 +84,8 @@ pub(super) async fn copy_leniently(
     let mut target = target.clone();
     allow_nulls(session, &target, context).await?;
     target.accept_all_values(session).await?;
-    let (mut loaded, mut differences) = (0, RowDifferences::default());
+    let mut loaded = 0;
+    let mut differences = RowDifferences::default();
     let mut blocks = std::pin::pin!(blocks);
     while let Some(block) = blocks.try_next().await? {
         let rows = rows_of(&block.bytes, target.columns.len());

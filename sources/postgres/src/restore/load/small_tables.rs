@@ -319,7 +319,8 @@ impl GroupLoader<'_> {
         let tables: Vec<_> = tables.collect();
         let forms = RowForms::read_all(&self.session, &tables);
         let (forms, mut bases) = try_join!(forms, self.bases(group))?;
-        let (mut loaded, mut notes) = (GroupTotals::default(), Vec::new());
+        let mut loaded = GroupTotals::default();
+        let mut notes = Vec::new();
         let mut rows = Vec::with_capacity(targets.len());
         for ((relation, target), forms) in relations.iter().zip(targets).zip(forms) {
             let base = bases.remove(&relation.layout.oid).unwrap_or_default();

@@ -68,7 +68,8 @@ impl RestoredDatabase<'_> {
 
     /// Returns a blocking finding if the server is older than the backup's.
     pub(super) fn of_version(&self) -> Option<Finding> {
-        let (now, was) = (self.target.major, self.facts.server_major);
+        let now = self.target.major;
+        let was = self.facts.server_major;
         let why = format!("the server is PostgreSQL {now}, but the backup is from {was}");
         let help = "restore into the same or a newer major version";
         (now < was).then(|| Finding::blocks(self.object(), why, help))

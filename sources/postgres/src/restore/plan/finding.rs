@@ -160,10 +160,8 @@ mod tests {
     fn a_difference_hides_nothing_that_matters_more() {
         let changed = |object: &str| Finding::changed(object, "its owner does not exist");
         let blocks = |object: &str| Finding::blocks(object, "why", "help");
-        let (used, refused) = (
-            Finding::remark("used", "is there"),
-            Finding::refused("r", "no"),
-        );
+        let used = Finding::remark("used", "is there");
+        let refused = Finding::refused("r", "no");
         let mut findings = vec![
             Finding::restored("a"),
             blocks("b"),
@@ -175,7 +173,8 @@ mod tests {
         assert_eq!(findings, expected);
         merge_findings(&mut findings, ["a", "r"].map(blocks));
         let levels: Vec<Level> = findings.iter().map(|finding| finding.level).collect();
-        let (stops, differs) = (Level::Blocks, Level::Changed);
+        let stops = Level::Blocks;
+        let differs = Level::Changed;
         assert_eq!(levels, [stops, stops, Level::Remark, stops, differs]);
     }
 }

@@ -47,7 +47,8 @@ pub(crate) async fn plan_globals(
     // The server logs rejected statements, and password hashes must not appear in its log.
     let tried = statements(&without_passwords(globals));
     let known = target.roles.clone();
-    let (mut made, mut refused) = (Vec::new(), BTreeMap::new());
+    let mut made = Vec::new();
+    let mut refused = BTreeMap::new();
     if !roles.is_empty() {
         run(session, CONTEXT, "BEGIN").await?;
         let all: Vec<&str> = tried.iter().map(|it| it.sql.as_str()).collect();

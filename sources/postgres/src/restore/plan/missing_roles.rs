@@ -70,7 +70,9 @@ fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> 
     }
     let at = |tokens: &Tokens<'_>| text.len() - tokens.0.len();
     let start = at(&tokens);
-    let (mut end, mut kept, mut missing) = (start, Vec::new(), Vec::new());
+    let mut end = start;
+    let mut kept = Vec::new();
+    let mut missing = Vec::new();
     loop {
         let from = at(&tokens);
         match tokens.next() {
@@ -96,7 +98,8 @@ fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> 
     let definition = if kept.is_empty() {
         None
     } else {
-        let (head, tail) = (text.get(..start)?, text.get(end..)?);
+        let head = text.get(..start)?;
+        let tail = text.get(end..)?;
         Some(format!("{head} {}{tail}", kept.join(", ")))
     };
     Some(Cut {

@@ -82,7 +82,8 @@ pub(crate) fn note(
         names.push(format!("{schema}.{}", entry.name));
     }
     let parts = labels.iter().map(|(label, names)| {
-        let (count, label) = (names.len(), label.to_lowercase());
+        let count = names.len();
+        let label = label.to_lowercase();
         let more = if count > NAMED { ", …" } else { "" };
         let names = join_names(names.iter().take(NAMED));
         format!("{count} {label}s ({names}{more})")

@@ -23,7 +23,9 @@ impl RestorePlan<'_> {
     /// # Errors
     /// `FailedPrecondition` if any finding blocks it.
     pub(crate) fn refuse(&self) -> Result<(), Fault> {
-        let (mut list, mut hints, mut unnamed) = (Vec::new(), Vec::<&str>::new(), 0);
+        let mut list = Vec::new();
+        let mut hints = Vec::<&str>::new();
+        let mut unnamed = 0;
         for (database, finding) in &self.findings {
             if finding.level != Level::Blocks {
                 continue;
@@ -83,7 +85,8 @@ impl RestorePlan<'_> {
             }
         }
         for database in &self.databases {
-            let (selected, definitions) = (database.selected, &database.definitions);
+            let selected = database.selected;
+            let definitions = &database.definitions;
             if let Some(note) = patterns::note(restore, selected, definitions)? {
                 notes.add(format!("database {}: {note}", selected.name.escape_debug()));
             }
@@ -183,7 +186,8 @@ impl Restorer {
     ) -> Result<MemberCheck, Fault> {
         let maintenance = self.target.maintenance().await?;
         let info = maintenance.info();
-        let (major, minor) = (info.major(), info.version % 10_000);
+        let major = info.major();
+        let minor = info.version % 10_000;
         let address = self.target.dsn().address();
         let mut check = MemberCheck {
             server: format!(

@@ -82,10 +82,8 @@ fn as_before(statement: &str, owner: Option<&str>) -> String {
     let grantees = names_after(statement, &["TO", "FROM"], &[]);
     let is_owners = owner.is_some_and(|owner| grantees == [owner]);
     for tables in ["ON TABLE ", "ON TABLES "] {
-        let (grant, revoke) = (
-            format!("GRANT ALL {tables}"),
-            format!("REVOKE ALL {tables}"),
-        );
+        let grant = format!("GRANT ALL {tables}");
+        let revoke = format!("REVOKE ALL {tables}");
         if !is_owners && let Some((before, after)) = statement.split_once(&grant) {
             return format!("{before}GRANT {RIGHTS_ON_TABLES} {tables}{after}");
         }

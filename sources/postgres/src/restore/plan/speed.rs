@@ -95,7 +95,8 @@ impl Restorer {
         session: &Session,
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<String>, Fault> {
-        let (mut all, mut first) = (Workload::default(), Workload::default());
+        let mut all = Workload::default();
+        let mut first = Workload::default();
         for database in &selection.databases {
             all.add(database, layer_reader).await?;
             if matches!(database.stage, Stage::First(_)) {

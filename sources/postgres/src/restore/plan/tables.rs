@@ -324,7 +324,8 @@ impl<'a> Dependencies<'a> {
     /// Reports the foreign keys, policies and rules that refer to relations that neither exist nor
     /// are restored. Also returns the entries to leave out.
     fn lost_references(&self) -> (Vec<Finding>, BTreeSet<EntryId>) {
-        let (mut findings, mut left_out) = (Vec::new(), BTreeSet::new());
+        let mut findings = Vec::new();
+        let mut left_out = BTreeSet::new();
         for entry in &self.own {
             let mut others = self.others(entry).into_iter();
             let Some(other) = others.find(|other| !self.there.contains(&other.id)) else {

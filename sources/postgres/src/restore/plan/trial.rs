@@ -128,7 +128,9 @@ pub(super) async fn try_properties(
     server: &Target,
     database: &RestoredDatabase<'_>,
 ) -> Result<Vec<Finding>, Fault> {
-    let (facts, options, target) = (database.facts, database.options, database.target);
+    let facts = database.facts;
+    let options = database.options;
+    let target = database.target;
     let refused = |why: &str, statement: &str| {
         let found = Finding::refused("a property of the database", why);
         found.help(without_secrets(statement))

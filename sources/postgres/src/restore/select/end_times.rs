@@ -18,13 +18,12 @@ pub(super) fn note_end_times(
     layer_reader: &dyn LayerReader,
     notes: &Notes,
 ) -> Result<(), Fault> {
-    let (mut times, mut earliest) = (Vec::new(), None);
+    let mut times = Vec::new();
+    let mut earliest = None;
     for selected in databases {
         let newest = selected.newest()?;
-        let (name, ended) = (
-            newest.catalog.facts.name.escape_debug(),
-            newest.catalog.ended_at,
-        );
+        let name = newest.catalog.facts.name.escape_debug();
+        let ended = newest.catalog.ended_at;
         let taken = newest.catalog.definitions.as_ref().map(|it| it.taken_at);
         if let Some(taken) = taken.filter(|taken| *taken > ended.plus(USUAL_WAIT)) {
             times.push(format!("{name} as of a moment between {ended} and {taken}"));

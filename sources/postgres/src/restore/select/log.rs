@@ -115,7 +115,8 @@ impl LogRestore<'_> {
             let covered = self.find_covered(selected).await?;
             return self.choose_last(selected, covered).await;
         }
-        let (mut gaps, mut new_databases) = (UnknownObjects::default(), Vec::new());
+        let mut gaps = UnknownObjects::default();
+        let mut new_databases = Vec::new();
         let covered = Box::pin(self.check(selected, &mut gaps, &mut new_databases)).await?;
         selected.new_databases = new_databases;
         if gaps.is_empty() {
@@ -169,7 +170,8 @@ impl LogRestore<'_> {
         new_databases: &mut Vec<String>,
     ) -> Result<Option<LogSelection>, Fault> {
         let base = &selected.newest()?.catalog;
-        let (name, database) = (base.facts.name.as_str(), base.relation_id(Oid(0)));
+        let name = base.facts.name.as_str();
+        let database = base.relation_id(Oid(0));
         let is_end = !matches!(self.as_of, Position::Hlc(_)) && end_after(self.as_of)? == base.end;
         if is_end {
             return Ok(None);
@@ -245,7 +247,8 @@ impl LogRestore<'_> {
     ) -> Result<Option<LogSelection>, Fault> {
         let database = base.relation_id(Oid(0));
         // A changed definition never changes back, so a binary search finds its first segment.
-        let (mut low, mut high) = (0, segments.len());
+        let mut low = 0;
+        let mut high = segments.len();
         while low < high {
             let middle = low.midpoint(high);
             let state = SegmentState::read(self.log, database, segments[middle]).await?;

@@ -48,7 +48,8 @@ impl<'a> GapFinder<'a> {
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
         let newest = selected.newest()?;
-        let (layer, catalog) = (newest.layer, &newest.catalog);
+        let layer = newest.layer;
+        let catalog = &newest.catalog;
         let archive = Archive::parse(&layer_reader.blob(layer, &catalog.schema).await?)?;
         let mut sequences: Vec<SequenceValue> =
             from_json(&layer_reader.blob(layer, &catalog.sequences).await?)?;
@@ -108,7 +109,8 @@ impl<'a> GapFinder<'a> {
         state: &SegmentState,
         more: Vec<Gap>,
     ) -> Result<Vec<(String, String)>, Fault> {
-        let (base, now) = (&self.newest.catalog, &state.description);
+        let base = &self.newest.catalog;
+        let now = &state.description;
         let mut found: BTreeMap<String, String> = BTreeMap::new();
         if self.restore.job_options.globals != Scope::Only {
             let mut all = find_gaps(base, now)?;

@@ -34,7 +34,9 @@ impl LogRestore<'_> {
             Probe::Usable(point) => return Ok(Some(point)),
             Probe::TooLate => self.log.segments_to(database, base.end.0, last).await?,
         };
-        let (mut low, mut high, mut found) = (0, segments.len(), None);
+        let mut low = 0;
+        let mut high = segments.len();
+        let mut found = None;
         while low < high {
             let middle = low.midpoint(high);
             match self.probe(selected, segments[middle]).await? {

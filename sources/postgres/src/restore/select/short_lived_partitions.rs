@@ -71,7 +71,8 @@ pub(super) async fn check_log(
         oid => now.relations.contains_key(&oid),
     };
     let mut seen = name_candidates(recent.filter(|it| !exists(it)), base);
-    let (mut watched, mut marks) = (vec![state.details.partitions], None);
+    let mut watched = vec![state.details.partitions];
+    let mut marks = None;
     for segment in newest_first().skip(1).take(RECENT_SEGMENTS) {
         let earlier = SegmentState::read(log, base.relation_id(Oid(0)), *segment).await?;
         watched.push(earlier.details.partitions);

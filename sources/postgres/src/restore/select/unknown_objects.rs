@@ -130,12 +130,11 @@ impl UnknownObjects {
         as_of: Option<Position>,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let (before, newest) = (before(&selected.state.layers)?, selected.newest()?);
-        let (name, chosen, without) = (
-            selected.source_name()?,
-            selected.chosen(),
-            &selected.without,
-        );
+        let before = before(&selected.state.layers)?;
+        let newest = selected.newest()?;
+        let name = selected.source_name()?;
+        let chosen = selected.chosen();
+        let without = &selected.without;
         let mut named = BTreeSet::new();
         // `REFRESH` changes only the file, even if it empties a view or fills an empty one.
         let views = before.catalog.matviews.iter();
@@ -324,7 +323,8 @@ impl DefinitionChanges {
         };
         let (Some(then), Some(now)) = (&before.catalog.definitions, &newest.catalog.definitions)
         else {
-            let (then, now) = (archive(before).await?, archive(newest).await?);
+            let then = archive(before).await?;
+            let now = archive(newest).await?;
             let mut changes = Self::of_texts(&texts(&then, chosen), &texts(&now, chosen));
             let passed = now
                 .entries

@@ -43,7 +43,9 @@ impl Setting {
 fn split_list(text: &str) -> Vec<String> {
     let mut list = Vec::new();
     let mut letters = text.chars().peekable();
-    let (mut name, mut quoted, mut any) = (String::new(), false, false);
+    let mut name = String::new();
+    let mut quoted = false;
+    let mut any = false;
     while let Some(letter) = letters.next() {
         match letter {
             '"' if quoted && letters.next_if_eq(&'"').is_some() => name.push('"'),

@@ -116,7 +116,9 @@ impl<'a> ArchiveReader<'a> {
             int_size: 0,
             offset_size: 0,
         };
-        let (major, minor, _revision) = (reader.byte()?, reader.byte()?, reader.byte()?);
+        let major = reader.byte()?;
+        let minor = reader.byte()?;
+        let _revision = reader.byte()?;
         reader.version = version(major, minor);
         if reader.version < VERSION_ACCESS_METHOD || major > FORMAT_MAJOR {
             return Err(unknown_format(reader.version));

@@ -85,7 +85,8 @@ impl Program {
         let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
             return Err(Fault::internal("the child process has no pipes"));
         };
-        let (stdin, input) = (child.stdin.take(), self.input.as_bytes());
+        let stdin = child.stdin.take();
+        let input = self.input.as_bytes();
         let write_input = async {
             if let Some(mut stdin) = stdin {
                 // If the program exits before reading all its input, it reports the reason itself.
@@ -97,7 +98,8 @@ impl Program {
             read_up_to(stdout, limit),
             read_up_to(stderr, MAX_STDERR_BYTES)
         );
-        let (written, error_output) = (written.map_err(failed)?, error_output.map_err(failed)?);
+        let written = written.map_err(failed)?;
+        let error_output = error_output.map_err(failed)?;
         if written.len() > limit {
             return Err(Fault::unsupported(format!(
                 "{} wrote more than {limit} bytes",

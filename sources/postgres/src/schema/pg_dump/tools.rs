@@ -85,7 +85,8 @@ async fn find_versions(
     let mut found = BTreeMap::new();
     for directory in directories(env, preferred).await {
         let path = format!("{directory}/{name}");
-        let (disk, probed) = (env.disk.clone(), path.clone());
+        let disk = env.disk.clone();
+        let probed = path.clone();
         let exists = env
             .blocking(move || disk.exists(&probed).unwrap_or(false))
             .await;

@@ -57,7 +57,8 @@ impl TypeBuilder<'_> {
         if let Some(built) = self.built.get(&oid) {
             return Some(Arc::clone(built));
         }
-        let (row, depth_left) = (*self.rows.get(&oid)?, depth_left.checked_sub(1)?);
+        let row = *self.rows.get(&oid)?;
+        let depth_left = depth_left.checked_sub(1)?;
         let letter = |index: usize| row.get::<_, i8>(index).cast_unsigned();
         let parts = row.get::<_, Vec<u32>>(7).into_iter();
         let mut parts = parts.map(|part| self.build(part, depth_left));

@@ -73,7 +73,8 @@ mod tests {
     }
 
     fn read(blocks: &[Bytes]) -> Result<Vec<u8>, Fault> {
-        let (mut reader, mut read) = (CopyBlocks::default(), Vec::new());
+        let mut reader = CopyBlocks::default();
+        let mut read = Vec::new();
         for block in blocks {
             read.extend(reader.feed(block.clone())?.into_iter().flatten());
         }

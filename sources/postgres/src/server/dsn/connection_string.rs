@@ -56,7 +56,8 @@ pub fn url(settings: &Settings) -> String {
     // Host lists and socket directories are easier to read in the query string.
     let host = value("host").filter(|host| !host.contains(',') && !host.starts_with('/'));
     let port = value("port").filter(|port| !port.contains(','));
-    let (user, database) = (value("user"), value("dbname"));
+    let user = value("user");
+    let database = value("dbname");
 
     let mut url = "postgres://".to_owned();
     if let Some(user) = user {
@@ -153,7 +154,8 @@ fn read_url(rest: &str, start: usize) -> Result<Settings, Fault> {
         let (name, value) = pair
             .split_once('=')
             .ok_or_else(|| Fault::invalid("a parameter after the question mark has no value"))?;
-        let (name, value) = (decode(name)?, decode(value)?);
+        let name = decode(name)?;
+        let value = decode(value)?;
         if name == "ssl" && value == "true" {
             settings.insert("sslmode".to_owned(), "require".to_owned());
         } else {
@@ -165,7 +167,8 @@ fn read_url(rest: &str, start: usize) -> Result<Settings, Fault> {
 
 /// Splits `host:port,[::1]:port` into comma-separated lists of hosts and ports.
 fn hosts_and_ports(servers: &str) -> Result<(String, String), Fault> {
-    let (mut hosts, mut ports) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut ports = Vec::new();
     for server in servers.split(',') {
         let (host, port) = match server.strip_prefix('[') {
             Some(bracketed) => {

@@ -73,7 +73,8 @@ impl Dsn {
 }
 
 async fn read_file(env: &Env, file: String) -> Result<Vec<u8>, Fault> {
-    let (disk, paths) = (env.disk.clone(), env.paths.clone());
+    let disk = env.disk.clone();
+    let paths = env.paths.clone();
     let reading = move || {
         let path = paths.check(&*disk, &file, PathUse::File)?;
         disk.read(&path).map_err(|error| {

@@ -92,7 +92,9 @@ fn message(input: &mut Input) -> Result<Message, DecodeError> {
 }
 
 fn relation(input: &mut Input) -> Result<Relation, DecodeError> {
-    let (oid, schema, name) = (input.oid()?, input.text()?, input.text()?);
+    let oid = input.oid()?;
+    let schema = input.text()?;
+    let name = input.text()?;
     let identity = input.u8()?;
     let count = input.u16()?;
     let mut columns = Vec::with_capacity(input.at_most(count, 10));

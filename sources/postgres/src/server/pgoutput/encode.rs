@@ -6,14 +6,16 @@ use super::Relation;
 use crate::server::layout::{Oid, WalPosition};
 
 pub(crate) fn begin(commit: WalPosition, time: i64, xid: u32) -> Bytes {
-    let (commit, time) = (commit.0.to_be_bytes(), time.to_be_bytes());
+    let commit = commit.0.to_be_bytes();
+    let time = time.to_be_bytes();
     [&b"B"[..], &commit, &time, &xid.to_be_bytes()]
         .concat()
         .into()
 }
 
 pub(crate) fn commit(commit: WalPosition, end: WalPosition, time: i64) -> Bytes {
-    let (commit, end) = (commit.0.to_be_bytes(), end.0.to_be_bytes());
+    let commit = commit.0.to_be_bytes();
+    let end = end.0.to_be_bytes();
     [&b"C\0"[..], &commit, &end, &time.to_be_bytes()]
         .concat()
         .into()

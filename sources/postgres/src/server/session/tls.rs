@@ -21,7 +21,9 @@ pub(super) async fn check_files(env: &Env, dsn: &Dsn) -> Result<(), Fault> {
     if !env.paths.is_confined() {
         return Ok(());
     }
-    let (dsn, disk, paths) = (dsn.clone(), env.disk.clone(), env.paths.clone());
+    let dsn = dsn.clone();
+    let disk = env.disk.clone();
+    let paths = env.paths.clone();
     env.blocking(move || {
         let places = [
             (dsn.root_certificates.as_deref()).filter(|place| *place != "system"),
@@ -39,7 +41,8 @@ pub(super) async fn check_files(env: &Env, dsn: &Dsn) -> Result<(), Fault> {
 /// # Errors
 /// `FailedPrecondition` if a file is unusable.
 pub(super) async fn load(env: &Env, dsn: &Dsn) -> Result<ClientConfig, Fault> {
-    let (dsn, disk) = (dsn.clone(), env.disk.clone());
+    let dsn = dsn.clone();
+    let disk = env.disk.clone();
     env.blocking(move || {
         let read = |place: &str| {
             if is_pem_text(place) {

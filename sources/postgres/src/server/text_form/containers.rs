@@ -57,7 +57,9 @@ pub(super) fn put_array(
     let (bounds, mut rest) = text.split_at(memchr::memchr(b'{', text)?);
     let nesting = rest.iter().take_while(|byte| **byte == b'{').count();
     let mut lengths = vec![0; if rest == b"{}" { 0 } else { nesting }];
-    let (mut elements, mut depth, mut has_null) = (BytesMut::new(), 0_usize, false);
+    let mut elements = BytesMut::new();
+    let mut depth = 0_usize;
+    let mut has_null = false;
     while let Some(next) = rest.first().copied().filter(|_| !lengths.is_empty()) {
         match next {
             b'{' => {
@@ -157,7 +159,8 @@ pub(super) fn put_multirange(
     out: &mut BytesMut,
     server: &mut ServerValues,
 ) -> Option<()> {
-    let (mut rest, mut ranges) = (text.strip_prefix(b"{")?.strip_suffix(b"}")?, Vec::new());
+    let mut rest = text.strip_prefix(b"{")?.strip_suffix(b"}")?;
+    let mut ranges = Vec::new();
     while !rest.is_empty() {
         let start = rest;
         take_range(&mut rest)?;

@@ -126,10 +126,8 @@ fn show_numeric(value: &[u8]) -> Option<String> {
     let whole = Some(whole.trim_start_matches('0'))
         .filter(|it| !it.is_empty())
         .unwrap_or("0");
-    let (sign, point) = (
-        if *sign == 0 { "" } else { "-" },
-        if *scale == 0 { "" } else { "." },
-    );
+    let sign = if *sign == 0 { "" } else { "-" };
+    let point = if *scale == 0 { "" } else { "." };
     Some(format!("{sign}{whole}{point}{fraction}"))
 }
 
@@ -141,7 +139,8 @@ mod tests {
 
     /// The other direction is compared with a server.
     fn show_again(kind: &Type, text: &str) -> Option<String> {
-        let (oid, mut value) = (Oid(kind.oid()), BytesMut::new());
+        let oid = Oid(kind.oid());
+        let mut value = BytesMut::new();
         Scalar::of_type(oid).put(text.as_bytes(), &mut value)?;
         show_value(oid, &value, true)
     }

@@ -121,7 +121,8 @@ fn put_numeric(text: &[u8], out: &mut BytesMut) -> Option<()> {
         .strip_prefix(b"-")
         .map_or((0, text), |it| (NEGATIVE, it));
     let mut parts = text.splitn(2, |byte| *byte == b'.');
-    let (whole, fraction) = (parts.next()?, parts.next().unwrap_or_default());
+    let whole = parts.next()?;
+    let fraction = parts.next().unwrap_or_default();
     let mut digits = Vec::with_capacity(text.len() / GROUP + 2);
     for group in whole.rchunks(GROUP).rev() {
         digits.push(parse::<u16>(group)?);

@@ -146,10 +146,8 @@ async fn rows_of_another_origin_are_rows() {
 #[tokio::test]
 async fn log_of_others_is_let_go() {
     let server = Server::start_alike(Default::default()).keep_for_test();
-    let (database, other) = (
-        server.create_database("idle"),
-        server.create_database("busy"),
-    );
+    let database = server.create_database("idle");
+    let other = server.create_database("busy");
     server.psql(&database, TABLE);
     server.psql(&database, "CREATE TABLE loose (v text)");
     let mut job = Job::new(server, &database, 62);

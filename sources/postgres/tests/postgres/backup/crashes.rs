@@ -73,7 +73,8 @@ async fn run_with_fault<T, F: Future<Output = i64>>(
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    let (mut work, mut making) = (std::pin::pin!(work), std::pin::pin!(making));
+    let mut work = std::pin::pin!(work);
+    let mut making = std::pin::pin!(making);
     tokio::select! {
         outcome = &mut work => (outcome, 0),
         met = &mut making => (work.await, met),

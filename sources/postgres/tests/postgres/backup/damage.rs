@@ -272,7 +272,8 @@ async fn a_merged_layer_lacks_the_databases_that_the_last_one_does() {
         steps: Steps::default(),
     };
     let mut span = SharedLayer::default().span(database.id, Bytes::new(), None);
-    let (member, layer_reader) = (&job.member, &job.chain);
+    let member = &job.member;
+    let layer_reader = &job.chain;
     let merging = member.compact(&compaction, &database, layer_reader, &mut span);
     let merged = merging.await.expect("merged");
     assert_eq!(merged.end.position, place);

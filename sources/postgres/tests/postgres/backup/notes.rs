@@ -75,7 +75,8 @@ async fn who_holds_up_a_slot_is_shown_and_noted() {
     let job = Job::new(server, &database, 172);
     let backup = job.backup(false);
     let begun = tokio::spawn({
-        let (member, backup) = (job.member.clone(), backup.clone());
+        let member = job.member.clone();
+        let backup = backup.clone();
         async move { member.begin(&backup).await }
     });
     let mut shown = None;

@@ -154,7 +154,8 @@ async fn parts_that_are_read_at_once_show_one_moment() {
     );
     let is_over = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn({
-        let (over, database) = (Arc::clone(&is_over), database.clone());
+        let over = Arc::clone(&is_over);
+        let database = database.clone();
         async move {
             let client = connect(server, &database).await;
             for turn in 0.. {
@@ -162,7 +163,8 @@ async fn parts_that_are_read_at_once_show_one_moment() {
                     return turn;
                 }
                 // Transfer money between rows in different parts, and between tables.
-                let (from, to) = (turn * 37 % 400 + 1, turn * 101 % 400 + 1);
+                let from = turn * 37 % 400 + 1;
+                let to = turn * 101 % 400 + 1;
                 let sql = format!(
                     "BEGIN; UPDATE wide SET money = money - 3 WHERE id = {from}; UPDATE wide SET money = money + 2 WHERE id = {to};
                      UPDATE narrow SET money = money + 1 WHERE id = {to}; COMMIT"
@@ -185,7 +187,8 @@ async fn parts_that_are_read_at_once_show_one_moment() {
         panic!("{catalog:?}");
     };
     assert!(objects.len() > 2, "{objects:?}");
-    let (mut rows, mut money) = (0, 0);
+    let mut rows = 0;
+    let mut money = 0;
     for (name, table) in job.content().await {
         for row in table {
             let columns = if name.ends_with("wide") { 3 } else { 2 };
@@ -276,7 +279,8 @@ async fn a_slot_that_is_being_streamed_is_left_to_its_follower() {
         slot: server.psql(&database, "SELECT slot_name FROM pg_replication_slots"),
         publication: server.psql(&database, "SELECT pubname FROM pg_publication"),
     };
-    let (env, dsn) = (Env::system(), server.dsn(&database));
+    let env = Env::system();
+    let dsn = server.dsn(&database);
     let dsn = dsn.parse().expect("a connection string");
     let control = Session::connect(&env, &dsn, Purpose::Control).await;
     let control = control.expect("a session");

@@ -329,7 +329,8 @@ async fn partitions_that_are_covered_by_themselves_stay_when_they_are_detached()
 
 /// Checks that the chain contains these tables in their current state.
 async fn holds(job: &Job, database: &str, tables: &[&str]) {
-    let (content, truth) = (job.content().await, job.truth(database).await);
+    let content = job.content().await;
+    let truth = job.truth(database).await;
     let names: Vec<&str> = content.keys().map(String::as_str).collect();
     let expected: Vec<String> = tables
         .iter()

@@ -177,7 +177,9 @@ async fn disturb(server: &'static Server, database: String, seed: u64) {
     let mut n = seed;
     for step in 0..STEPS {
         n = n.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        let (one, other, id) = ((n >> 33) % 80, (n >> 40) % 80, (n >> 48) % 30);
+        let one = (n >> 33) % 80;
+        let other = (n >> 40) % 80;
+        let id = (n >> 48) % 30;
         let sql = match step {
             30 | 130 => format!("BEGIN; TRUNCATE s{one}; INSERT INTO s{one} VALUES (1, 1); COMMIT"),
             55 | 155 => format!(

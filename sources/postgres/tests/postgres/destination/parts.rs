@@ -35,10 +35,8 @@ fn count(server: &Server, restore: &DatabaseRestore) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_workers_with_one_part_load_it_once() {
     let (server, restore, table) = scene(401).await;
-    let (one, other) = (
-        restore.session().await.expect("one"),
-        restore.session().await.expect("other"),
-    );
+    let one = restore.session().await.expect("one");
+    let other = restore.session().await.expect("other");
     let marks = restore.marks();
     let (left, right) = tokio::join!(
         load(&one, marks, &table.target, "7/0", stream_of(&table.rows)),

@@ -125,7 +125,8 @@ async fn who_is_no_superuser_gets_the_rows_and_is_told_which_keys_are_missing() 
     );
     let mut backup = Backup::take(&server, &database).await;
     for (name, value) in [("log_min_duration_statement", "1s"), ("work_mem", "8MB")] {
-        let (name, value) = (name.to_owned(), value.to_owned());
+        let name = name.to_owned();
+        let value = value.to_owned();
         backup.facts.settings.push((None, Setting { name, value }));
     }
     let dsn: Dsn = server

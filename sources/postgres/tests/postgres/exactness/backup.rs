@@ -286,7 +286,8 @@ pub(crate) fn apply_history(older: &State, resolved: &NetChanges) -> State {
     let none = BTreeMap::new();
     let mut rows = resolved.rows();
     while let Some(entry) = rows.next_entry().expect("the disk works") {
-        let (oid, key) = (entry.version.relation, entry.version.key);
+        let oid = entry.version.relation;
+        let key = entry.version.key;
         match entry.op {
             Op::Delete => state.entry(oid).or_default().remove(&key),
             Op::Put { row, origin } => {

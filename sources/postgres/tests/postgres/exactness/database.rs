@@ -38,7 +38,8 @@ pub(crate) async fn layouts(client: &Client, names: &[&str]) -> Layouts {
             )
             .await
             .expect("columns");
-        let (mut columns, mut generated) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut generated = Vec::new();
         for row in rows {
             let name: String = row.get(1);
             if row.get::<_, String>(6).is_empty() {

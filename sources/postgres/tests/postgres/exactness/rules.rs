@@ -394,7 +394,9 @@ async fn a_table_that_was_swapped_after_the_snapshot_is_not_taken_for_the_other(
         MEMORY,
     );
     let reader = session(chain.server, &chain.database, Some(&slot.snapshot)).await;
-    let (env, planned, at) = (&chain.env, &chain.planned, slot.position);
+    let env = &chain.env;
+    let planned = &chain.planned;
+    let at = slot.position;
     let error = fix_up(env, &reader, planned, folded, &none, fixes, at).await;
     assert!(needs_new_snapshot(&error.expect_err("noticed")));
 }
@@ -425,7 +427,8 @@ async fn a_deferrable_key_cannot_be_folded() {
     .await;
     let slot = exact(&chain, "f").await;
     let layer = finish(&chain, &base, &slot).await;
-    let (got, want) = (restore(&base, &layer), truth_at(&chain, &slot).await);
+    let got = restore(&base, &layer);
+    let want = truth_at(&chain, &slot).await;
     let oid = chain.layout("d").oid;
     assert_eq!(want[&oid].len(), 2);
     assert_eq!(

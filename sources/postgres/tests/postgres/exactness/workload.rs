@@ -75,7 +75,8 @@ impl Workload {
         let transactions = Arc::new(AtomicU64::new(0));
         let writers = (0..count)
             .map(|number| {
-                let (is_over, database) = (Arc::clone(&is_over), database.to_owned());
+                let is_over = Arc::clone(&is_over);
+                let database = database.to_owned();
                 let transactions = Arc::clone(&transactions);
                 let truncating = truncating.clone();
                 tokio::spawn(async move {
@@ -175,7 +176,8 @@ async fn transaction(client: &Client, random: &mut StdRng, truncating: &Truncati
 }
 
 fn statement(random: &mut StdRng, truncating: &Truncating) -> String {
-    let (k, l) = (random.random_range(0..KEYS), random.random_range(0..KEYS));
+    let k = random.random_range(0..KEYS);
+    let l = random.random_range(0..KEYS);
     let n = random.random_range(0..1_000_000u32);
     let u = format!("md5('{}')::uuid", k % 600);
     let g = k % 400;

@@ -85,7 +85,8 @@ async fn carry_rows(is_published: bool) {
     let server = Server::of_test();
     let database = server.create_database("carried");
     server.psql(&database, SCHEMA);
-    let (source, mut store) = (member(server, "carried"), Chain::default());
+    let source = member(server, "carried");
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     if is_published {
         store.start_publishing(&source, 1, target()).await;
@@ -135,7 +136,8 @@ async fn a_key_that_was_gone_or_swapped_its_name_is_not_trusted() {
     let server = Server::of_test();
     let database = server.create_database("untrusted");
     server.psql(&database, SCHEMA);
-    let (source, mut store) = (member(server, "untrusted"), Chain::default());
+    let source = member(server, "untrusted");
+    let mut store = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     store.backup(&source, 2, target(), false, |_| {}).await;
     let windows = [

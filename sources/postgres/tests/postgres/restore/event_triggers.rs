@@ -39,7 +39,8 @@ async fn a_chain_fires_no_event_trigger() {
             tools: Some(client_tools_18().display().to_string()),
             ..Limits::default()
         };
-        let (source, mut store) = (member_with(&server, "audited", limits), Chain::default());
+        let source = member_with(&server, "audited", limits);
+        let mut store = Chain::default();
         store.start_publishing(&source, 1, target.clone()).await;
         server.psql(&database, "CREATE TABLE later (id int PRIMARY KEY)");
         store.backup(&source, 1, target, false, |_| {}).await;

@@ -40,7 +40,8 @@ const VISIBLE: &str = "SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_
 async fn back_up_shop(server: &Server, hold: u64) -> (String, Chain) {
     let database = server.create_database("first");
     server.psql(&database, SHOP);
-    let (source, mut chain) = (member(server, "first"), Chain::default());
+    let source = member(server, "first");
+    let mut chain = Chain::default();
     let target = || Target::Databases(vec![database.clone()]);
     chain.backup(&source, hold, target(), false, |_| {}).await;
     server.psql(&database, "UPDATE old.log SET what = 'new' WHERE id % 7 = 0; UPDATE customers SET name = 'x' WHERE id = 1; REFRESH MATERIALIZED VIEW names");
@@ -63,7 +64,8 @@ async fn a_database_opens_with_its_first_tables_and_ends_as_it_was_whenever_a_wo
     let (name, restore) = with_first(4701, &database, &["orders", "typo"]);
     // Each attempt is a new worker, and gets a little further.
     for step in 1.. {
-        let (worker, limit) = (restorer(server), Duration::from_millis(60 * step));
+        let worker = restorer(server);
+        let limit = Duration::from_millis(60 * step);
         match tokio::time::timeout(limit, worker.begin(&restore, &chain)).await {
             Ok(Ok(_)) => break,
             Ok(Err(fault)) => assert!(fault.is_retryable(), "{fault}"),
@@ -91,7 +93,8 @@ async fn a_database_opens_with_its_first_tables_and_ends_as_it_was_whenever_a_wo
     assert_eq!(progress.rows, 3500);
     assert_eq!(server.psql(&name, VISIBLE), "customers names orders");
     for step in 1.. {
-        let (worker, limit) = (restorer(server), Duration::from_millis(40 * step));
+        let worker = restorer(server);
+        let limit = Duration::from_millis(40 * step);
         match tokio::time::timeout(limit, Box::pin(worker.finish(&restore, &chain))).await {
             Ok(Ok(_)) => break,
             Ok(Err(fault)) => assert!(fault.is_retryable(), "{fault}"),
@@ -150,7 +153,8 @@ async fn a_database_opens_whole_if_values_may_name_the_late_tables() {
         &database,
         "CREATE TABLE log (id int); CREATE TABLE jobs AS SELECT 'log'::regclass AS target",
     );
-    let (source, mut chain) = (member(server, "naming"), Chain::default());
+    let source = member(server, "naming");
+    let mut chain = Chain::default();
     chain
         .backup(
             &source,
@@ -184,7 +188,8 @@ async fn a_database_opens_whole_if_its_late_tables_cannot_be_created_apart() {
         &database,
         include_str!("../../ordinary/order_of_definitions.sql"),
     );
-    let (source, mut chain) = (member(server, "apart"), Chain::default());
+    let source = member(server, "apart");
+    let mut chain = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     chain.backup(&source, 4705, target, false, |_| {}).await;
     source.release(HoldId(4705)).await.expect("released");
@@ -221,7 +226,8 @@ async fn the_functions_of_a_late_table_run_under_the_search_path_of_its_owner() 
         CREATE TABLE public.bill AS SELECT 1 AS net; ALTER TABLE public.bill OWNER TO biller;
         CREATE INDEX ON public.bill (public.tax(net)); CREATE TABLE public.orders ()"
     ));
-    let (source, mut chain) = (member(server, "paths"), Chain::default());
+    let source = member(server, "paths");
+    let mut chain = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     chain.backup(&source, 4706, target, false, |_| {}).await;
     source.release(HoldId(4706)).await.expect("released");

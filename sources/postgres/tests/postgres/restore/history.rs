@@ -203,7 +203,8 @@ async fn a_view_that_was_filled_or_emptied_in_the_layer_is_refused() {
     let server = Server::of_test();
     let database = server.create_database("refilled");
     let whole = || Target::Databases(vec![database.clone()]);
-    let (source, mut store) = (member(server, "history5"), Chain::default());
+    let source = member(server, "history5");
+    let mut store = Chain::default();
     server.psql(
         &database,
         "CREATE MATERIALIZED VIEW filled AS SELECT 1 WITH NO DATA; CREATE MATERIALIZED VIEW emptied AS SELECT 1;

@@ -259,7 +259,8 @@ impl World {
         self.back_up(&mut store, false).await;
         let mut windows: Vec<(Vec<Moment>, UnloggedChanges)> = Vec::new();
         for _ in 0..LAYERS {
-            let (mut moments, mut untold) = (Vec::new(), UnloggedChanges::new());
+            let mut moments = Vec::new();
+            let mut untold = UnloggedChanges::new();
             // Large objects are never in the log, so those of an earlier window count too.
             if windows
                 .iter()
@@ -292,7 +293,8 @@ impl World {
             .release(HoldId(HOLD))
             .await
             .expect("released");
-        let (mut restored, mut refused) = (0, 0);
+        let mut restored = 0;
+        let mut refused = 0;
         for (number, (moments, untold)) in windows.iter().enumerate() {
             let layers = Chain(store.0[..number + 2].to_vec());
             for moment in moments {

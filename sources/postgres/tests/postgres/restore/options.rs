@@ -66,7 +66,8 @@ fn rights(server: &Server, database: &str) -> String {
 async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles() {
     let server = Server::of_test();
     let database = server.create_database("owned");
-    let (lost, kept) = (format!("{database}_lost"), format!("{database}_kept"));
+    let lost = format!("{database}_lost");
+    let kept = format!("{database}_kept");
     server.psql(
         "postgres",
         &format!("CREATE ROLE \"{lost}\"; CREATE ROLE \"{kept}\""),

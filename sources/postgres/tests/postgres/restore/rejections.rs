@@ -18,7 +18,8 @@ async fn back_up(full: &str, later: &str) -> (&'static Server, String, Chain) {
         small_relation: 64 << 10,
         ..Limits::default()
     };
-    let (source, mut store) = (member_with(server, &database, limits), Chain::default());
+    let source = member_with(server, &database, limits);
+    let mut store = Chain::default();
     for sql in [full, later] {
         server.psql(&database, sql);
         let target = Target::Databases(vec![database.clone()]);

@@ -48,14 +48,16 @@ async fn a_restore_test_changes_and_drops_only_its_own_databases() {
     );
     server.psql("jobs", include_str!("../../ordinary/pg_cron.sql"));
     server.psql("jobs", LIVELY);
-    let (source, mut store) = (member(&server, "scratch"), Chain::default());
+    let source = member(&server, "scratch");
+    let mut store = Chain::default();
     store
         .backup(&source, 41, Target::Source, false, |_| {})
         .await;
     server.psql("postgres", "DROP ROLE gone");
     let before = server.psql("postgres", GLOBALS);
 
-    let (restore, restorer) = (test_of(Target::Source), restorer(&server));
+    let restore = test_of(Target::Source);
+    let restorer = restorer(&server);
     let sum = store.restore(&restorer, &restore).await.expect("restored");
     assert_eq!(sum.rows.0, 200);
     let notes = restore.notes.take_all();
@@ -103,13 +105,15 @@ async fn a_restore_test_stops_before_its_wal_ends_a_chain() {
         wal_budget: Some(64 << 20),
         ..Limits::default()
     };
-    let (source, mut store) = (member_with(&server, "wal", limits), Chain::default());
+    let source = member_with(&server, "wal", limits);
+    let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
     store
         .backup(&source, 42, target.clone(), false, |_| {})
         .await;
     let restore = test_of(target.clone());
-    let (restorer, mut counter) = (restorer(&server), LoadCounter::default());
+    let restorer = restorer(&server);
+    let mut counter = LoadCounter::default();
     let loaded = store.load(&restorer, &restore, &mut counter).await;
     loaded.expect("loaded");
 

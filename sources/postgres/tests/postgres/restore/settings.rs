@@ -45,7 +45,8 @@ async fn restore(store: &Chain, database: &str, target: &Server) -> Vec<String> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn values_are_computed_in_the_time_zone_of_the_source() {
-    let (source, target) = (server_in("Asia/Tokyo"), server_in("America/Lima"));
+    let source = server_in("Asia/Tokyo");
+    let target = server_in("America/Lima");
     let database = source.create_database("zone");
     source.psql(&database, VISITS);
     let store = back_up(&member(&source, "settings"), &database).await;
@@ -112,7 +113,8 @@ async fn amounts_of_money_in_definitions_keep_their_value() {
     let options = Options::default()
         .locale("es_AR")
         .set("lc_monetary", "es_AR");
-    let (source, other) = (Server::start_alike(options), server_in("UTC"));
+    let source = Server::start_alike(options);
+    let other = server_in("UTC");
     let database = source.create_database("money");
     source.psql(
         &database,

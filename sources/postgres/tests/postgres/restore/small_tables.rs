@@ -162,7 +162,8 @@ async fn a_table_of_one_part_needs_no_vacuum() {
     let server = Server::of_test();
     let database = server.create_database("frozen");
     server.psql(&database, "CREATE TABLE t (id int PRIMARY KEY) WITH (autovacuum_enabled = off); INSERT INTO t SELECT generate_series(1, 900)");
-    let (source, mut chain) = (member(server, "frozen"), Chain::default());
+    let source = member(server, "frozen");
+    let mut chain = Chain::default();
     chain
         .backup(
             &source,

@@ -303,7 +303,8 @@ async fn foreign_keys_that_point_nowhere_are_refused_or_skipped_and_rights_are_f
     let server = Server::of_test();
     let database = server.create_database("lacks");
     let other = server.create_database("lacking");
-    let (here, gone) = (format!("{database}_here"), format!("{database}_gone"));
+    let here = format!("{database}_here");
+    let gone = format!("{database}_gone");
     server.psql(
         &database,
         &format!(

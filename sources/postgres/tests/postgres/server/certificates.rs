@@ -128,7 +128,8 @@ impl TlsServer {
     /// Returns whether the connection is encrypted, or `None` if it fails. Panics if the clients
     /// disagree.
     async fn connect(&self, role: &str, host: &str, mode: &str) -> Option<bool> {
-        let (port, directory) = (self.0.port(), self.0.directory().display());
+        let port = self.0.port();
+        let directory = self.0.directory().display();
         let text = format!(
             "postgres://{role}@{host}:{port}/postgres?hostaddr=127.0.0.1&sslmode={mode}\
              &sslrootcert={directory}/roots.pem"
@@ -180,10 +181,8 @@ async fn chains_are_verified_as_libpq_does() {
         ("an issuer that is no authority", &[NO_CA], false),
         ("an issuer that may not sign", &[CA, NO_SIGNING], false),
     ] {
-        let (top, middle) = (
-            issue("top", None, changes),
-            issue("middle", Some(&root), changes),
-        );
+        let top = issue("top", None, changes);
+        let middle = issue("middle", Some(&root), changes);
         check(what, &[&leaf(&top)], &[&top], expected).await;
         check(what, &[&plain(&middle), &middle], &[&root], expected).await;
     }
@@ -251,7 +250,8 @@ async fn hosts_are_matched_as_libpq_does() {
 #[tokio::test]
 async fn every_mode_uses_the_root_file_as_libpq_does() {
     let server = TlsServer::start();
-    let (root, stranger) = (issue("root", None, &[CA]), issue("stranger", None, &[CA]));
+    let root = issue("root", None, &[CA]);
+    let stranger = issue("stranger", None, &[CA]);
     let leaf = issue("server", Some(&root), &[LOCALHOST]);
     for (trusted, expected) in [(&root, Some(true)), (&stranger, None)] {
         server.present(&[&leaf], &[trusted]);

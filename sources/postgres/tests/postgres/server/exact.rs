@@ -23,7 +23,8 @@ async fn the_snapshot_is_what_was_committed_before_its_position() {
     let stop = Arc::new(AtomicBool::new(false));
     let mut writers = Vec::new();
     for _ in 0..4 {
-        let (client, stop) = (connect(server, &database).await, stop.clone());
+        let client = connect(server, &database).await;
+        let stop = stop.clone();
         writers.push(tokio::spawn(async move {
             while !stop.load(Ordering::Relaxed) {
                 client
@@ -157,11 +158,9 @@ async fn what_moved_since_the_snapshot_is_named() {
          INSERT INTO stays VALUES (1); INSERT INTO truncated VALUES (1); INSERT INTO rewritten VALUES (1); INSERT INTO dropped VALUES (1)",
     );
     let oid = async |name| layout(server, &database, name).await.oid;
-    let (truncated, rewritten, dropped) = (
-        oid("truncated").await,
-        oid("rewritten").await,
-        oid("dropped").await,
-    );
+    let truncated = oid("truncated").await;
+    let rewritten = oid("rewritten").await;
+    let dropped = oid("dropped").await;
     let held = HeldSnapshot::exact(&env(), &dsn(server, &database), PATIENCE)
         .await
         .expect("F");

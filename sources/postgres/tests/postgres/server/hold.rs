@@ -50,7 +50,8 @@ async fn a_hold_is_placed_moved_on_and_released() {
          CREATE TABLE base (id int PRIMARY KEY); CREATE TABLE heir (a int) INHERITS (base);
          INSERT INTO keyed VALUES (1, 1); INSERT INTO keyless VALUES (1)",
     );
-    let (dsn, names) = (dsn(server, &database), names("placed"));
+    let dsn = dsn(server, &database);
+    let names = names("placed");
     let placed = place(
         &env(),
         &dsn,
@@ -152,7 +153,8 @@ async fn a_hold_is_placed_moved_on_and_released() {
         "dropped"
     );
     for change in 0..3 {
-        let (mut slot, mut identity) = (before.clone(), now.clone());
+        let mut slot = before.clone();
+        let mut identity = now.clone();
         match change {
             0 => identity.timeline += 1,
             1 => identity.system_id += 1,
@@ -256,7 +258,8 @@ async fn who_holds_a_hold_up_is_named() {
         let seen = seen.clone();
         move |waiting: &HoldWait| seen.lock().push(waiting.clone())
     };
-    let (dsn, names) = (dsn(&server, "postgres"), names("waits"));
+    let dsn = dsn(&server, "postgres");
+    let names = names("waits");
     let layouts = layouts(&server, "postgres").await;
     let short = Duration::from_millis(1500);
     let fault = place(&env(), &dsn, &names, Some(&layouts), short, &show)
@@ -347,11 +350,13 @@ async fn a_commit_between_its_record_and_its_visibility_is_waited_for() {
     );
     let (tell, mut told) = tokio::sync::mpsc::channel(1000);
     let show = move |waiting: &HoldWait| drop(tell.try_send(waiting.clone()));
-    let (dsn, names) = (dsn(&server, "postgres"), names("hung"));
+    let dsn = dsn(&server, "postgres");
+    let names = names("hung");
     let layouts = layouts(&server, "postgres").await;
     let (first, first_xid) = writing(&server).await;
     let placing = tokio::spawn({
-        let (dsn, names) = (dsn.clone(), names.clone());
+        let dsn = dsn.clone();
+        let names = names.clone();
         async move { place(&env(), &dsn, &names, Some(&layouts), PATIENCE, &show).await }
     });
     slot_waits_for(&server, &first_xid).await;

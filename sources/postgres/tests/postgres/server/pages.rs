@@ -121,16 +121,14 @@ async fn a_rewrite_between_two_ranges_is_seen() {
          DELETE FROM t WHERE id <= 400",
     );
     let planned = layout(server, &database, "t").await;
-    let (low, high) = (
-        PageRange {
-            start: 0,
-            end: Some(50),
-        },
-        PageRange {
-            start: 50,
-            end: None,
-        },
-    );
+    let low = PageRange {
+        start: 0,
+        end: Some(50),
+    };
+    let high = PageRange {
+        start: 50,
+        end: None,
+    };
     let (first, session) = read(data(server, &database).await, &planned, low).await;
     server.psql(&database, "VACUUM FULL t");
     let (found, session) = change(session, &planned).await;
@@ -317,12 +315,11 @@ async fn locks_that_are_not_granted_are_tried_again() {
     let server = Server::of_test();
     let database = server.create_database("timeout");
     server.psql(&database, "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
-    let (table, gone) = (
-        layout(server, &database, "t").await,
-        layout(server, &database, "u").await,
-    );
+    let table = layout(server, &database, "t").await;
+    let gone = layout(server, &database, "u").await;
     server.psql(&database, "DROP TABLE u");
-    let (env, dsn) = (crate::server::env(), crate::server::dsn(server, &database));
+    let env = crate::server::env();
+    let dsn = crate::server::dsn(server, &database);
     let held = holdfast_postgres::log::snapshot::HeldSnapshot::plain(&env, &dsn).await;
     let held = held.expect("a snapshot");
     let application = connect(server, &database).await;

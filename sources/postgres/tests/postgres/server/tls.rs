@@ -54,7 +54,8 @@ fn escape(text: &str) -> String {
 
 #[tokio::test]
 async fn every_mode_means_what_it_means_to_libpq() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     let (certificate, key) = authority.issue(&["localhost"], "db");
     let hba = "local all all trust
                hostssl all scram 127.0.0.1/32 scram-sha-256
@@ -177,7 +178,8 @@ async fn every_mode_means_what_it_means_to_libpq() {
 
     // Client certificates.
     let (certificate, key) = authority.issue(&[], "alice");
-    let (certificate, key) = (escape(&certificate), escape(&key));
+    let certificate = escape(&certificate);
+    let key = escape(&key);
     let with = format!("sslmode=require&sslcert={certificate}&sslkey={key}");
     assert!(
         both(&at("alice", "127.0.0.1", &with))

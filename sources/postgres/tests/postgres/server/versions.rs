@@ -27,7 +27,8 @@ async fn every_version_goes_the_whole_way() {
              CREATE TABLE keyed (id int PRIMARY KEY, m mood[], o regclass[]); ALTER TABLE keyed DROP COLUMN o;
              CREATE TABLE keyless (a int); INSERT INTO keyed VALUES (1, '{ok}'); INSERT INTO keyless VALUES (1)",
         );
-        let (env, dsn) = (env(), dsn(&server, "postgres"));
+        let env = env();
+        let dsn = dsn(&server, "postgres");
         let report = check(&env, &dsn, None, &Request::default())
             .await
             .expect("a report");

@@ -90,7 +90,8 @@ impl Model {
     /// Returns one segment for each second since the full.
     fn segments(&self) -> Vec<SegmentId> {
         let ends = self.ends();
-        let (first, last) = (ends[0].1, ends[ends.len() - 1].1);
+        let first = ends[0].1;
+        let last = ends[ends.len() - 1].1;
         let segment = |start: u64| SegmentId {
             start,
             end: start + 1,
@@ -136,7 +137,8 @@ fn database(id: u64) -> LayerRelation {
 proptest! {
     #[test]
     fn a_time_gets_the_segment_that_contains_it(model in models(), second in FIRST - 3..FIRST + 70) {
-        let (chain, request) = (model.chain(), PointRequest::Time(at(second)));
+        let chain = model.chain();
+        let request = PointRequest::Time(at(second));
         let chosen = chain.choose_point(&request, &model.runs(&chain, &request));
         let is_named = chain.all_layers().any(|layer| [layer.manifest.end, layer.manifest.ended_by()].contains(&at(second)));
         let segments = model.segments();
@@ -167,7 +169,8 @@ proptest! {
 
     #[test]
     fn latest_is_the_newest_state_or_names_what_it_misses(model in models()) {
-        let (chain, request) = (model.chain(), PointRequest::Latest);
+        let chain = model.chain();
+        let request = PointRequest::Latest;
         let runs = model.runs(&chain, &request);
         let chosen = chain.choose_point(&request, &runs).expect("a point");
         let (time, position) = *model.ends().last().expect("a layer");
@@ -212,7 +215,8 @@ fn a_database_without_a_log_is_named_if_the_others_go_on() {
         tail: 10,
         lost: None,
     };
-    let (chain, request) = (model.chain(), PointRequest::Latest);
+    let chain = model.chain();
+    let request = PointRequest::Latest;
     let mut runs = model.runs(&chain, &request);
     runs[1].segments.clear();
     let chosen = chain.choose_point(&request, &runs).expect("the full");

@@ -37,7 +37,8 @@ impl WordCounter {
         let bits = bits.clamp(MIN_TABLE_BITS, MAX_TABLE_BITS);
         self.table.clear();
         self.table.resize(1 << bits, (NO_WORD, 0));
-        let (mut splitter, mut total) = (Splitter::new(text), 0usize);
+        let mut splitter = Splitter::new(text);
+        let mut total = 0usize;
         let distance = (length / (SAMPLE / PIECE)).max(PIECE);
         for start in (0..length).step_by(distance) {
             splitter.split(start..start.saturating_add(PIECE).min(length), |words| {

@@ -108,12 +108,14 @@ impl Tables {
         });
 
         // Every word is written to both buffers, and the next one overwrites what is not needed.
-        let (mut seconds, mut literals) = (0usize, 0usize);
+        let mut seconds = 0usize;
+        let mut literals = 0usize;
         for [place, index] in self.rare.iter().take(rare).map(|it| it.map(usize::from)) {
             let (Some(word), Some(first)) = (words.get(place), firsts.get_mut(place)) else {
                 continue;
             };
-            let (is_short, is_literal) = (index < SHORT, index == MAX_ENTRIES);
+            let is_short = index < SHORT;
+            let is_literal = index == MAX_ENTRIES;
             let beyond = index.wrapping_sub(SHORT);
             // The page after the last one is the code of a literal.
             const { assert!(SHORT + ((MAX_ENTRIES - SHORT) >> 8) == LITERAL as usize) };

@@ -34,7 +34,8 @@ pub(in crate::tuple_file) fn read(
     buffers.fill(source, total)?;
     let entries: Vec<Word> = buffers.entries.words().collect();
     let short = entries.get(..SHORT).unwrap_or(&entries);
-    let (mut literals, mut seconds) = (buffers.literals.words(), buffers.seconds.iter());
+    let mut literals = buffers.literals.words();
+    let mut seconds = buffers.seconds.iter();
     let mut rare = |first: u8| match usize::from(first).checked_sub(SHORT)? {
         _ if first == LITERAL => literals.next(),
         page => {
@@ -43,9 +44,11 @@ pub(in crate::tuple_file) fn read(
         }
     };
     text.resize(total.saturating_add(GROUP_BYTES), 0);
-    let (room, mut at) = (text.as_mut_slice(), 0usize);
+    let room = text.as_mut_slice();
+    let mut at = 0usize;
     for firsts in buffers.firsts.chunks(GROUP) {
-        let (mut words, mut lengths) = ([0u64; GROUP], 0u64);
+        let mut words = [0u64; GROUP];
+        let mut lengths = 0u64;
         for (first, word) in firsts.iter().zip(&mut words) {
             let known = short.get(usize::from(*first)).copied();
             let (bytes, length) = known
@@ -57,7 +60,8 @@ pub(in crate::tuple_file) fn read(
         let group = room
             .get_mut(at..)
             .and_then(<[u8]>::first_chunk_mut::<GROUP_BYTES>);
-        let (group, mut end) = (group.ok_or_else(column_too_long)?, 0usize);
+        let group = group.ok_or_else(column_too_long)?;
+        let mut end = 0usize;
         // Each word is written as eight bytes, and the next word overwrites the excess.
         for (word, length) in words.into_iter().zip(lengths.to_le_bytes()) {
             if let Some(to) = group.get_mut(end..end.wrapping_add(LENGTH)) {
@@ -85,7 +89,10 @@ impl WordBuffers {
             }
             Ok(count)
         };
-        let (entries, firsts, seconds, literals) = (count()?, count()?, count()?, count()?);
+        let entries = count()?;
+        let firsts = count()?;
+        let seconds = count()?;
+        let literals = count()?;
         if entries > MAX_ENTRIES {
             return Err(unknown_encoding());
         }

@@ -35,7 +35,8 @@ static SET_BITS: [(u64, usize); 256] = {
 /// For each length of a word: the mask of its bytes, and the bits that mark its length.
 #[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
 static KEY_PARTS: [[u64; 256]; 2] = {
-    let (mut masks, mut marks) = ([u64::MAX; 256], [0; 256]);
+    let mut masks = [u64::MAX; 256];
+    let mut marks = [0; 256];
     let mut length = 0;
     while length < LENGTH {
         masks[length] = (1 << (length * 8)) - 1;
@@ -177,7 +178,8 @@ impl<'a> Splitter<'a> {
     /// Splits off each eighth byte that looks like a mark. Returns the new number of words.
     #[cold]
     fn split_marked(&mut self, count: usize, tile: &[u8]) -> usize {
-        let (mut lengths, mut end) = (Vec::with_capacity(TILE_CAPACITY), 0usize);
+        let mut lengths = Vec::with_capacity(TILE_CAPACITY);
+        let mut end = 0usize;
         for length in self.word_lengths.into_iter().take(count) {
             end = end.wrapping_add(length.into());
             let is_marked = tile.get(end.wrapping_sub(1)).is_some_and(|it| *it >= MARK);

@@ -116,14 +116,17 @@ fn written(fields: &[Vec<u8>], words: &mut Words) -> Vec<u8> {
 
 /// Returns the text, and the number of bytes that were read.
 fn read_back(stored: &[u8], total: usize) -> Result<(Vec<u8>, usize), Fault> {
-    let (mut zstd, mut at, mut text) = (None, 0, Vec::new());
+    let mut zstd = None;
+    let mut at = 0;
+    let mut text = Vec::new();
     let mut source = BlockInput::new(&mut zstd, stored, &mut at);
     read(&mut source, total, &mut WordBuffers::default(), &mut text)?;
     Ok((text, at))
 }
 
 fn assert_round_trip(fields: &[Vec<u8>]) {
-    let (data, stored) = (fields.concat(), written(fields, &mut Words::default()));
+    let data = fields.concat();
+    let stored = written(fields, &mut Words::default());
     assert!(read_back(&stored, data.len()) == Ok((data, stored.len())));
 }
 
@@ -138,7 +141,8 @@ proptest! {
         // The second text meets the tables of the first.
         let mut words = Words::default();
         for fields in [fields, more] {
-            let (data, stored) = (fields.concat(), written(&fields, &mut words));
+            let data = fields.concat();
+            let stored = written(&fields, &mut words);
             prop_assert!(read_back(&stored, data.len() + 1).is_err());
             prop_assert_eq!(read_back(&stored, data.len()), Ok((data, stored.len())));
         }
@@ -146,7 +150,8 @@ proptest! {
 
     #[test]
     fn damage_is_survived(fields in text(), at: proptest::sample::Index, byte: u8) {
-        let (total, mut stored) = (fields.concat().len(), written(&fields, &mut Words::default()));
+        let total = fields.concat().len();
+        let mut stored = written(&fields, &mut Words::default());
         let at = at.index(stored.len());
         stored[at] = byte;
         // The block's checksum detects the damage. Decoding must only stay within its bounds.

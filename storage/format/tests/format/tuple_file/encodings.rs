@@ -61,7 +61,8 @@ fn repeated_values_get_a_large_dictionary_and_only_in_version_3() {
 
 #[test]
 fn the_first_block_decides_the_version() {
-    let (repeated, distinct) = (agent_rows(4000, 300), agent_rows(4000, 60_000));
+    let repeated = agent_rows(4000, 300);
+    let distinct = agent_rows(4000, 60_000);
     let options = TupleFileOptions {
         block_rows: 4000,
         ..TupleFileOptions::default()

@@ -23,7 +23,8 @@ pub(super) struct DataWriter<'a> {
 impl DataWriter<'_> {
     /// Numbers the lease's next object. When the numbers run out, a new lease starts them again.
     pub(super) fn next_sequence(&self) -> Result<u32, Halt> {
-        let (order, next) = (Ordering::Relaxed, |number: u32| number.checked_add(1));
+        let order = Ordering::Relaxed;
+        let next = |number: u32| number.checked_add(1);
         let number = self.sequence.fetch_update(order, order, next);
         number.map_err(|_| Halt::Stopped)
     }

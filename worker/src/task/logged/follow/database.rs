@@ -224,7 +224,8 @@ impl<'a> DatabaseFollower<'a> {
         mut writer: SegmentWriter<'_>,
         points: Option<&Points>,
     ) -> Result<(), Halt> {
-        let (member, context) = (self.member, self.member.context);
+        let member = self.member;
+        let context = self.member.context;
 
         let clock = &context.shared.env.clock;
         let mut written_at: Option<Duration> = None;
@@ -277,7 +278,9 @@ impl<'a> DatabaseFollower<'a> {
 
     /// Finds the end of the collected log, and starts reading there.
     async fn connect(&self) -> Result<Connection<'a>, Halt> {
-        let (member, context, base) = (self.member, self.member.context, &self.base);
+        let member = self.member;
+        let context = self.member.context;
+        let base = &self.base;
         let listing = async {
             let timeline = match &member.source {
                 FollowedSource::Logged(source) => source.timeline(self.id, &base.reader).await?,

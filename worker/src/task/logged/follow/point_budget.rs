@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn costly_points_use_up_the_credit_and_then_keep_to_the_share() {
-        let (mut budget, mut now) = (PointBudget::new(5), Duration::ZERO);
+        let mut budget = PointBudget::new(5);
+        let mut now = Duration::ZERO;
         let mut waits = Vec::new();
         for _ in 0..100 {
             now += 3 * SECOND;

@@ -134,14 +134,17 @@ impl Points {
         mut sink: PointWriter<'_>,
     ) -> Infallible {
         let clock = &member.context.shared.env.clock;
-        let (mut requests, mut state) = (member.requests.subscribe(), self.state.subscribe());
+        let mut requests = member.requests.subscribe();
+        let mut state = self.state.subscribe();
         loop {
             self.wait_until_wanted(&mut requests, maker.as_mut()).await;
             let began = clock.monotonic();
-            let (request, base) = (*requests.borrow_and_update(), Arc::clone(&layers.borrow()));
+            let request = *requests.borrow_and_update();
+            let base = Arc::clone(&layers.borrow());
             let attempt = maker.make(&base.reader, &mut sink).await;
             let interval = member.period / attempt.point.as_ref().map_or(RETRIES, |_| POINTS);
-            let (now, databases) = (clock.monotonic(), base.databases.len());
+            let now = clock.monotonic();
+            let databases = base.databases.len();
             let debt = (member.budget.lock()).spend(now, attempt.cost, interval, databases);
             let hindrance = match &attempt.point {
                 Ok(_) => attempt.advice,

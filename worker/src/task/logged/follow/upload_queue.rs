@@ -161,7 +161,8 @@ impl<'a> UploadQueue<'a> {
     async fn keep(&self, bytes: Bytes) -> Result<ObjectBytes, Halt> {
         let shared = &self.context.shared;
         while self.wait_for_store().await? {
-            let (spool, bytes) = (Arc::clone(&shared.spool), bytes.clone());
+            let spool = Arc::clone(&shared.spool);
+            let bytes = bytes.clone();
             let file = self.state.borrow().spool_file.clone();
             let appending = shared.env.blocking(move || spool.append(&file, &bytes));
             let fault = match appending.await {
@@ -237,7 +238,8 @@ impl<'a> UploadQueue<'a> {
     /// Returns the report of a stalled store.
     pub(super) fn outage(&self, reason: &str) -> LogReport {
         let state = self.state.borrow();
-        let (newest, blocked_by) = (state.newest.clone(), state.blocked_by.clone());
+        let newest = state.newest.clone();
+        let blocked_by = state.blocked_by.clone();
         drop(state);
         let blocked = blocked_by.map(|why| format!(" and has stopped reading ({why})"));
         let error = format!(

@@ -115,7 +115,8 @@ impl LogUploader<'_> {
     async fn attempt(&mut self, upload: &LogUpload, bytes: Bytes) -> Result<(), Halt> {
         let context = self.member.context;
         let clock = &context.shared.env.clock;
-        let (doing, began) = (format!("uploading {upload}"), clock.monotonic());
+        let doing = format!("uploading {upload}");
+        let began = clock.monotonic();
         let took = || clock.monotonic().saturating_sub(began);
         let mut putting = pin!(context.write(&doing, STORE_DEADLINE, upload.put(bytes)));
         let mut wait = self.patience;

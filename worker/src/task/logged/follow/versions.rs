@@ -75,7 +75,8 @@ impl VersionFollower {
     /// Returns the target's relations that exist at some point of a period, sorted by id.
     async fn describe(&self, after: Position, upto: Position) -> Result<Vec<Relation>, Fault> {
         // A name in the chain's target may not exist any more, so ask for everything.
-        let (source, all) = (&self.source, &Target::Source);
+        let source = &self.source;
+        let all = &Target::Source;
         let mut relations = source.describe(all, upto).await?;
         relations.extend(source.dropped(all, after, upto).await?);
         relations.extend(source.describe_databases(all, Some(after), upto).await?);

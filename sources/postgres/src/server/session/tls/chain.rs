@@ -100,10 +100,8 @@ impl<'a> ChainLink<'a> {
 
     fn is_signed_by(&self, issuer: &Self, algorithms: &WebPkiSupportedAlgorithms) -> bool {
         let key = &issuer.x509.public_key().subject_public_key.data;
-        let (signed, signature) = (
-            self.x509.tbs_certificate.as_ref(),
-            &self.x509.signature_value,
-        );
+        let signed = self.x509.tbs_certificate.as_ref();
+        let signature = &self.x509.signature_value;
         (algorithms.all.iter()).any(|it| it.verify_signature(key, signed, &signature.data).is_ok())
     }
 }

@@ -53,11 +53,9 @@ async fn a_commit_that_hangs_before_the_slot_is_waited_for() {
         run(&client, "SET synchronous_commit = local").await;
         client
     };
-    let (first, second, hanging) = (
-        local().await,
-        local().await,
-        connect(server, &database).await,
-    );
+    let first = local().await;
+    let second = local().await;
+    let hanging = connect(server, &database).await;
     let watcher = local().await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     run(&first, begin).await;
