@@ -11,26 +11,20 @@
 //! | hold watch | has holds on members whose history is a log looked after |
 //! | key watch | seals secrets again when the cluster key has changed |
 //! | schedule clock | submits the backups that are due |
-//! | compactor | submits compactions of the chains that schedules go on with |
-//! | starter, finisher, hold releaser, sweeper, expirer | perform one kind of effect each ([`effect_runner`]) |
+//! | starter, hold releaser | perform one kind of effect each ([`effect_runner`]) |
+//!
+//! An actor that serves one kind of job is in that kind's folder of [`crate::jobs`].
 
 pub(crate) mod committer;
-pub(crate) mod compactor;
-pub(crate) mod copy_clock;
 pub(crate) mod dispatcher;
 pub(crate) mod effect_runner;
-pub(crate) mod expirer;
-pub(crate) mod expiry_clock;
-pub(crate) mod finisher;
 mod hold_keeper;
 pub(crate) mod hold_watch;
 pub(crate) mod key_watch;
 pub(crate) mod leader;
 pub(crate) mod lease_keeper;
 pub(crate) mod outage_watch;
-pub(crate) mod restore_test_clock;
 pub(crate) mod schedule_clock;
 pub(crate) mod starter;
-pub(crate) mod sweeper;
 pub(crate) mod term_loop;
 pub(crate) mod trend_clock;

@@ -44,7 +44,7 @@ pub use forwarding::PASSED_ON;
 pub(crate) use forwarding::ask_peer;
 pub(crate) use job_view::standstill;
 pub(crate) use job_waits::starved_text;
-pub(crate) use peers::{Peers, all_read, coordinator_keys, watch_peers};
+pub(crate) use peers::{all_read, coordinator_keys, watch_peers};
 pub(crate) use slot_holders::is_foreign;
 pub(crate) use trends::sample_trends;
 pub(crate) use view_context::ViewContext;

@@ -1,11 +1,10 @@
 //! Answers questions about the changes in a collection. Only a source understands them, so the leader
 //! chooses the chains, and asks a worker for each of their members.
 
-mod chains;
-mod request;
-mod transactions;
-mod undo;
-mod views;
+pub(crate) mod chains;
+pub(crate) mod request;
+pub(crate) mod transactions;
+pub(crate) mod views;
 
 use holdfast_proto::{ChangeQuery, v1};
 use holdfast_types::changes::{
@@ -20,7 +19,6 @@ use crate::access::call;
 use crate::core::Core;
 
 pub(crate) use request::{Continuation, check_level};
-pub(crate) use undo::{has_new_options, plan_undo, resolve_side, submit_undo};
 
 const DEFAULT_LIMIT: u32 = 20;
 const MAX_LIMIT: u32 = 1000;

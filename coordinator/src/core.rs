@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-use crate::access::Access;
-use crate::api::Peers;
+use crate::access::state::Access;
 use crate::config::CoordinatorConfig;
 use crate::job_ids::JobIds;
 use crate::leader_term::{CurrentTerm, LeaderTerm};
+use crate::peer_states::Peers;
 use crate::replica::Replica;
 
 /// The number of heartbeats per lease duration. A worker may lose all but one of them.

@@ -189,3 +189,23 @@ pub(crate) async fn note_keys(
         _ => Ok(()),
     }
 }
+
+/// Opens a chain with a request's keys, or else with the first of the former keys that works.
+pub(crate) async fn open_by_any(
+    core: &Core,
+    store: &CollectionStore,
+    subdir: &str,
+    keys: &KeyRing,
+    former: &[KeyRing],
+) -> Result<(OpenChain, usize), Fault> {
+    let fault = match open_chain(core, store, subdir, keys).await {
+        Ok(open) => return Ok((open, 0)),
+        Err(fault) => fault,
+    };
+    for (number, ring) in (1..).zip(former) {
+        if let Ok(open) = open_chain(core, store, subdir, ring).await {
+            return Ok((open, number));
+        }
+    }
+    Err(fault)
+}

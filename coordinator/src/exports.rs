@@ -4,15 +4,13 @@
 
 use holdfast_proto::{ExportOrder, WorkerRequest, v1};
 use holdfast_types::{AsOf, Digest, ErrorCode, ExportPart, Fault, JobSpec, RestoreSpec, Target};
-use parking_lot::Mutex;
 use prost::Message;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::core::Core;
-use crate::location::for_worker;
-use crate::submit::export_spec;
+use crate::jobs::restore::export_spec;
+use crate::stored_location::for_worker;
 use crate::worker_requests::ask_worker;
 use crate::worker_requests::member_checks::no_leader;
 
@@ -21,10 +19,6 @@ const PATIENCE: Duration = Duration::from_secs(600);
 
 /// The number of exports that may be open at once.
 const MAX_OPEN: usize = 256;
-
-/// The open exports, each with the monotonic time at which it was last used.
-#[derive(Debug, Default)]
-pub(crate) struct Exports(Mutex<BTreeMap<Digest, (Arc<RestoreSpec>, Duration)>>);
 
 pub(crate) async fn open(
     core: &Core,

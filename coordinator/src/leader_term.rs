@@ -8,7 +8,7 @@ use holdfast_proto::{CheckReport, HoldAnswer, v1};
 use holdfast_types::{
     HoldId, Incarnation, JobId, Locality, MemberName, Opaque, Position, WorkerId,
 };
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::actors::committer::Committer;
-use crate::copies::CopyStatuses;
-use crate::exports::Exports;
+use crate::copy_statuses::CopyStatuses;
 use crate::hold_statuses::HoldStatuses;
 use crate::notes::Notes;
+use crate::open_exports::Exports;
 use crate::plan::{Score, may_run};
 use crate::sessions::Sessions;
 use crate::spec_cache::SpecCache;
@@ -93,11 +93,11 @@ impl LeaderTerm {
 
     /// The last report of the key watch.
     pub(crate) fn cluster_keys(&self) -> Option<v1::ClusterKeys> {
-        lock(&self.cluster_keys).clone()
+        self.cluster_keys.lock().clone()
     }
 
     pub(crate) fn set_cluster_keys(&self, report: v1::ClusterKeys) {
-        *lock(&self.cluster_keys) = Some(report);
+        *self.cluster_keys.lock() = Some(report);
     }
 
     /// Returns the best connected worker for a member.
@@ -144,14 +144,14 @@ impl LeaderTerm {
         advance_to: Option<Position>,
     ) -> oneshot::Receiver<HoldOutcome> {
         let (sender, receiver) = oneshot::channel();
-        lock(&self.holds).insert((hold, member, advance_to), sender);
+        self.holds.lock().insert((hold, member, advance_to), sender);
         receiver
     }
 
     /// Delivers a worker's response about a hold.
     pub(crate) fn answer_hold(&self, answer: HoldAnswer) {
         let question = (answer.hold, answer.member, answer.advance_to);
-        if let Some(waiting) = lock(&self.holds).remove(&question) {
+        if let Some(waiting) = self.holds.lock().remove(&question) {
             // If the waiter is gone, the effect is retried. Releasing or advancing a hold is
             // idempotent.
             let _ = waiting.send(answer.outcome);
@@ -161,15 +161,11 @@ impl LeaderTerm {
     /// Marks a layer as being committed by this leader until the guard is dropped. Returns `None`
     /// if it is already marked.
     pub(crate) fn commit_guard(self: &Arc<Self>, job: JobId) -> Option<CommitGuard> {
-        lock(&self.committing).insert(job).then(|| CommitGuard {
+        self.committing.lock().insert(job).then(|| CommitGuard {
             term: Arc::clone(self),
             job,
         })
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 /// A guard that ensures that a job's layer is not committed and swept at the same time.
@@ -181,7 +177,7 @@ pub(crate) struct CommitGuard {
 
 impl Drop for CommitGuard {
     fn drop(&mut self) {
-        lock(&self.term.committing).remove(&self.job);
+        self.term.committing.lock().remove(&self.job);
     }
 }
 

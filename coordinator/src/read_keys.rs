@@ -7,11 +7,10 @@ use holdfast_proto::v1;
 use holdfast_types::{Fault, LayerPath, ScheduleId};
 
 use crate::core::Core;
-use crate::encryption::{OpenChain, open_chain, read_ring};
+use crate::encryption::{OpenChain, open_by_any, open_chain, read_ring};
+use crate::jobs::expiry::{find_taken_up, lineage_of_schedule};
 use crate::location::Collection;
-use crate::retention::{find_taken_up, lineage_of_schedule};
 use crate::schedule::{former_rings, open_keys};
-use crate::submit::open_by_any;
 
 /// The keys of a request that only reads.
 pub(crate) enum ReadKeys {

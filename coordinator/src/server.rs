@@ -20,7 +20,7 @@ use tonic::transport::Server;
 use tonic_health::server::HealthReporter;
 
 use crate::access::HostShares;
-use crate::access::{self, Access};
+use crate::access::state::Access;
 use crate::actors::leader::Leader;
 use crate::api::{ControlService, Coordinator, init_cluster, watch_peers};
 use crate::config::{Bootstrap, CoordinatorConfig};
@@ -28,8 +28,8 @@ use crate::core::Core;
 use crate::job_ids::JobIds;
 use crate::leader_term::CurrentTerm;
 use crate::link::{WorkerLinkService, not_leader};
-use crate::plaintext;
 use crate::replica::Replica;
+use crate::{access, plaintext};
 
 /// The interval between the server's HTTP/2 pings, and the timeout for their response. A dead
 /// worker or client machine is detected within their sum. They are longer than the clients' own, so

@@ -8,7 +8,7 @@ use holdfast_types::{Fault, JobId, MemberRecord, SealedBytes, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-use crate::location::for_worker;
+use crate::stored_location::for_worker;
 
 /// The maximum number of cached specifications. Beyond it, the cache is cleared.
 const MAX_SPECS: usize = 256;

@@ -1,15 +1,10 @@
-//! Turns a request into a job specification. Every check that needs no worker happens here, before
-//! the job exists.
+//! What the submissions of all [kinds of job](crate::jobs) share. Every check that needs no worker
+//! happens before the job exists.
 
-mod backup;
-mod compaction;
-mod copy;
-mod restore;
 mod schedulable;
 mod server_address;
-mod sources;
-mod target;
-mod verify;
+pub(crate) mod sources;
+pub(crate) mod target;
 
 use holdfast_ledger::{Action, Ledger, Outcome, Setting};
 use holdfast_proto::v1;
@@ -19,24 +14,16 @@ use holdfast_types::{
 
 use crate::core::Core;
 
-pub(crate) use backup::{Additions, identify, is_alone, open_by_any, submit_scheduled, writer};
-pub(crate) use compaction::submit_due_compaction;
-pub(crate) use copy::{read_copy_target, submit_copy};
-pub(crate) use restore::{
-    ScratchRestore, export_spec, restore_spec, submit_restore, submit_scratch_restore,
-    whole_chain_spec,
-};
 pub(crate) use schedulable::read_template;
-pub(crate) use sources::{lost_passwords, read_source, source_view};
+pub(crate) use sources::{identify, lost_passwords, read_source, source_view};
 pub(crate) use target::{read_target, wire_target};
-pub(crate) use verify::submit_verify;
 
 /// The maximum number of ids tried for one submission. Two taken ids in a row mean that the clock
 /// is far in the past.
 const ID_ATTEMPTS: usize = 3;
 
 /// Parses an optional idempotency key.
-fn request_key(text: &str) -> Result<Option<RequestKey>, Fault> {
+pub(crate) fn request_key(text: &str) -> Result<Option<RequestKey>, Fault> {
     if text.is_empty() {
         Ok(None)
     } else {
@@ -57,7 +44,7 @@ pub(crate) fn own_key(text: &str) -> Result<Option<RequestKey>, Fault> {
     }
 }
 
-fn execution_locality(text: &str) -> Result<Locality, Fault> {
+pub(crate) fn execution_locality(text: &str) -> Result<Locality, Fault> {
     text.parse::<Locality>()
         .map_err(|error| Fault::invalid(error.to_string()))
 }
@@ -108,7 +95,7 @@ pub(crate) async fn catch_up(core: &Core) -> Result<(), Fault> {
     core.replica.linearizable().await
 }
 
-fn part_size(core: &Core) -> u64 {
+pub(crate) fn part_size(core: &Core) -> u64 {
     core.replica
         .read(|ledger| ledger.settings().get(Setting::PartSize))
 }
@@ -163,17 +150,4 @@ fn path_of_job(core: &Core, job: JobId) -> String {
             .map(|job| job.spec().main_path())
             .unwrap_or_default()
     })
-}
-
-/// Accepts a backup.
-pub(crate) async fn submit_backup(
-    core: &Core,
-    request: v1::SubmitBackupRequest,
-) -> Result<v1::SubmitJobResponse, Fault> {
-    own_key(&request.request_key)?;
-    if let Some(v1::submit_backup_request::Layer::Compact(_)) = &request.layer {
-        return compaction::submit_compaction(core, request).await;
-    }
-    let accepted = submit_scheduled(core, request, Additions::default()).await?;
-    Ok(accepted.response)
 }

@@ -27,12 +27,11 @@
 //! may be repeated.
 
 mod activity;
-mod backup_plan;
-mod backup_span;
-mod compaction;
+mod backup;
 mod context;
 mod copy;
 mod cut;
+mod follow;
 mod frontier;
 mod halt;
 mod layers;
@@ -44,11 +43,10 @@ mod part;
 mod plan_batches;
 mod reader;
 mod reporter;
-mod restore_end;
-mod restore_plan;
-mod restore_span;
+mod restore;
 mod stage;
 mod task_actor;
+mod undo;
 mod uploader;
 mod verify;
 mod window;
@@ -56,5 +54,7 @@ mod window;
 pub(crate) use context::TaskContext;
 pub(crate) use copy::catch_up_logs;
 pub(crate) use layers::LayerCache;
-pub(crate) use logged::{answer_change_order, check_restore, definitions, open_exporter};
+pub(crate) use logged::definitions;
+pub(crate) use restore::check::{check_restore, open_exporter};
 pub(crate) use task_actor::TaskHandle;
+pub(crate) use undo::answer_change_order;

@@ -5,8 +5,8 @@ use holdfast_ledger::Principal;
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, Fault, JobId, JobState};
 
-use super::rights::Rights;
-use super::rule::{Rule, sees_job};
+use super::rights::{Rights, sees_job};
+use super::rule::Rule;
 use super::{Guard, audit};
 
 impl Guard {

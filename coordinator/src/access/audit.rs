@@ -6,14 +6,12 @@
 use holdfast_client::TOKEN_PREFIX;
 use holdfast_ledger::{AccessChange, Action, AuditEntry, AuditResult};
 use holdfast_proto::v1;
-use holdfast_types::{Digest, ErrorCode, Fault, Millis, Timestamp};
-use std::collections::BTreeSet;
-use std::fmt;
+use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::call;
 use super::rights::Subject;
-use super::{call, lock};
 use crate::core::Core;
 
 /// The time between two proposals of pending entries.
@@ -32,67 +30,9 @@ const LAST_USE_STEP: Millis = Millis(3_600_000);
 const DEFAULT_LIMIT: usize = 100;
 const MAX_LIMIT: usize = 1000;
 
-/// Receives every entry of the cluster's audit log as one line of JSON, without a newline.
-///
-/// It runs off the event loop and may block. After a restart it continues where it stopped, so a
-/// crash may repeat a few entries; they have the same `id`.
-#[derive(Clone)]
-pub struct AuditSink(Arc<dyn Fn(&str) + Send + Sync>);
-
-impl AuditSink {
-    /// Takes the function that writes a line.
-    pub fn new(write: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        Self(Arc::new(write))
-    }
-}
-
-impl fmt::Debug for AuditSink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AuditSink")
-    }
-}
-
-/// What waits for the next proposal.
-#[derive(Debug, Default)]
-pub(super) struct Pending {
-    entries: Vec<AuditEntry>,
-    used_tokens: BTreeSet<Digest>,
-}
-
-impl Pending {
-    fn add(&mut self, mut entry: AuditEntry) {
-        let bound = match entry.result {
-            AuditResult::Ok => 512,
-            AuditResult::Failed | AuditResult::Denied => 64,
-            AuditResult::Unauthenticated => 16,
-        };
-        let alike = self.entries.iter().filter(|it| it.result == entry.result);
-        if alike.count() >= bound && !self.entries.iter().any(|it| is_same(it, &entry)) {
-            entry = AuditEntry {
-                at: entry.at,
-                action: "Other".to_owned(),
-                detail: "too many different calls to list".to_owned(),
-                result: entry.result,
-                count: entry.count,
-                ..AuditEntry::default()
-            };
-        }
-        match self.entries.iter_mut().find(|it| is_same(it, &entry)) {
-            Some(same) => same.count = same.count.saturating_add(entry.count),
-            None => self.entries.push(entry),
-        }
-    }
-}
-
-fn is_same(a: &AuditEntry, b: &AuditEntry) -> bool {
-    (a.result, &a.address, &a.caller, &a.action) == (b.result, &b.address, &b.caller, &b.action)
-        && (&a.method, &a.interface, &a.source) == (&b.method, &b.interface, &b.source)
-        && (&a.detail, &a.error) == (&b.detail, &b.error)
-}
-
 /// Queues an entry for the ledger.
 pub(super) fn queue(core: &Core, entry: AuditEntry) {
-    lock(&core.access.pending).add(entry.bounded());
+    core.access.pending.lock().add(entry.bounded());
 }
 
 /// Logs and queues a refused attempt.
@@ -131,7 +71,7 @@ pub(super) fn note_use(core: &Core, subject: &Subject) {
     };
     let last = core.replica.read(|ledger| ledger.token(digest)?.last_used);
     if last.is_none_or(|last| core.env.clock.now().since(last) >= LAST_USE_STEP) {
-        lock(&core.access.pending).used_tokens.insert(*digest);
+        core.access.pending.lock().used_tokens.insert(*digest);
     }
 }
 
@@ -143,7 +83,7 @@ async fn flush(core: &Core, with_strangers: bool) -> bool {
     }
     let is_stranger = |entry: &AuditEntry| entry.result == AuditResult::Unauthenticated;
     let (entries, used_tokens) = {
-        let mut pending = lock(&core.access.pending);
+        let mut pending = core.access.pending.lock();
         let all = std::mem::take(&mut pending.entries).into_iter();
         let (due, later): (Vec<_>, _) = all.partition(|it| with_strangers || !is_stranger(it));
         pending.entries = later;
@@ -159,7 +99,7 @@ async fn flush(core: &Core, with_strangers: bool) -> bool {
     };
     if core.replica.make(Action::Access(record)).await.is_err() {
         // The proposal may still succeed. A repeated entry is better than a lost one.
-        let mut pending = lock(&core.access.pending);
+        let mut pending = core.access.pending.lock();
         pending.used_tokens.extend(used_tokens);
         let newer = std::mem::take(&mut pending.entries);
         (entries.into_iter().chain(newer)).for_each(|entry| pending.add(entry));
@@ -295,28 +235,6 @@ fn view(entry: &AuditEntry) -> v1::AuditEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_flood_is_summed_up_and_displaces_nothing() {
-        let mut pending = Pending::default();
-        let entry = |result, host: u32| AuditEntry {
-            address: host.to_string(),
-            result,
-            count: 1,
-            ..AuditEntry::default()
-        };
-        for attempt in 0..10_000 {
-            pending.add(entry(AuditResult::Unauthenticated, attempt % 1000));
-        }
-        assert_eq!(pending.entries.len(), 17);
-        assert_eq!(pending.entries[0].count, 10);
-        assert_eq!(
-            pending.entries.iter().map(|entry| entry.count).sum::<u64>(),
-            10_000
-        );
-        pending.add(entry(AuditResult::Denied, 7));
-        assert_eq!(pending.entries.last(), Some(&entry(AuditResult::Denied, 7)));
-    }
 
     #[test]
     fn pasted_tokens_are_hidden() {

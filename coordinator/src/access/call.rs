@@ -11,8 +11,7 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use super::Session;
-use super::rights::Rights;
-use super::rule::{require, sees_job};
+use super::rights::{Rights, require, sees_job};
 
 /// The header in which a coordinator names the caller of a request that it passes on.
 pub(super) const CALLER: &str = "holdfast-caller-bin";

@@ -19,7 +19,7 @@ use super::rule::Need::{
     RunSchedule, SeeJob, Source, Stores,
 };
 use super::rule::Rule;
-use super::{Guard, lock, prefix};
+use super::{Guard, prefix};
 
 const OPERATOR: &[Role] = &[Role::Operator];
 const RESTORER: &[Role] = &[Role::Restorer];
@@ -192,7 +192,7 @@ impl ControlApi for Guard {
             futures::stream::unfold(Some((self.clone(), views)), move |state| async move {
                 let (guard, mut views) = state?;
                 let view = views.next().await?;
-                let session = lock(&guard.session).clone();
+                let session = guard.session.lock().clone();
                 Some(match guard.admit(&session, &rule()).await {
                     Ok(_) => (view, Some((guard, views))),
                     Err(fault) => (Err(fault), None),
@@ -420,7 +420,7 @@ impl ControlApi for Guard {
         let rule = rule.with("user", &it.name).with("alter", it.alter);
         let user = self.run(rule, self.inner.put_user(it)).await?;
         // A session survives the change of password that it made itself.
-        if let Subject::Password(name, since) = &mut lock(&self.session).subject
+        if let Subject::Password(name, since) = &mut self.session.lock().subject
             && name.as_str() == user.name
             && let Ok(changed) = user.changed.parse()
         {

@@ -12,7 +12,7 @@ use tracing::Instrument;
 use super::call::{CALL, Call};
 use super::rights::{Rights, Subject};
 use super::rule::Rule;
-use super::{Session, audit, lock};
+use super::{Session, audit};
 use crate::api::Coordinator;
 use crate::core::Core;
 
@@ -75,13 +75,16 @@ impl Guard {
     ) -> BoxFuture<'a, Result<Rights, Fault>> {
         Box::pin(async move {
             let core = self.core();
-            let session = lock(&self.session).clone();
+            let session = self.session.lock().clone();
             let rights = self.admit(&session, &rule).await?;
             if !self.is_passed_on {
                 audit::note_use(core, &session.subject);
                 if session.subject.is_anonymous() {
                     let now = core.env.clock.now();
-                    lock(&core.access.anonymous).note(&session, rule.action, now);
+                    core.access
+                        .anonymous
+                        .lock()
+                        .note(&session, rule.action, now);
                 }
             }
             // The SQL port has a span of its own.

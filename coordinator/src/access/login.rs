@@ -16,7 +16,7 @@ use super::call::CALLER;
 use super::guard::{confirm, is_current};
 use super::rights::{Subject, not_accepted};
 use super::shares::Share;
-use super::{Guard, Session, audit, lock};
+use super::{Guard, Session, audit};
 use crate::api::{Coordinator, PASSED_ON, users};
 use crate::core::Core;
 
@@ -141,7 +141,7 @@ async fn subject_of(
         Credentials::Token(token) => Ok(Subject::Token(Digest::of(token.expose().as_bytes()))),
         Credentials::Password { user, password } => {
             let now = core.env.clock.monotonic();
-            let wait = lock(&core.access.throttle).wait(&user, session.host(), now);
+            let wait = core.access.throttle.lock().wait(&user, session.host(), now);
             let matched = match wait {
                 Some(_) => check_password(core, session, &user, password).await?,
                 None => return Err(refuse_password(core, session, &user, too_many())),
@@ -189,7 +189,11 @@ async fn conclude(
         (current.ok()? == matched).then_some(Subject::Password(name, record.changed_at))
     });
     let now = core.env.clock.monotonic();
-    let wait = lock(&core.access.throttle).take_turn(user, session.host(), subject.is_some(), now);
+    let wait = core
+        .access
+        .throttle
+        .lock()
+        .take_turn(user, session.host(), subject.is_some(), now);
     let Some(wait) = wait else {
         return Err(refuse_password(core, session, user, too_many()));
     };

@@ -9,7 +9,7 @@ use holdfast_proto::v1;
 
 use crate::core::Core;
 use crate::encryption::{open_schedule_keys, read_ring};
-use crate::location::location_of;
+use crate::stored_location::location_of;
 
 /// A local path, and the schedule or connection that names it.
 struct NamedPath {

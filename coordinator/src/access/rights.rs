@@ -1,11 +1,10 @@
 //! A session, and the rights that it has at present.
 
-use holdfast_ledger::{AuditEntry, Ledger, Principal, TokenRecord};
+use holdfast_ledger::{Job, Ledger, Principal, TokenRecord};
 use holdfast_types::{Digest, ErrorCode, Fault, Role, RoleGrant, SourceName, Timestamp, UserName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-use crate::core::Core;
+use std::fmt::Write;
 
 /// What a caller has proved. It says nothing about roles: those are looked up for each call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +59,7 @@ impl Subject {
     }
 
     /// The name to record for the subject, even if it has lost its rights.
-    fn principal(&self, ledger: &Ledger) -> Principal {
+    pub(super) fn principal(&self, ledger: &Ledger) -> Principal {
         match self {
             Self::Anonymous | Self::Trusted => Principal::Anonymous,
             Self::Root => Principal::Root,
@@ -70,48 +69,6 @@ impl Subject {
             }
         }
     }
-
-    /// Looks the rights up in this coordinator's state.
-    pub(super) fn rights(&self, core: &Core) -> Result<Rights, Fault> {
-        let required = core.requires_authentication();
-        let now = core.env.clock.now();
-        core.replica.read(|ledger| {
-            let admin = BTreeSet::from([RoleGrant {
-                role: Role::Admin,
-                source: None,
-            }]);
-            let of_user = |name: &UserName| {
-                ledger.user(name).ok_or_else(not_accepted)?;
-                Ok::<_, Fault>(ledger.grants_of(name).cloned())
-            };
-            let granted = match self {
-                Self::Anonymous | Self::Trusted if required => return Err(no_credentials()),
-                Self::Anonymous | Self::Trusted => None,
-                Self::Root => Some(admin.clone()),
-                Self::Certificate(name) => of_user(name)?,
-                Self::Password(name, since) => match ledger.user(name) {
-                    Some(user) if user.changed_at == *since => of_user(name)?,
-                    _ => return Err(not_accepted()),
-                },
-                Self::Token(digest) => {
-                    let token = ledger.token(digest).ok_or_else(not_accepted)?;
-                    if now >= token.expires_at {
-                        return Err(expired(token.expires_at));
-                    }
-                    match &token.user {
-                        Some(name) => of_user(name)?,
-                        None => Some(token.grants.clone()),
-                    }
-                }
-            };
-            let by_default = granted.is_none() && !required;
-            Ok(Rights {
-                principal: self.principal(ledger),
-                grants: granted.or(by_default.then_some(admin)).unwrap_or_default(),
-                by_default,
-            })
-        })
-    }
 }
 
 impl Session {
@@ -119,20 +76,6 @@ impl Session {
     pub(super) fn host(&self) -> &str {
         let host = self.address.rsplit_once(':').map(|(host, _)| host);
         host.unwrap_or(&self.address).trim_matches(['[', ']'])
-    }
-
-    /// Begins the audit entry of a call.
-    pub(super) fn entry(&self, core: &Core, action: &str) -> AuditEntry {
-        AuditEntry {
-            at: core.env.clock.now(),
-            caller: core.replica.read(|ledger| self.subject.principal(ledger)),
-            method: self.subject.method().to_owned(),
-            address: self.host().to_owned(),
-            interface: self.interface.clone(),
-            action: action.to_owned(),
-            count: 1,
-            ..AuditEntry::default()
-        }
     }
 }
 
@@ -187,7 +130,7 @@ pub(super) fn not_accepted() -> Fault {
         .hint("the credentials are wrong or no longer valid: log in again, or use another token")
 }
 
-fn no_credentials() -> Fault {
+pub(super) fn no_credentials() -> Fault {
     Fault::new(
         ErrorCode::Unauthenticated,
         "this cluster requires authentication",
@@ -195,10 +138,37 @@ fn no_credentials() -> Fault {
     .hint("run `holdfast login`, or use a token, a client certificate or the cluster key")
 }
 
-fn expired(at: Timestamp) -> Fault {
+pub(super) fn expired(at: Timestamp) -> Fault {
     Fault::new(
         ErrorCode::Unauthenticated,
         format!("the token expired at {at}"),
     )
     .hint("log in again, or ask an admin for a new token")
+}
+
+/// Requires one of the roles on a source, or with `None` on the cluster.
+pub(super) fn require(rights: &Rights, roles: &[Role], source: Option<&str>) -> Result<(), Fault> {
+    if roles.iter().any(|role| rights.has(*role, source)) {
+        return Ok(());
+    }
+    Err(rights.denied(match source.map(str::parse::<SourceName>) {
+        Some(Ok(source)) => format!("{} on source {source}", list_roles(roles)),
+        _ => format!("{} on the cluster", list_roles(roles)),
+    }))
+}
+
+pub(super) fn list_roles(roles: &[Role]) -> String {
+    let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
+    format!("the role {}", names.join(" or "))
+}
+
+/// Verifications and expiries have no source, so roles on one source see only their own.
+pub(super) fn sees_job(rights: &Rights, job: &Job) -> bool {
+    match job.spec().source() {
+        Some(source) => rights.sees(source.as_str()),
+        None => {
+            rights.has(Role::Viewer, None)
+                || rights.owns(job.owner()) && rights.has_anywhere(Role::Viewer)
+        }
+    }
 }

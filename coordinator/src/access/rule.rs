@@ -5,7 +5,7 @@ use holdfast_proto::v1;
 use holdfast_types::{Fault, HoldId, JobId, Role, ScheduleId, SourceName};
 use std::fmt::{Display, Write};
 
-use super::rights::{Rights, Subject};
+use super::rights::{Rights, Subject, list_roles, require, sees_job};
 use super::{Session, audit, prefix};
 use crate::core::Core;
 
@@ -343,33 +343,6 @@ impl Rule {
             Err(rights.denied("the role admin on the source, because it copies backups"))
         } else {
             Ok(())
-        }
-    }
-}
-
-/// Requires one of the roles on a source, or with `None` on the cluster.
-pub(super) fn require(rights: &Rights, roles: &[Role], source: Option<&str>) -> Result<(), Fault> {
-    if roles.iter().any(|role| rights.has(*role, source)) {
-        return Ok(());
-    }
-    Err(rights.denied(match source.map(str::parse::<SourceName>) {
-        Some(Ok(source)) => format!("{} on source {source}", list_roles(roles)),
-        _ => format!("{} on the cluster", list_roles(roles)),
-    }))
-}
-
-fn list_roles(roles: &[Role]) -> String {
-    let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
-    format!("the role {}", names.join(" or "))
-}
-
-/// Verifications and expiries have no source, so roles on one source see only their own.
-pub(super) fn sees_job(rights: &Rights, job: &Job) -> bool {
-    match job.spec().source() {
-        Some(source) => rights.sees(source.as_str()),
-        None => {
-            rights.has(Role::Viewer, None)
-                || rights.owns(job.owner()) && rights.has_anywhere(Role::Viewer)
         }
     }
 }

@@ -4,7 +4,6 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use super::lock;
 use super::throttle::network;
 
 /// Limits how many of something each client address has at once.
@@ -31,7 +30,7 @@ impl HostShares {
     /// Returns `None` if the client at this `host:port` has reached the limit.
     pub(crate) fn take(&self, address: &str) -> Option<Share> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let mut hosts = lock(&self.hosts);
+        let mut hosts = self.hosts.lock();
         hosts.retain(|_, shares| shares.strong_count() > 0);
         let shares = hosts.entry(network(host.trim_matches(['[', ']'])));
         let shares = shares.or_default();

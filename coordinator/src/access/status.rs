@@ -3,42 +3,14 @@
 use futures::future::join_all;
 use holdfast_proto::v1;
 use holdfast_types::{Millis, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use super::{Session, lock, refused_paths};
+use super::refused_paths;
 use crate::api::ask_peer;
 use crate::core::Core;
 
 /// How long a client without credentials stays listed.
 const LISTED_FOR: Millis = Millis(7 * 24 * 3600 * 1000);
-/// Clients listed per coordinator. One more replaces the one that was seen longest ago.
-const MAX_CLIENTS: usize = 1024;
-
-#[derive(Debug, Default)]
-struct Visits {
-    calls: u64,
-    last_action: &'static str,
-    last_seen: Timestamp,
-}
-
-/// The clients that came without credentials, by host and interface.
-#[derive(Debug, Default)]
-pub(super) struct AnonymousClients(BTreeMap<(String, String), Visits>);
-
-impl AnonymousClients {
-    pub(super) fn note(&mut self, session: &Session, action: &'static str, now: Timestamp) {
-        let key = (session.host().to_owned(), session.interface.clone());
-        let visits = self.0.entry(key).or_default();
-        (visits.last_action, visits.last_seen) = (action, now);
-        visits.calls += 1;
-        if self.0.len() > MAX_CLIENTS {
-            let oldest = self.0.iter().min_by_key(|(_, visits)| visits.last_seen);
-            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
-                self.0.remove(&oldest);
-            }
-        }
-    }
-}
 
 /// This coordinator's own part.
 pub(crate) async fn own_status(core: &Core) -> v1::SecurityStatusResponse {
@@ -47,7 +19,7 @@ pub(crate) async fn own_status(core: &Core) -> v1::SecurityStatusResponse {
     let now = core.env.clock.now();
     let authentication_required = core.requires_authentication();
     let mut anonymous_clients = Vec::new();
-    for ((address, interface), visits) in &lock(&core.access.anonymous).0 {
+    for ((address, interface), visits) in &core.access.anonymous.lock().0 {
         if now.since(visits.last_seen) <= LISTED_FOR {
             anonymous_clients.push(v1::AnonymousClient {
                 address: address.clone(),

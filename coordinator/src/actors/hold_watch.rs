@@ -27,9 +27,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::lost_chains::end_lost_chains;
-use super::finisher::fail_job;
 use crate::api::is_foreign;
 use crate::core::Core;
+use crate::jobs::backup::finisher::fail_job;
 use crate::leader_term::LeaderTerm;
 use crate::schedule::ends_chain;
 use crate::worker_requests::ask_member;

@@ -20,20 +20,19 @@ use tokio_stream::wrappers::WatchStream;
 use crate::actors::committer::Committer;
 use crate::actors::dispatcher::Dispatcher;
 use crate::actors::effect_runner::{EffectHandler, EffectRunner};
-use crate::actors::expirer::Expirer;
-use crate::actors::finisher::{Finish, Finisher};
 use crate::actors::hold_keeper::{HoldChange, HoldKeeper, MemberHold};
 use crate::actors::hold_watch::HoldWatch;
 use crate::actors::starter::Starter;
-use crate::actors::sweeper::{self, Sweeper};
 use crate::actors::term_loop::TermLoop;
-use crate::actors::{
-    compactor, copy_clock, expiry_clock, key_watch, lease_keeper, outage_watch, restore_test_clock,
-    schedule_clock, trend_clock,
-};
+use crate::actors::{key_watch, lease_keeper, outage_watch, schedule_clock, trend_clock};
 use crate::api::ensure_identity;
 use crate::core::Core;
 use crate::job_log::JobLog;
+use crate::jobs::backup::finisher::{Finish, Finisher};
+use crate::jobs::backup::sweeper::Sweeper;
+use crate::jobs::backup::{compactor, sweeper};
+use crate::jobs::expiry::expirer::Expirer;
+use crate::jobs::{copy, expiry, restore_test};
 use crate::leader_term::{LeaderTerm, TermHandle};
 use crate::link::not_leader;
 use crate::notes::Sample;
@@ -145,10 +144,10 @@ impl LeaderTasks {
                 outage_watch::start(core, &term),
                 sweeper::start_retention(core, &term),
                 schedule_clock::start(core, &term),
-                expiry_clock::start(core, &term),
-                copy_clock::start(core, &term),
+                expiry::clock::start(core, &term),
+                copy::clock::start(core, &term),
                 trend_clock::start(core, &term),
-                restore_test_clock::start(core, &term),
+                restore_test::clock::start(core, &term),
                 compactor::start(core, &term),
                 key_watch::start(core, &term),
                 notify::start_watch(core, &term),

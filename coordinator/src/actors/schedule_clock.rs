@@ -30,9 +30,9 @@ use std::time::Duration;
 
 use super::term_loop::TermLoop;
 use crate::core::Core;
+use crate::jobs::backup::submit_scheduled;
 use crate::leader_term::LeaderTerm;
 use crate::schedule::{ChainEnds, additions_of, ends_chain, make_request};
-use crate::submit::submit_scheduled;
 
 /// The interval between checks for due runs. Cron's resolution is a minute.
 const SCHEDULE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -170,7 +170,7 @@ async fn run_due_schedules(core: Arc<Core>, tries: Arc<RunAttempts>) {
 }
 
 /// Returns the next regular time, or the maximum timestamp if none is found.
-pub(super) fn next_of(cron: &str, after: Timestamp) -> Timestamp {
+pub(crate) fn next_of(cron: &str, after: Timestamp) -> Timestamp {
     let cron = Cron::read(cron).ok();
     cron.and_then(|cron| cron.next_after(after))
         .unwrap_or(Timestamp::MAX)

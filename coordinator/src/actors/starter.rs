@@ -8,9 +8,9 @@ use holdfast_types::{BackupSpec, Fault, JobId, JobSpec};
 use std::sync::Arc;
 
 use super::effect_runner::{EffectError, EffectHandler};
-use super::finisher::fail_job;
 use crate::core::Core;
 use crate::encryption::{envelope, note_keys};
+use crate::jobs::backup::finisher::fail_job;
 use crate::leader_term::LeaderTerm;
 
 /// Starts pending jobs.

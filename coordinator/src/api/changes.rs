@@ -8,6 +8,7 @@ use super::coordinator::Coordinator;
 use super::forwarding::CHECK_TIMEOUT;
 use crate::access::call;
 use crate::changes::{self, Continuation};
+use crate::jobs::undo::{has_new_options, plan_undo, submit_undo};
 
 impl Coordinator {
     pub(super) async fn answer_changes(
@@ -62,7 +63,7 @@ impl Coordinator {
         &self,
         request: v1::UndoRequest,
     ) -> Result<v1::UndoPlan, Fault> {
-        changes::check_level(self.core(), changes::has_new_options(&request))?;
+        changes::check_level(self.core(), has_new_options(&request))?;
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
@@ -78,7 +79,7 @@ impl Coordinator {
                 ..Default::default()
             })
         };
-        own.limit(changes::plan_undo(self.core(), request, own), pending)
+        own.limit(plan_undo(self.core(), request, own), pending)
             .await
     }
 
@@ -86,7 +87,7 @@ impl Coordinator {
         &self,
         mut request: v1::UndoRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        changes::check_level(self.core(), changes::has_new_options(&request))?;
+        changes::check_level(self.core(), has_new_options(&request))?;
         self.ensure_key(&mut request.request_key);
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
@@ -98,6 +99,6 @@ impl Coordinator {
             return answer.inspect(|_| call::note_recorded());
         }
         let own = Continuation::of(self.core(), request.scope.as_ref())?;
-        Box::pin(changes::submit_undo(self.core(), request, own)).await
+        Box::pin(submit_undo(self.core(), request, own)).await
     }
 }

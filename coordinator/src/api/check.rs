@@ -11,9 +11,10 @@ use std::collections::BTreeSet;
 use super::job_view::restored;
 use super::slot_holders::{holder_of, name_holders};
 use crate::core::Core;
+use crate::jobs::restore::{restore_spec, whole_chain_spec};
 use crate::leader_term::LeaderTerm;
-use crate::location::for_worker;
-use crate::submit::{read_target, restore_spec, whole_chain_spec};
+use crate::stored_location::for_worker;
+use crate::submit::read_target;
 use crate::worker_requests::member_checks::{check_members, no_leader};
 
 /// Checks the members of a source. Runs only on the leader.

@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 use super::log_windows::{log_end, log_windows};
 use crate::collected_log::{reached_position, runs_after};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
+use crate::jobs::expiry::{Forecast, ListedChain, find_taken_up, forecast, read_retention};
 use crate::location::Collection;
 use crate::read_keys::ReadKeys;
-use crate::retention::{Forecast, ListedChain, find_taken_up, forecast, read_retention};
 use crate::submit::wire_target;
 
 /// Lists the chains of a collection, oldest first. Their layers and ends come from the index.

@@ -18,7 +18,11 @@ use super::{
 };
 use crate::access::{audit, manage, status, switch};
 use crate::core::Core;
-use crate::{notify, retention, schedule, submit};
+use crate::jobs::backup::submit::submit_backup;
+use crate::jobs::copy::submit::submit_copy;
+use crate::jobs::expiry;
+use crate::jobs::verify::submit_verify;
+use crate::{notify, schedule, submit};
 
 /// How long a read waits for confirmation that the state is current, before this node answers from
 /// its own state.
@@ -117,7 +121,7 @@ impl ControlApi for Coordinator {
             self.refuse_misspelt(&request.source, request.target.as_ref())
                 .await?;
         }
-        submit::submit_backup(&self.core, request).await
+        submit_backup(&self.core, request).await
     }
 
     async fn submit_restore(
@@ -131,7 +135,7 @@ impl ControlApi for Coordinator {
         &self,
         request: v1::SubmitVerifyRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        submit::submit_verify(&self.core, request).await
+        submit_verify(&self.core, request).await
     }
 
     async fn create_point(
@@ -149,7 +153,7 @@ impl ControlApi for Coordinator {
         &self,
         request: v1::ExpireBackupsRequest,
     ) -> Result<v1::ExpireBackupsResponse, Fault> {
-        retention::expire(&self.core, request).await
+        expiry::expire(&self.core, request).await
     }
 
     async fn list_trends(
@@ -170,14 +174,14 @@ impl ControlApi for Coordinator {
         &self,
         request: v1::PinBackupRequest,
     ) -> Result<v1::PinBackupResponse, Fault> {
-        retention::pin(&self.core, request).await
+        expiry::pin(&self.core, request).await
     }
 
     async fn submit_copy(
         &self,
         request: v1::SubmitCopyRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        Box::pin(submit::submit_copy(&self.core, request)).await
+        Box::pin(submit_copy(&self.core, request)).await
     }
 
     async fn open_export(

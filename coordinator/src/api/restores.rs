@@ -8,7 +8,7 @@ use holdfast_types::changes::TransactionSide;
 use super::coordinator::Coordinator;
 use super::forwarding::CHECK_TIMEOUT;
 use crate::access::call;
-use crate::submit;
+use crate::jobs::restore::submit_restore;
 
 impl Coordinator {
     /// Adds a request key, because the leader may create the job and its response may be lost.
@@ -40,6 +40,6 @@ impl Coordinator {
                 return answer.inspect(|_| call::note_recorded());
             }
         }
-        submit::submit_restore(self.core(), request).await
+        submit_restore(self.core(), request).await
     }
 }

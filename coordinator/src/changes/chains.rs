@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::request::ChangeRequest;
 use crate::core::Core;
-use crate::location::for_worker;
+use crate::stored_location::for_worker;
 use crate::submit::{catch_up, identify};
 use crate::worker_requests::member_checks::no_leader;
 use crate::worker_requests::{ask_until_answered, unconnected_member};
@@ -26,16 +26,16 @@ const AT_ONCE: usize = 8;
 
 /// One member of one chain.
 #[derive(Debug, Clone)]
-pub(super) struct ChainMember {
+pub(crate) struct ChainMember {
     /// It names all the chain's own layers, and this member. That has no address at first.
-    pub(super) spec: RestoreSpec,
+    pub(crate) spec: RestoreSpec,
     /// The end of the chain's full.
-    pub(super) start: Timestamp,
+    pub(crate) start: Timestamp,
     is_only_member: bool,
 }
 
 impl ChainMember {
-    pub(super) fn name(&self) -> &MemberName {
+    pub(crate) fn name(&self) -> &MemberName {
         &self.spec.members[0].from
     }
 
@@ -53,7 +53,7 @@ impl ChainMember {
     }
 
     /// Gives the member the address of its counterpart in a source, or in the one that was backed up.
-    pub(super) fn connect_to(
+    pub(crate) fn connect_to(
         &mut self,
         core: &Core,
         source: &str,
@@ -86,9 +86,9 @@ impl ChainMember {
 }
 
 /// Goes through the chains of a request, from the newest backwards.
-pub(super) struct ChainSearch<'a> {
+pub(crate) struct ChainSearch<'a> {
     core: &'a Core,
-    pub(super) request: &'a ChangeRequest,
+    pub(crate) request: &'a ChangeRequest,
     store: CollectionStore,
     /// All of the collection, oldest first.
     summaries: Vec<ChainSummary>,
@@ -98,14 +98,14 @@ pub(super) struct ChainSearch<'a> {
     failures: Vec<Fault>,
     has_opened: bool,
     /// Whether the next chain is wanted even if it has ended before the period.
-    pub(super) needs_earlier: bool,
+    pub(crate) needs_earlier: bool,
     /// The names of the members and databases in the opened chains.
     members: BTreeSet<MemberName>,
     databases: BTreeSet<String>,
 }
 
 impl<'a> ChainSearch<'a> {
-    pub(super) async fn begin(core: &'a Core, request: &'a ChangeRequest) -> Result<Self, Fault> {
+    pub(crate) async fn begin(core: &'a Core, request: &'a ChangeRequest) -> Result<Self, Fault> {
         catch_up(core).await?;
         let store = core.open_existing(&request.collection).await?;
         let what = format!("reading the chains in {}", request.collection);
@@ -142,7 +142,7 @@ impl<'a> ChainSearch<'a> {
     }
 
     /// Returns the requested members of the next chain.
-    pub(super) async fn next_chain(&mut self) -> Result<Option<Vec<ChainMember>>, Fault> {
+    pub(crate) async fn next_chain(&mut self) -> Result<Option<Vec<ChainMember>>, Fault> {
         while let Some(chain) = self.remaining.pop() {
             let what = format!("listing the collected log in {}", self.request.collection);
             let since = self.request.scope.since;
@@ -170,7 +170,7 @@ impl<'a> ChainSearch<'a> {
 
     /// Returns a member in up to `count` of the chains that follow its own, oldest first. It leaves out
     /// those that cannot be opened, as with another key.
-    pub(super) async fn open_following(
+    pub(crate) async fn open_following(
         &mut self,
         member: &ChainMember,
         count: usize,
@@ -280,7 +280,7 @@ impl<'a> ChainSearch<'a> {
     ///
     /// # Errors
     /// If that is all of them, or if none has the requested member or database.
-    pub(super) fn finish(&mut self) -> Result<Vec<String>, Fault> {
+    pub(crate) fn finish(&mut self) -> Result<Vec<String>, Fault> {
         if !self.has_opened {
             return self.failures.drain(..).next().map_or(Ok(Vec::new()), Err);
         }
@@ -308,7 +308,7 @@ impl<'a> ChainSearch<'a> {
     }
 
     /// Has a worker near a member answer a question, however long that takes.
-    pub(super) async fn ask<T: DeserializeOwned>(
+    pub(crate) async fn ask<T: DeserializeOwned>(
         &self,
         member: &ChainMember,
         query: &ChangeQuery,
@@ -342,7 +342,7 @@ impl<'a> ChainSearch<'a> {
         ask_until_answered(core, &present.term, &place, request, "read changes").await
     }
 
-    pub(super) async fn ask_all<T: DeserializeOwned>(
+    pub(crate) async fn ask_all<T: DeserializeOwned>(
         &self,
         members: Vec<ChainMember>,
         query: &ChangeQuery,

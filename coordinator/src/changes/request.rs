@@ -21,7 +21,7 @@ const CLOCK_LEAD: Millis = Millis(5 * 60_000);
 const MAX_TRANSACTIONS: usize = 10_000;
 
 /// The command level of the coordinators that know the filters of rows.
-pub(super) const FILTER_LEVEL: u32 = 3;
+pub(crate) const FILTER_LEVEL: u32 = 3;
 
 /// How long one call works before it returns a continuation. The timeouts of clients are longer.
 const CALL_TIME: Duration = Duration::from_secs(35);
@@ -77,20 +77,20 @@ impl fmt::Display for Continuation {
 }
 
 /// A parsed [`v1::ChangeScope`].
-pub(super) struct ChangeRequest {
-    pub(super) collection: Collection,
-    pub(super) keys: ReadKeys,
-    pub(super) member: Option<MemberName>,
-    pub(super) scope: ChangeScope,
+pub(crate) struct ChangeRequest {
+    pub(crate) collection: Collection,
+    pub(crate) keys: ReadKeys,
+    pub(crate) member: Option<MemberName>,
+    pub(crate) scope: ChangeScope,
     /// Whether the caller has given both ends of the period.
-    pub(super) has_period: bool,
+    pub(crate) has_period: bool,
     /// Empty if none is named.
-    pub(super) transactions: Vec<TransactionId>,
-    pub(super) continuation: Continuation,
+    pub(crate) transactions: Vec<TransactionId>,
+    pub(crate) continuation: Continuation,
 }
 
 /// Checks patterns of tables.
-pub(super) fn check_patterns(tables: &[String]) -> Result<(), Fault> {
+pub(crate) fn check_patterns(tables: &[String]) -> Result<(), Fault> {
     Exclusions {
         tables: tables.to_vec(),
         ..Exclusions::default()
@@ -111,7 +111,7 @@ fn read_transactions(text: &str) -> Result<Vec<TransactionId>, Fault> {
     Ok(ids)
 }
 
-pub(super) fn read_kinds(kinds: &[String]) -> Result<Vec<ChangeKind>, Fault> {
+pub(crate) fn read_kinds(kinds: &[String]) -> Result<Vec<ChangeKind>, Fault> {
     kinds.iter().map(|kind| kind.parse()).collect()
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn check_level(core: &Core, is_new: bool) -> Result<(), Fault> {
 
 impl ChangeRequest {
     /// Returns the filter for its scope and its transactions.
-    pub(super) fn filter(&self) -> ChangeFilter {
+    pub(crate) fn filter(&self) -> ChangeFilter {
         let mut filter = ChangeFilter::of(self.scope.clone());
         match self.transactions.as_slice() {
             [only] => filter.transaction = Some(*only),
@@ -135,7 +135,7 @@ impl ChangeRequest {
         filter
     }
 
-    pub(super) fn read(
+    pub(crate) fn read(
         core: &Core,
         wire: Option<v1::ChangeScope>,
         continuation: Continuation,

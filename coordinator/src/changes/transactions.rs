@@ -11,15 +11,15 @@ use super::chains::{ChainMember, ChainSearch};
 const MAX_NAMED: usize = 10;
 
 /// Transactions of one database.
-pub(super) struct FoundTransactions {
+pub(crate) struct FoundTransactions {
     /// From the chain with the last of them back to the one with the first.
-    pub(super) chains: Vec<ChainMember>,
+    pub(crate) chains: Vec<ChainMember>,
     /// Oldest first, and never empty.
-    pub(super) listed: Vec<ListedTransaction>,
+    pub(crate) listed: Vec<ListedTransaction>,
 }
 
 /// Finds each transaction in the newest chain that has it.
-pub(super) async fn find_transactions(
+pub(crate) async fn find_transactions(
     search: &mut ChainSearch<'_>,
 ) -> Result<FoundTransactions, Fault> {
     let mut missing = BTreeSet::from_iter(search.request.transactions.iter().copied());

@@ -11,7 +11,7 @@ fn text(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
 
-pub(super) fn transaction(member: &MemberName, listed: &ListedTransaction) -> v1::Transaction {
+pub(crate) fn transaction(member: &MemberName, listed: &ListedTransaction) -> v1::Transaction {
     let summary = &listed.summary;
     let tables = summary
         .tables
@@ -75,7 +75,7 @@ pub(super) fn row_change(row: RowDifference) -> v1::RowChange {
 }
 
 /// Converts the part of a plan that the worker knows.
-pub(super) fn plan(member: &MemberName, plan: UndoPlan) -> v1::UndoPlan {
+pub(crate) fn plan(member: &MemberName, plan: UndoPlan) -> v1::UndoPlan {
     let chosen = plan.chosen.into_iter().map(|summary| ListedTransaction {
         database: plan.database.clone(),
         summary,

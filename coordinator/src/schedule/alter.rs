@@ -8,15 +8,15 @@ use holdfast_types::{
     ScheduleId, ScheduledLayer, Timestamp,
 };
 
-use super::copy;
 use super::create::{next_of, read_keep};
 use super::pace::{FullsOption, Pace, read_zone};
-use super::restore_test::RestoreTestOptions;
 use super::view::views_of;
 use crate::access::call;
 use crate::core::Core;
 use crate::encryption::for_schedule;
-use crate::retention::record_retention;
+use crate::jobs::copy::settings;
+use crate::jobs::expiry::record_retention;
+use crate::jobs::restore_test::RestoreTestOptions;
 use crate::submit;
 
 /// Changes a schedule, including the settings that it shares with its pair.
@@ -103,11 +103,11 @@ pub(crate) async fn alter(
     let before = full.template.copy.as_deref();
     change.copy = request
         .copy
-        .map(|options| copy::read_change(core, first, before, options))
+        .map(|options| settings::read_change(core, first, before, options))
         .transpose()?;
     match (&change.copy, before) {
         (Some(CopyChange::Set(copy)), _) | (None, Some(copy)) => {
-            copy::check_copy(core, copy, first, access).await?;
+            settings::check_copy(core, copy, first, access).await?;
         }
         _ => {}
     }

@@ -1,16 +1,16 @@
 //! Builds the request for a scheduled backup, with the keys and secrets that the ledger stores
 //! encrypted.
 
-use holdfast_keys::KeyRing;
 use holdfast_ledger::ScheduleRecord;
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
-use holdfast_types::{Fault, ScheduleKeys};
+use holdfast_types::Fault;
 
 use crate::core::Core;
-use crate::encryption::{open_schedule_keys, read_ring};
-use crate::location::written;
-use crate::submit::{Additions, wire_target};
+use crate::jobs::backup::Additions;
+use crate::schedule::keys::{former_rings, open_keys};
+use crate::stored_location::written;
+use crate::submit::wire_target;
 
 /// Builds a backup request from a schedule. An empty `as_of` means the present.
 pub(crate) fn make_request(
@@ -45,20 +45,4 @@ pub(crate) fn additions_of(core: &Core, record: &ScheduleRecord) -> Result<Addit
         former: former_rings(core, record)?,
         next_full: None,
     })
-}
-
-/// Returns the schedule's former keys, in the record's order.
-pub(crate) fn former_rings(core: &Core, record: &ScheduleRecord) -> Result<Vec<KeyRing>, Fault> {
-    let former = record.former_keys.iter();
-    let rings = former.map(|former| read_ring(open_keys(core, former.keys.as_ref())?));
-    rings.collect()
-}
-
-/// Decrypts a schedule's keys for use in a request.
-pub(crate) fn open_keys(
-    core: &Core,
-    keys: Option<&ScheduleKeys>,
-) -> Result<Option<v1::EncryptionKeys>, Fault> {
-    let open = |keys| open_schedule_keys(&core.config.cluster_key, keys);
-    keys.map(open).transpose()
 }

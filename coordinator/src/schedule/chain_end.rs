@@ -16,7 +16,7 @@ use holdfast_types::{
 };
 use std::collections::BTreeSet;
 
-use crate::submit::is_alone;
+use crate::jobs::backup::is_alone;
 
 /// Returns whether this error of an incremental means that its chain is unusable and a full is
 /// needed. Without a job, the error comes from a coordinator that read the chain. A job's "damaged"

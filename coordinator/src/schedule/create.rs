@@ -8,13 +8,13 @@ use holdfast_types::{
     NewSchedule, ScheduleId, ScheduledLayer, Timestamp,
 };
 
-use super::copy;
 use super::pace::{FullsOption, Pace, read_zone};
-use super::restore_test::RestoreTestOptions;
 use super::view::views_of;
 use crate::core::Core;
+use crate::jobs::copy::settings;
+use crate::jobs::expiry::take_up;
+use crate::jobs::restore_test::RestoreTestOptions;
 use crate::replica::wrong_outcome;
-use crate::retention::take_up;
 use crate::submit;
 
 /// Parses a keyword, or returns the default for an empty text.
@@ -203,7 +203,7 @@ fn planned(
 
 /// Parses a retention setting. An empty age, `forever` and 0 clear the respective setting. On its
 /// own, `forever` clears all: a rule that stayed would remove more than before.
-pub(super) fn read_keep(
+pub(crate) fn read_keep(
     age: Option<&str>,
     fulls: Option<u32>,
     calendar: Option<v1::Calendar>,
@@ -256,9 +256,10 @@ async fn template(
     };
     let mut template = submit::read_template(core, backup, ignores_existing).await?;
     if let Some(options) = request.copy
-        && let CopyChange::Set(copy) = copy::read_change(core, &template.collection, None, options)?
+        && let CopyChange::Set(copy) =
+            settings::read_change(core, &template.collection, None, options)?
     {
-        copy::check_copy(core, &copy, &template.collection, &template.access).await?;
+        settings::check_copy(core, &copy, &template.collection, &template.access).await?;
         template.copy = Some(Box::new(copy));
     }
     Ok(template)
@@ -277,7 +278,7 @@ fn first_run(text: &str, pace: &Pace, now: Timestamp) -> Result<Timestamp, Fault
 }
 
 /// Returns the next time of a cadence.
-pub(super) fn next_of(cron: &Cron, now: Timestamp) -> Result<Timestamp, Fault> {
+pub(crate) fn next_of(cron: &Cron, now: Timestamp) -> Result<Timestamp, Fault> {
     cron.next_after(now)
         .ok_or_else(|| Fault::invalid(format!("'{cron}' matches no future time")))
 }

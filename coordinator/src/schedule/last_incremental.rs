@@ -21,10 +21,12 @@ use holdfast_types::{
 };
 use std::time::Duration;
 
-use super::backup_request::{former_rings, make_request};
+use super::backup_request::make_request;
 use super::chain_end::ChainEnds;
+use super::keys::former_rings;
 use crate::core::Core;
-use crate::submit::{Additions, propose, submit_scheduled, writer};
+use crate::jobs::backup::{Additions, submit_scheduled, writer};
+use crate::submit::propose;
 
 /// The command level that has [`NextFull`].
 const NEXT_FULL_LEVEL: u32 = 3;

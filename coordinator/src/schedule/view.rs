@@ -1,7 +1,6 @@
 //! Client views of schedules.
 
-use holdfast_client::Cron;
-use holdfast_client::Event;
+use holdfast_client::{Cron, Event};
 use holdfast_ledger::{LastExpiry, LastRun, Ledger, ScheduleRecord};
 
 use holdfast_proto::v1;
@@ -10,9 +9,9 @@ use std::cmp::Reverse;
 
 use super::chain_end::ChainEnds;
 use super::overdue::{newest, overdue_since};
-use super::restore_test;
-use crate::copies::CopiedSchedule;
 use crate::core::Core;
+use crate::jobs::copy::CopiedSchedule;
+use crate::jobs::restore_test;
 use crate::location::show_stores;
 use crate::submit;
 

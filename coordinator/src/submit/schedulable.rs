@@ -3,9 +3,10 @@
 use holdfast_proto::v1;
 use holdfast_types::{BackupTemplate, ErrorCode, Fault};
 
-use super::backup::{check_capabilities, identify, read};
+use super::sources::identify;
 use crate::core::Core;
 use crate::encryption::for_schedule;
+use crate::jobs::backup::{check_capabilities, read};
 use crate::location::Collection;
 
 /// Builds a schedule's template from the request that it would submit, and checks that such a

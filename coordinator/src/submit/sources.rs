@@ -1,10 +1,11 @@
 //! Validation of source registrations.
 
+use holdfast_ledger::Ledger;
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
 use holdfast_types::{
-    AddressSyntax, Fault, MemberLimits, MemberName, MemberRecord, SealedBytes, SourceKind,
-    SourceRecord, Timestamp,
+    AddressSyntax, ClusterId, Fault, MemberLimits, MemberName, MemberRecord, SealedBytes,
+    SourceKind, SourceName, SourceRecord, Timestamp,
 };
 use std::ops::RangeInclusive;
 
@@ -270,6 +271,21 @@ pub(crate) fn lost_passwords(
             )
         })
         .collect()
+}
+
+/// Returns the cluster's id and the record of a source.
+pub(crate) fn identify(
+    ledger: &Ledger,
+    source: &SourceName,
+) -> Result<(ClusterId, SourceRecord), Fault> {
+    let cluster = ledger.cluster().ok_or_else(|| {
+        Fault::precondition("the cluster is not initialised").hint("run `holdfast init` once")
+    })?;
+    let source = ledger.source(source).cloned().ok_or_else(|| {
+        Fault::not_found(format!("there is no source named {source}"))
+            .hint("list the sources with `holdfast source list`, or register it")
+    })?;
+    Ok((cluster, source))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use holdfast_source::Notes;
 use holdfast_types::{ByteCount, CopySpec, ErrorCode, Fault, KeyRange, Party, RelationId};
 use parking_lot::Mutex;
 
-use super::backup_span::note;
+use super::backup::span::note;
 use super::context::{TaskContext, envelope};
 use super::frontier::{Frontier, SpanProgress};
 use super::halt::Halt;

@@ -13,9 +13,7 @@ use super::activity::Activity;
 use super::context::TaskContext;
 use super::halt::Halt;
 use super::stage::gone;
-use super::{
-    backup_plan, backup_span, compaction, logged, restore_end, restore_plan, restore_span, verify,
-};
+use super::{backup, copy, follow, restore, verify};
 use crate::agent::TaskGone;
 use crate::bounds::QUIET_DEADLINE;
 
@@ -173,7 +171,7 @@ async fn perform(task_context: TaskContext) -> Result<(), Halt> {
     // A follower never ends and mostly waits, so it takes no slot.
     let grant = Arc::clone(&task_context.grant);
     if let (JobSpec::Follow(spec), Work::Plan { member, .. }) = (&grant.spec, &grant.work) {
-        return Box::pin(logged::follow(&task_context, spec, *member)).await;
+        return Box::pin(follow::run(&task_context, spec, *member)).await;
     }
     let slots = Arc::clone(&task_context.shared.slots);
     let _slot = tokio::select! {
@@ -183,39 +181,39 @@ async fn perform(task_context: TaskContext) -> Result<(), Halt> {
     };
     match (&grant.spec, &grant.work) {
         (JobSpec::Backup(spec), work) if spec.is_compaction() && spec.kind.is_logged() => {
-            logged::compact(&task_context, spec, work).await
+            backup::logged::compact(&task_context, spec, work).await
         }
         (JobSpec::Backup(spec), Work::Plan { member, span_size }) if spec.is_compaction() => {
-            compaction::plan(&task_context, *member, *span_size).await
+            backup::compaction::plan(&task_context, *member, *span_size).await
         }
         (JobSpec::Backup(spec), Work::Span(span)) if spec.is_compaction() => {
-            compaction::run(&task_context, spec, span).await
+            backup::compaction::run(&task_context, spec, span).await
         }
         (JobSpec::Backup(spec), work) if spec.kind.is_logged() => {
-            logged::back_up(&task_context, spec, work).await
+            backup::logged::back_up(&task_context, spec, work).await
         }
         (JobSpec::Restore(spec), work) if spec.kind.is_logged() => {
-            logged::restore(&task_context, spec, work).await
+            restore::logged::restore(&task_context, spec, work).await
         }
         (JobSpec::Backup(spec), Work::Plan { member, span_size }) => {
-            backup_plan::run(&task_context, spec, *member, *span_size).await
+            backup::plan::run(&task_context, spec, *member, *span_size).await
         }
         (JobSpec::Backup(spec), Work::Span(span)) => {
-            backup_span::run(&task_context, spec, span).await
+            backup::span::run(&task_context, spec, span).await
         }
         (JobSpec::Restore(spec), Work::Plan { member, span_size }) => {
-            restore_plan::run(&task_context, spec, *member, *span_size).await
+            restore::plan::run(&task_context, spec, *member, *span_size).await
         }
         (JobSpec::Restore(spec), Work::Span(span)) => {
-            restore_span::run(&task_context, spec, span).await
+            restore::span::run(&task_context, spec, span).await
         }
         (JobSpec::Restore(spec), Work::Finish { member, relations }) => {
-            restore_end::finish(&task_context, spec, *member, relations).await
+            restore::end::finish(&task_context, spec, *member, relations).await
         }
         (JobSpec::Restore(spec), Work::Revert { member }) => {
-            restore_end::revert(&task_context, spec, *member).await
+            restore::end::revert(&task_context, spec, *member).await
         }
-        (JobSpec::Copy(spec), work) => Box::pin(super::copy::run(&task_context, spec, work)).await,
+        (JobSpec::Copy(spec), work) => Box::pin(copy::run(&task_context, spec, work)).await,
         (JobSpec::Verify(spec), work) => verify::run(&task_context, spec, Depth::Rows, work).await,
         (JobSpec::CheckFiles(spec), work) => {
             verify::run(&task_context, spec, Depth::Length, work).await

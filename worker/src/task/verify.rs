@@ -17,7 +17,7 @@ use holdfast_types::{
 };
 
 use super::activity::Activity;
-use super::backup_span::note;
+use super::backup::span::note;
 use super::context::TaskContext;
 use super::frontier::{Frontier, SpanProgress};
 use super::halt::Halt;

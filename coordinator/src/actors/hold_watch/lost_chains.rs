@@ -7,8 +7,8 @@ use holdfast_types::{
 };
 
 use super::give_up;
-use crate::actors::finisher::fail_job;
 use crate::core::Core;
+use crate::jobs::backup::finisher::fail_job;
 
 /// A chain that its follower has not found.
 struct LostChain {

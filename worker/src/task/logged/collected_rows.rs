@@ -35,7 +35,7 @@ pub(crate) struct ChangedRowCache(Mutex<BTreeMap<MemberName, Option<Arc<ChangedR
 
 /// Compares a layer's relations with those of a later description that exist at a position. Returns
 /// the name of each that only one side has, and the reason.
-pub(super) fn gaps(base: &[Relation], later: &[Relation], at: Position) -> Vec<(String, String)> {
+pub(crate) fn gaps(base: &[Relation], later: &[Relation], at: Position) -> Vec<(String, String)> {
     let exists = |it: &&Relation| it.created_at <= at && it.dropped_at.is_none_or(|end| end > at);
     let then: BTreeSet<RelationId> = base.iter().map(|it| it.id).collect();
     let now: BTreeSet<RelationId> = later.iter().filter(exists).map(|it| it.id).collect();

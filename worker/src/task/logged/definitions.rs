@@ -5,9 +5,9 @@ use holdfast_proto::to_json;
 use holdfast_source::{Definitions, LoggedSource, ObjectDefinition};
 use holdfast_types::{Fault, RestoreSpec};
 
-use super::restore_check::open_without_job;
 use crate::bounds::CHECK_BYTES;
 use crate::core::Core;
+use crate::task::restore::check::open_without_job;
 
 /// Returns the definitions as of the last layer that a restore would read, as the JSON of
 /// [`Definitions`].

@@ -40,13 +40,13 @@ enum DraftState<W> {
 
 /// A row object that is being packed. At most one packing step runs at a time, and the next one
 /// waits for it.
-pub(super) struct ObjectDraft<W> {
+pub(crate) struct ObjectDraft<W> {
     env: Env,
     state: DraftState<W>,
 }
 
 impl<W: Send + 'static> ObjectDraft<W> {
-    pub(super) fn new(env: &Env, writer: W) -> Self {
+    pub(crate) fn new(env: &Env, writer: W) -> Self {
         let contents = Contents {
             writer,
             chunks: Vec::new(),
@@ -68,7 +68,7 @@ impl<W: Send + 'static> ObjectDraft<W> {
 
     /// Starts a packing step once the previous one has ended. The step returns finished bytes. Its
     /// outcome surfaces in the next call.
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         &mut self,
         work: impl FnOnce(&mut W) -> Result<Bytes, Fault> + Send + 'static,
     ) -> Result<(), Fault> {
@@ -93,7 +93,7 @@ impl<W: Send + 'static> ObjectDraft<W> {
 
     /// Returns the object's bytes and the summary that `finish` returns with the last chunk.
     /// Returns `None` if `finish` does.
-    pub(super) async fn finish<S: Send + 'static>(
+    pub(crate) async fn finish<S: Send + 'static>(
         mut self,
         finish: impl FnOnce(W) -> Result<Option<(Bytes, S)>, Fault> + Send + 'static,
     ) -> Result<Option<(Vec<Bytes>, S)>, Fault> {

@@ -28,7 +28,7 @@ use crate::task::activity::Activity;
 use crate::task::context::{TaskContext, envelope, part_limit};
 use crate::task::halt::Halt;
 use crate::task::layers::{JobLayers, job_layers};
-use crate::task::restore_plan::restore_member;
+use crate::task::restore::plan::restore_member;
 
 /// How long a chain's last incremental waits for the manifest of the next full.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(30);
@@ -36,7 +36,7 @@ const COMMIT_POLL: Duration = Duration::from_millis(500);
 
 /// A reader for one member's data in a job's layers.
 #[derive(Clone)]
-pub(super) struct JobLayerReader {
+pub(crate) struct JobLayerReader {
     layers: Arc<JobLayers>,
     member: MemberName,
     gate: Gate,
@@ -47,7 +47,7 @@ pub(super) struct JobLayerReader {
 }
 
 impl JobLayerReader {
-    pub(super) async fn of(context: &TaskContext, member: &MemberName) -> Result<Self, Halt> {
+    pub(crate) async fn of(context: &TaskContext, member: &MemberName) -> Result<Self, Halt> {
         let layers = job_layers(context).await?;
         Ok(Self {
             layers,
@@ -59,7 +59,7 @@ impl JobLayerReader {
     }
 
     /// Creates a reader for the layers that a restore would read, without a task.
-    pub(super) fn without_task(shared: &Core, layers: JobLayers, member: &MemberName) -> Self {
+    pub(crate) fn without_task(shared: &Core, layers: JobLayers, member: &MemberName) -> Self {
         Self {
             layers: Arc::new(layers),
             member: member.clone(),
@@ -70,7 +70,7 @@ impl JobLayerReader {
     }
 
     /// Returns this reader of an undo's chain, and one for each of its later chains.
-    pub(super) async fn with_later_chains(
+    pub(crate) async fn with_later_chains(
         self,
         shared: &Core,
         spec: &RestoreSpec,
@@ -366,7 +366,7 @@ fn notes_of(options: &JobOptions) -> Notes {
 }
 
 /// Builds the description of a backup that is passed to its source.
-pub(super) async fn backup_of(
+pub(crate) async fn backup_of(
     context: &TaskContext,
     spec: &BackupSpec,
     member: u32,
@@ -413,7 +413,7 @@ pub(super) async fn backup_of(
 }
 
 /// Builds the description of a restore for its source, and the reader of its layers.
-pub(super) async fn restore_of(
+pub(crate) async fn restore_of(
     context: &TaskContext,
     spec: &RestoreSpec,
     member: u32,
@@ -426,7 +426,7 @@ pub(super) async fn restore_of(
 }
 
 /// Builds the description of a restore from these layers for its source.
-pub(super) fn restore_from(
+pub(crate) fn restore_from(
     layer_reader: &JobLayerReader,
     spec: &RestoreSpec,
     job: JobId,

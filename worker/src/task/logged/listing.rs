@@ -40,9 +40,9 @@ pub(in crate::task) struct Listings(Mutex<CachedListings>);
 
 /// A member in one of the job's layers.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct LayerMember {
-    pub(super) layer: usize,
-    pub(super) member: u16,
+pub(crate) struct LayerMember {
+    pub(crate) layer: usize,
+    pub(crate) member: u16,
 }
 
 impl MemberObjects {
@@ -61,7 +61,7 @@ fn not_listed(name: &str) -> Fault {
 
 impl JobLayers {
     /// Finds a member in a layer.
-    pub(super) fn layer_member(
+    pub(crate) fn layer_member(
         &self,
         layer: usize,
         name: &MemberName,
@@ -130,7 +130,7 @@ impl JobLayers {
     }
 
     /// Returns the objects that a relation's spans wrote.
-    pub(super) async fn objects_of(
+    pub(crate) async fn objects_of(
         &self,
         layer_member: LayerMember,
         relation: RelationId,
@@ -147,7 +147,7 @@ impl JobLayers {
     }
 
     /// Returns the named objects, in the order of `names`.
-    pub(super) async fn find_objects(
+    pub(crate) async fn find_objects(
         &self,
         layer_member: LayerMember,
         names: &[String],
@@ -165,7 +165,7 @@ impl JobLayers {
     }
 
     /// Returns the object with this name.
-    pub(super) async fn one_named(
+    pub(crate) async fn one_named(
         &self,
         layer_member: LayerMember,
         name: &str,
@@ -175,7 +175,7 @@ impl JobLayers {
     }
 
     /// Returns the first and last key of a row-version object, or `None` if it is empty.
-    pub(super) async fn keys_of(
+    pub(crate) async fn keys_of(
         &self,
         layer_member: LayerMember,
         path: &LayerPath,
@@ -197,7 +197,7 @@ impl JobLayers {
 
     /// Returns the catalogs of a member's databases. Each is the last object that the database's
     /// settling span wrote.
-    pub(super) async fn catalogs(&self, layer_member: LayerMember) -> Result<Vec<Bytes>, Fault> {
+    pub(crate) async fn catalogs(&self, layer_member: LayerMember) -> Result<Vec<Bytes>, Fault> {
         let key = (layer_member.layer, layer_member.member);
         if let Some(found) = self.listings.0.lock().await.catalogs.get(&key) {
             return Ok(found.clone());

@@ -19,17 +19,17 @@ const SEGMENTS_AHEAD: usize = 8;
 
 /// The collected log of one member.
 #[derive(Clone)]
-pub(super) struct MemberLog {
-    pub(super) store: CollectionStore,
+pub(crate) struct MemberLog {
+    pub(crate) store: CollectionStore,
     /// A layer of the chain, which decides the member's store.
-    pub(super) layer: LayerPath,
-    pub(super) member: u16,
+    pub(crate) layer: LayerPath,
+    pub(crate) member: u16,
     /// In a restore, the segment of each database that contains the restore point.
-    pub(super) last: BTreeMap<RelationId, SegmentId>,
+    pub(crate) last: BTreeMap<RelationId, SegmentId>,
     /// In a restore, the segment of each database that names the complete point it may use.
-    pub(super) points: BTreeMap<RelationId, SegmentId>,
-    pub(super) gate: Gate,
-    pub(super) activity: Activity,
+    pub(crate) points: BTreeMap<RelationId, SegmentId>,
+    pub(crate) gate: Gate,
+    pub(crate) activity: Activity,
 }
 
 impl fmt::Debug for MemberLog {
@@ -46,7 +46,7 @@ impl MemberLog {
         self.store.log(&self.layer, self.member, database).await
     }
 
-    pub(super) async fn point_object(&self, name: &str) -> Result<Bytes, Fault> {
+    pub(crate) async fn point_object(&self, name: &str) -> Result<Bytes, Fault> {
         let (database, object) = decode_name(name)?;
         let bytes = self.open(database).await?.data(&object).await?;
         self.activity.read(bytes.len() as u64);

@@ -23,7 +23,7 @@ struct ObjectRun {
 }
 
 /// Merges runs of objects in key order.
-pub(super) struct ObjectMerge {
+pub(crate) struct ObjectMerge {
     store: CollectionStore,
     path: LayerPath,
     range: KeyRange,
@@ -33,7 +33,7 @@ pub(super) struct ObjectMerge {
 
 impl ObjectMerge {
     /// Reads every object's first and last key, and arranges the objects into runs.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         layers: &JobLayers,
         place: LayerMember,
         path: LayerPath,
@@ -95,7 +95,7 @@ impl ObjectMerge {
     }
 
     /// Streams all rows. A key can have any number of versions, so they may span several batches.
-    pub(super) fn into_stream(self) -> BoxStream<'static, Result<RowBatch, Fault>> {
+    pub(crate) fn into_stream(self) -> BoxStream<'static, Result<RowBatch, Fault>> {
         stream::try_unfold(self, |mut merge| async move {
             let batch = merge.batch().await?;
             Ok((!batch.is_empty()).then_some((batch, merge)))

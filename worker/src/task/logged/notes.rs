@@ -13,7 +13,7 @@ use crate::task::halt::Halt;
 const NOTE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Reports the notes added since the last call. No other report of the task may be in flight.
-pub(super) async fn send_notes(context: &TaskContext, notes: &Notes) -> Result<(), Halt> {
+pub(crate) async fn send_notes(context: &TaskContext, notes: &Notes) -> Result<(), Halt> {
     let noted = notes.take_all();
     if noted.is_empty() {
         return Ok(());

@@ -16,12 +16,12 @@ use super::draft::ObjectDraft;
 use super::misused;
 use super::progress::SpanFailure;
 use crate::bounds::STORE_DEADLINE;
-use crate::task::backup_span::note;
+use crate::task::backup::span::note;
 use crate::task::context::TaskContext;
 use crate::task::frontier::SpanProgress;
 
 /// The state that all writers of one span share.
-pub(super) struct SpanObjects {
+pub(crate) struct SpanObjects {
     context: TaskContext,
     env: Env,
     store: CollectionStore,
@@ -37,7 +37,7 @@ pub(super) struct SpanObjects {
 }
 
 impl SpanObjects {
-    pub(super) fn new(
+    pub(crate) fn new(
         context: &TaskContext,
         store: CollectionStore,
         path: LayerPath,
@@ -56,33 +56,33 @@ impl SpanObjects {
         }
     }
 
-    pub(super) fn env(&self) -> &Env {
+    pub(crate) fn env(&self) -> &Env {
         &self.env
     }
 
-    pub(super) fn context(&self) -> &TaskContext {
+    pub(crate) fn context(&self) -> &TaskContext {
         &self.context
     }
 
-    pub(super) fn store(&self) -> (CollectionStore, LayerPath) {
+    pub(crate) fn store(&self) -> (CollectionStore, LayerPath) {
         (self.store.clone(), self.path.clone())
     }
 
     /// Returns whether any object is begun but not ended.
-    pub(super) fn are_open(&self) -> bool {
+    pub(crate) fn are_open(&self) -> bool {
         self.open.load(Ordering::SeqCst) > 0
     }
 
-    pub(super) fn writing(&self) -> Arc<RwLock<()>> {
+    pub(crate) fn writing(&self) -> Arc<RwLock<()>> {
         Arc::clone(&self.writing)
     }
 
     /// Modifies the progress for the next checkpoint.
-    pub(super) fn pending<T>(&self, change: impl FnOnce(&mut SpanProgress) -> T) -> T {
+    pub(crate) fn pending<T>(&self, change: impl FnOnce(&mut SpanProgress) -> T) -> T {
         change(&mut self.pending.lock())
     }
 
-    pub(super) fn name(&self, kind: ObjectKind) -> Result<DataName, Fault> {
+    pub(crate) fn name(&self, kind: ObjectKind) -> Result<DataName, Fault> {
         let next = |sequence: u32| sequence.checked_add(1);
         let all = Ordering::Relaxed;
         let none = Ordering::Relaxed;
@@ -100,7 +100,7 @@ impl SpanObjects {
     }
 
     /// Awaits an upload. The task is not stopped in the middle of it.
-    pub(super) async fn put(
+    pub(crate) async fn put(
         &self,
         name: DataName,
         putting: impl Future<Output = Result<ObjectRef, Fault>> + Send,
@@ -144,14 +144,14 @@ impl Drop for OpenGuard {
 
 /// Writes objects of rows, in parallel with other writers of the span. A failed or abandoned call
 /// ends the span.
-pub(super) struct ObjectWriter {
+pub(crate) struct ObjectWriter {
     objects: Arc<SpanObjects>,
     open: Option<PendingObject>,
     is_busy: bool,
 }
 
 impl ObjectWriter {
-    pub(super) fn new(objects: &Arc<SpanObjects>) -> Self {
+    pub(crate) fn new(objects: &Arc<SpanObjects>) -> Self {
         Self {
             objects: Arc::clone(objects),
             open: None,

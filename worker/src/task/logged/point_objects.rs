@@ -3,13 +3,13 @@
 
 use holdfast_types::{ByteCount, Fault, ObjectRef, RelationId, RowCount};
 
-pub(super) fn encode_name(database: RelationId, object: &ObjectRef) -> String {
+pub(crate) fn encode_name(database: RelationId, object: &ObjectRef) -> String {
     let length = object.length.0;
     let digest = object.digest;
     format!("{}/{}/{length}/{digest}", database.0, object.name)
 }
 
-pub(super) fn decode_name(text: &str) -> Result<(RelationId, ObjectRef), Fault> {
+pub(crate) fn decode_name(text: &str) -> Result<(RelationId, ObjectRef), Fault> {
     let decode = || {
         let parts: Vec<&str> = text.split('/').collect();
         let [database, name, length, digest] = parts.try_into().ok()?;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::misused;
 use super::notes::send_notes;
-use crate::task::backup_span::note;
+use crate::task::backup::span::note;
 use crate::task::context::TaskContext;
 use crate::task::frontier::{Frontier, SpanProgress};
 use crate::task::halt::Halt;
@@ -25,7 +25,7 @@ use crate::task::stage::StageHandle;
 ///   cannot commit incomplete data.
 /// * **An abandoned call is an error**, because the data it was writing is lost.
 #[derive(Clone, Default)]
-pub(super) struct SpanFailure(Arc<Mutex<Option<Halt>>>);
+pub(crate) struct SpanFailure(Arc<Mutex<Option<Halt>>>);
 
 impl SpanFailure {
     fn lock(&self) -> MutexGuard<'_, Option<Halt>> {
@@ -34,7 +34,7 @@ impl SpanFailure {
 
     /// Starts a call from the source. Fails after an error, if the caller's previous call did not
     /// return, or if the gate is closed.
-    pub(super) fn enter(&self, is_busy: bool, context: &TaskContext) -> Result<(), Fault> {
+    pub(crate) fn enter(&self, is_busy: bool, context: &TaskContext) -> Result<(), Fault> {
         if let Some(halt) = &*self.lock() {
             return Err(halt_error(halt));
         }
@@ -47,7 +47,7 @@ impl SpanFailure {
     }
 
     /// Records why the span cannot continue, and returns the error for the source.
-    pub(super) fn halted(&self, halt: Halt) -> Fault {
+    pub(crate) fn halted(&self, halt: Halt) -> Fault {
         halt_error(self.lock().get_or_insert(halt))
     }
 }
@@ -58,7 +58,7 @@ impl SpanFailure {
 /// * Those of [`SpanFailure`].
 /// * **Checkpoints advance and stay within the span.** The ledger cannot check this, because it
 ///   sees only sealed bounds.
-pub(super) struct Checkpoints {
+pub(crate) struct Checkpoints {
     context: TaskContext,
     /// A description of the span, for display.
     doing: String,
@@ -76,7 +76,7 @@ pub(super) struct Checkpoints {
 
 impl Checkpoints {
     /// Creates the checkpoints of a span. `rest` is its unencrypted range from the frontier on.
-    pub(super) fn of(
+    pub(crate) fn of(
         context: &TaskContext,
         span: &SpanWork,
         rest: KeyRange,
@@ -97,13 +97,13 @@ impl Checkpoints {
     }
 
     /// Returns the span's shared failure state, for its other writers.
-    pub(super) fn failure(&self) -> SpanFailure {
+    pub(crate) fn failure(&self) -> SpanFailure {
         self.failure.clone()
     }
 
     /// Starts a call from the source. Fails after an error, after the last checkpoint, or if the
     /// gate is closed.
-    pub(super) fn enter(&mut self) -> Result<(), Fault> {
+    pub(crate) fn enter(&mut self) -> Result<(), Fault> {
         self.failure.enter(self.is_busy, &self.context)?;
         if self.is_done {
             let fault = misused("continued a span that it had ended");
@@ -114,20 +114,20 @@ impl Checkpoints {
     }
 
     /// Ends a call from the source.
-    pub(super) fn leave<T>(&mut self, outcome: Result<T, Fault>) -> Result<T, Fault> {
+    pub(crate) fn leave<T>(&mut self, outcome: Result<T, Fault>) -> Result<T, Fault> {
         self.is_busy = false;
         self.context.activity.doing(self.doing.as_str());
         outcome.map_err(|fault| self.halted(Halt::from(fault)))
     }
 
     /// Records why the span cannot continue, and returns the error for the source.
-    pub(super) fn halted(&mut self, halt: Halt) -> Fault {
+    pub(crate) fn halted(&mut self, halt: Halt) -> Fault {
         self.failure.halted(halt)
     }
 
     /// Reports everything up to `upto` to the leader, and waits for the commit. Use it only inside
     /// a call.
-    pub(super) async fn commit(
+    pub(crate) async fn commit(
         &mut self,
         upto: Option<Bytes>,
         progress: SpanProgress,
@@ -156,14 +156,14 @@ impl Checkpoints {
 
     /// Reports some of the relations that the span found. The rest go with the last checkpoint. Use
     /// it only inside a call.
-    pub(super) async fn report_relations(&mut self, relations: Vec<Relation>) -> Result<(), Fault> {
+    pub(crate) async fn report_relations(&mut self, relations: Vec<Relation>) -> Result<(), Fault> {
         let body = LeaseReportBody::Held { relations };
         let told = self.context.report(&self.reporter, body).await;
         told.map_err(|halt| self.halted(halt))
     }
 
     /// Returns the span's outcome. An earlier failure overrides the source's result.
-    pub(super) fn conclude(self, outcome: Result<(), Halt>) -> Result<(), Halt> {
+    pub(crate) fn conclude(self, outcome: Result<(), Halt>) -> Result<(), Halt> {
         let halt = self.failure.lock().take();
         match (halt, outcome) {
             (Some(Halt::Failed(fault)), _) => Err(Halt::Failed(fault.context(self.doing))),

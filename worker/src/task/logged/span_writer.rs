@@ -19,7 +19,7 @@ use super::misused;
 use super::object_writer::{ObjectWriter, SpanObjects};
 use super::progress::Checkpoints;
 use crate::bounds::HELD_BYTES;
-use crate::task::backup_span::note;
+use crate::task::backup::span::note;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 
@@ -27,7 +27,7 @@ use crate::task::halt::Halt;
 const CATALOG_LEVEL: i32 = 3;
 
 /// Writes the objects and the checkpoints of one span.
-pub(super) struct SpanWriter {
+pub(crate) struct SpanWriter {
     objects: Arc<SpanObjects>,
     checkpoints: Checkpoints,
     /// Whether this is a settling span, which has a single checkpoint at its end.
@@ -39,7 +39,7 @@ pub(super) struct SpanWriter {
 
 impl SpanWriter {
     /// Creates the writer of a span. `rest` is its unencrypted range from the frontier on.
-    pub(super) fn new(
+    pub(crate) fn new(
         context: &TaskContext,
         store: CollectionStore,
         spec: &BackupSpec,
@@ -61,12 +61,12 @@ impl SpanWriter {
     }
 
     /// Returns the lock that is held during writes to the collection.
-    pub(super) fn writing(&self) -> Arc<RwLock<()>> {
+    pub(crate) fn writing(&self) -> Arc<RwLock<()>> {
         self.objects.writing()
     }
 
     /// Commits the last checkpoint of a settling span, if the source has settled the database.
-    pub(super) async fn end_settling(
+    pub(crate) async fn end_settling(
         &mut self,
         context: &TaskContext,
         doing: &str,
@@ -115,7 +115,7 @@ impl SpanWriter {
     }
 
     /// Returns the span's outcome.
-    pub(super) fn conclude(self, outcome: Result<(), Halt>) -> Result<(), Halt> {
+    pub(crate) fn conclude(self, outcome: Result<(), Halt>) -> Result<(), Halt> {
         self.checkpoints.conclude(outcome)
     }
 

@@ -10,7 +10,7 @@ use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, LayerPath, RelationI
 use std::collections::BTreeMap;
 
 use crate::bounds::{LISTED_GROUP, LOGGED_DEADLINE, MANIFEST_DEADLINE, VERIFY_GROUP_BYTES};
-use crate::task::backup_span::note;
+use crate::task::backup::span::note;
 use crate::task::context::TaskContext;
 use crate::task::frontier::{Frontier, SpanProgress};
 use crate::task::halt::Halt;

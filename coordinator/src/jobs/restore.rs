@@ -1,0 +1,256 @@
+//! The submission of restores.
+
+mod departed_tables;
+mod export;
+mod fallback;
+mod free_names;
+mod from_log;
+mod members;
+mod names;
+mod read_chain;
+mod request;
+mod scratch;
+mod shortfalls;
+
+use holdfast_format::{Chain, Manifest, RestorePlan};
+use holdfast_proto::v1;
+use holdfast_types::{
+    ChainKey, Fault, JobSpec, RestoreSpec, SourceRecord, TableName, Target, Timestamp,
+};
+use std::collections::BTreeSet;
+
+use self::departed_tables::find_departed_tables;
+pub(crate) use self::export::export_spec;
+use self::fallback::find_fallback;
+use self::free_names::free_names;
+
+use self::members::{check_missing, choose, map_members};
+use self::read_chain::find_chain;
+use self::request::{RestoreRequest, check_kind, non_empty, read};
+pub(crate) use self::scratch::{ScratchRestore, submit_scratch_restore};
+use self::shortfalls::find_shortfalls;
+use super::undo::resolve_side;
+use crate::access::call;
+use crate::core::Core;
+use crate::location::Collection;
+use crate::submit::sources::identify;
+use crate::submit::{catch_up, earlier_job, own_key, part_size, propose};
+
+/// Accepts a restore.
+pub(crate) async fn submit_restore(
+    core: &Core,
+    mut request: v1::SubmitRestoreRequest,
+) -> Result<v1::SubmitJobResponse, Fault> {
+    let key = own_key(&request.request_key)?;
+    catch_up(core).await?;
+    if let Some(earlier) = earlier_job(core, key.as_ref()) {
+        return Ok(earlier);
+    }
+    let side = Box::pin(resolve_side(core, &mut request)).await?;
+    let from = Collection::to_restore(core, &request.from, &request.more_from)?;
+    let expected = non_empty(request.expected_name.clone());
+    let parsed = read(request, from)?;
+    let now = core.env.clock.now();
+    let (spec, mut notes) = resolve(core, &parsed, now).await?;
+    notes.splice(..0, side);
+    if let Some(expected) = expected {
+        check_name(&spec, &expected)?;
+    }
+    let submitted = propose(core, JobSpec::Restore(spec), parsed.request, now).await?;
+    Ok(v1::SubmitJobResponse { notes, ..submitted })
+}
+
+/// Checks that a restore's only table gets the name that its dry run showed.
+fn check_name(spec: &RestoreSpec, expected: &str) -> Result<(), Fault> {
+    let name = match &spec.target {
+        Target::Tables(tables) if tables.len() == 1 => spec.new_name(&tables[0]).to_string(),
+        _ => {
+            let message = "\"expected_name\" is a single name: restore exactly one table with it";
+            return Err(Fault::invalid(message));
+        }
+    };
+    if name == expected {
+        return Ok(());
+    }
+    let message = format!(
+        "the table would now be restored as {}, and the dry run showed {}",
+        name.escape_debug(),
+        expected.escape_debug()
+    );
+    Err(Fault::precondition(message).hint("repeat the dry run"))
+}
+
+/// Resolves a request to a restore specification without starting a job. Also returns the notes for
+/// the requester.
+pub(crate) async fn restore_spec(
+    core: &Core,
+    mut request: v1::SubmitRestoreRequest,
+) -> Result<(RestoreSpec, Vec<String>), Fault> {
+    catch_up(core).await?;
+    let side = Box::pin(resolve_side(core, &mut request)).await?;
+    let from = Collection::to_restore(core, &request.from, &request.more_from)?;
+    let parsed = read(request, from)?;
+    let (spec, mut notes) = resolve(core, &parsed, core.env.clock.now()).await?;
+    notes.splice(..0, side);
+    notes.extend(spec.job_options.shortfalls.iter().cloned());
+    Ok((spec, notes))
+}
+
+/// Builds the specification of a restore of a whole chain. It is never submitted, and only defines
+/// what to read and through which members.
+pub(crate) async fn whole_chain_spec(
+    core: &Core,
+    request: v1::ShowBackupRequest,
+) -> Result<RestoreSpec, Fault> {
+    catch_up(core).await?;
+    let from = Collection::to_restore(core, &request.collection, &request.more_collections)?;
+    let request = v1::SubmitRestoreRequest {
+        subdir: request.subdir,
+        as_of: request.as_of,
+        encryption: request.encryption,
+        ..v1::SubmitRestoreRequest::default()
+    };
+    let mut parsed = read(request, from)?;
+    // Only layers have definitions.
+    parsed.reads_log = false;
+    let now = core.env.clock.now();
+    let found = find_chain(core, &parsed, now).await?;
+    if let Some(newest) = found.chain.last() {
+        parsed.target = newest.manifest.held_target();
+    }
+    let (plan, _) = found.plan(&parsed)?;
+    resolve_in(core, &parsed, &found.chain, plan, found.encryption)
+}
+
+/// Resolves a parsed request to a specification and the notes for the requester.
+async fn resolve(
+    core: &Core,
+    parsed: &RestoreRequest,
+    now: Timestamp,
+) -> Result<(RestoreSpec, Vec<String>), Fault> {
+    let found = find_chain(core, parsed, now).await?;
+    let (plan, log_point) = found.plan(parsed)?;
+    let newest = newest_layer(&found.chain, &plan)?;
+    let exclude = parsed.job_options.exclude.read()?;
+    check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
+    let mut shortfalls = Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?;
+    if log_point.is_none() {
+        shortfalls.extend(find_departed_tables(
+            core,
+            parsed,
+            &found.chain,
+            &plan,
+            newest,
+        )?);
+    }
+    let fallback = find_fallback(core, parsed, &found, (newest, plan.at), log_point.as_ref());
+    let fallback = Box::pin(fallback).await?;
+    let mut spec = resolve_in(core, parsed, &found.chain, plan, found.encryption)?;
+    let mut notes: Vec<String> = found.note.into_iter().collect();
+    spec.job_options.log_point = log_point;
+    spec.job_options.fallback = fallback;
+    spec.job_options.shortfalls = shortfalls;
+    if let Some(utc_offset) = parsed.name_clock {
+        notes.extend(
+            free_names(
+                core,
+                &mut spec,
+                newest,
+                &exclude,
+                !parsed.members.is_empty(),
+                utc_offset,
+            )
+            .await,
+        );
+    }
+    Ok((spec, notes))
+}
+
+fn resolve_in(
+    core: &Core,
+    parsed: &RestoreRequest,
+    chain: &Chain,
+    plan: RestorePlan,
+    encryption: Option<ChainKey>,
+) -> Result<RestoreSpec, Fault> {
+    let newest = newest_layer(chain, &plan)?;
+    let source = if parsed.is_export {
+        export::unconnected_source(core, newest)
+    } else {
+        let into = parsed.into_source.as_ref().unwrap_or(&newest.source);
+        call::check_restore_into(into)?;
+        core.replica.read(|ledger| identify(ledger, into))?.1
+    };
+    let spec = spec_of(parsed, plan, newest, source, part_size(core))?;
+    Ok(RestoreSpec {
+        encryption,
+        access: parsed.collection.access(&core.config.cluster_key),
+        ..spec
+    })
+}
+
+/// Returns the layer that contains the restored instant. It records which members existed then.
+fn newest_layer<'a>(chain: &'a Chain, plan: &RestorePlan) -> Result<&'a Manifest, Fault> {
+    plan.layers
+        .last()
+        .and_then(|(path, _)| {
+            chain
+                .all_layers()
+                .find(|layer| layer.manifest.path == *path)
+        })
+        .map(|layer| &layer.manifest)
+        .ok_or_else(|| Fault::internal("a restore plan names no layer"))
+}
+
+fn spec_of(
+    parsed: &RestoreRequest,
+    plan: RestorePlan,
+    newest: &Manifest,
+    source: SourceRecord,
+    part_size: u64,
+) -> Result<RestoreSpec, Fault> {
+    if source.kind != newest.kind {
+        return Err(Fault::invalid(format!(
+            "source {} is of kind {}, but the backup comes from a source of kind {}",
+            source.name, source.kind, newest.kind
+        )));
+    }
+    check_kind(parsed, source.kind)?;
+    let plan = choose(plan, newest, &parsed.target, &parsed.members)?;
+    let target = resolved_target(&parsed.target, &plan);
+    let renamed = parsed.names.resolve(&target)?;
+    Ok(RestoreSpec {
+        members: map_members(&plan, newest, &source, &parsed.members)?,
+        source: source.name,
+        kind: source.kind,
+        renamed: renamed.databases,
+        tables: renamed.tables,
+        options: parsed.options,
+        into_existing: matches!(target, Target::Tables(_)),
+        target,
+        collection: parsed.collection.to_string(),
+        access: holdfast_types::CollectionAccess::default(),
+        layers: plan.layers,
+        as_of: plan.at,
+        execution_locality: parsed.execution_locality.clone(),
+        part_size,
+        encryption: None,
+        job_options: parsed.job_options.clone(),
+    })
+}
+
+/// Expands the wildcards of a target as of the restored instant.
+fn resolved_target(target: &Target, plan: &RestorePlan) -> Target {
+    match target {
+        Target::Source | Target::Databases(_) => target.clone(),
+        Target::Tables(_) => {
+            let names: BTreeSet<&TableName> = plan
+                .members
+                .iter()
+                .flat_map(|member| &member.relations)
+                .map(|relation| &relation.relation.name)
+                .collect();
+            Target::Tables(names.into_iter().cloned().collect())
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Finds the tables that a pattern may have matched at a point inside a layer, and that the restore lacks.
+//!
+//! Patterns are matched against the layer's end. A table that was dropped, or moved to another schema, in
+//! the layer is not there, and nothing records whether that was before or after the point.
+
+use holdfast_format::{Chain, Manifest, RestorePlan};
+use holdfast_types::{AsOf, Fault, Position, TableName, Target};
+use std::collections::BTreeSet;
+
+use super::request::RestoreRequest;
+use super::shortfalls::accept_shortfalls;
+use crate::core::Core;
+
+/// Describes each such table. `newest` is the last layer of the plan.
+///
+/// # Errors
+/// `NotCovered` if there is one, and the restore is strict.
+pub(super) fn find_departed_tables(
+    core: &Core,
+    parsed: &RestoreRequest,
+    chain: &Chain,
+    plan: &RestorePlan,
+    newest: &Manifest,
+) -> Result<Vec<String>, Fault> {
+    let Target::Tables(names) = &parsed.target else {
+        return Ok(Vec::new());
+    };
+    let previous = plan.layers.iter().rev().nth(1).and_then(|(path, _)| {
+        let mut layers = chain.all_layers();
+        layers.find(|layer| layer.manifest.path == *path)
+    });
+    let Some(previous) = previous.filter(|_| is_inside(plan.at, newest)) else {
+        return Ok(Vec::new());
+    };
+    let exclude = parsed.job_options.exclude.read()?;
+    let restored: BTreeSet<&TableName> = (plan.members.iter())
+        .flat_map(|member| &member.relations)
+        .map(|held| &held.relation.name)
+        .collect();
+    let is_matched = |table: &TableName| {
+        let mut patterns = names.iter().filter(|name| name.is_pattern());
+        patterns.any(|pattern| pattern.covers(table)) && !exclude.covers(table)
+    };
+    let departed = (previous.manifest.members.iter())
+        .flat_map(|member| &member.relations)
+        .map(|held| &held.relation)
+        .filter(|relation| relation.dropped_at.is_none() && !relation.name.is_database())
+        .filter(|relation| is_matched(&relation.name) && !restored.contains(&relation.name));
+    let reasons = departed.map(|relation| {
+        format!(
+            "{} (dropped, renamed or left out in the layer)",
+            relation.name.to_string().escape_debug()
+        )
+    });
+    let lack = format!(
+        "the restore as of {} lacks a table, because the backup does not record the state of it at that time",
+        AsOf::from(plan.at)
+    );
+    let hint = format!(
+        "exclude it, or restore the end of the previous layer: AS OF {}",
+        previous.manifest.ended_by().wall
+    );
+    accept_shortfalls(core, parsed, &lack, reasons.collect(), hint)
+}
+
+/// Whether a point lies before the end of a layer that only knows its tables at that end.
+fn is_inside(at: Position, layer: &Manifest) -> bool {
+    let is_before_end = match at {
+        Position::Hlc(instant) => instant < layer.end,
+        _ => layer.members.iter().any(|member| at < member.window.upto),
+    };
+    layer.kind.is_logged() && is_before_end
+}

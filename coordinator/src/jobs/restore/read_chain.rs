@@ -1,0 +1,553 @@
+//! Chooses the chain of a collection that a restore reads.
+//!
+//! The default is the newest chain. If it does not cover the requested instant but an older chain
+//! of the same source does, that one is read and the requester gets a note. The same applies if the
+//! newest backup no longer has the target and its last state is requested.
+
+use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
+use holdfast_format::{
+    Chain, ChosenPoint, DatabaseRun, PointRequest, RestorePlan, describe_log_end,
+};
+use holdfast_types::{
+    AsOf, ChainKey, ErrorCode, Fault, Hlc, LogPoint, Millis, PointName, Position, RelationId,
+    Target, Timestamp,
+};
+use std::collections::BTreeSet;
+
+use super::from_log::{after_layer, list_for, log_point};
+use super::members::{chosen_members, member_of_log};
+use super::request::RestoreRequest;
+use crate::core::Core;
+
+/// The maximum number of older chains to open. Chains of other sources may lie in between, and a
+/// listing has no LSNs.
+const MOST_CHAINS: usize = 32;
+
+/// The chain that a restore reads.
+pub(super) struct RestoreChain {
+    pub(super) chain: Chain,
+    pub(super) encryption: Option<ChainKey>,
+    /// A note that this is not the newest chain, or that it is not read to its end.
+    pub(super) note: Option<String>,
+    request: PointRequest,
+    /// The collected log that the request needs.
+    pub(super) runs: Vec<DatabaseRun>,
+    /// The collected log after the last state's layer, as far as it may still have the target.
+    last_log: Option<LogPoint>,
+    /// The collection, with the chain's key.
+    pub(super) store: CollectionStore,
+    /// The newest chain, if the log of this older one reaches further.
+    pub(super) later_chain: Option<Box<Self>>,
+}
+
+/// Opens the chains of a collection for a request.
+struct ChainFinder<'a> {
+    core: &'a Core,
+    parsed: &'a RestoreRequest,
+    store: CollectionStore,
+    /// The chain that the user named, or else the newest one.
+    chosen: ChainSelection,
+}
+
+/// Finds and opens the chain.
+///
+/// # Errors
+/// `NotCovered` for an instant that no chain of the source covers, with the nearest covered
+/// instants. For an uncovered LSN, the newest chain is returned instead, and reports its own range
+/// later.
+pub(super) async fn find_chain(
+    core: &Core,
+    parsed: &RestoreRequest,
+    now: Timestamp,
+) -> Result<RestoreChain, Fault> {
+    let store = core.open_existing(&parsed.collection).await?;
+    let what = format!("reading the chain in {}", parsed.collection);
+    let chosen = core.bounded(what, store.choose(&parsed.subdir)).await?;
+    let finder = ChainFinder {
+        core,
+        parsed,
+        store,
+        chosen,
+    };
+    if let Some(name) = &parsed.point {
+        return Box::pin(finder.find_named(name)).await;
+    }
+    match parsed.as_of {
+        Some(AsOf::Latest) => Box::pin(finder.find_latest()).await,
+        Some(as_of) => Box::pin(finder.find_covering(as_of.resolve(now))).await,
+        None => {
+            let mut found = finder.open(&finder.chosen).await?;
+            if parsed.last_state && parsed.target != Target::Source && !parsed.names_chain() {
+                found = Box::pin(finder.find_last_state(found)).await?;
+                found = found.with_last_log(parsed).await?;
+            }
+            Ok(found.mention_log(parsed).await)
+        }
+    }
+}
+
+impl ChainFinder<'_> {
+    async fn open(&self, chosen: &ChainSelection) -> Result<RestoreChain, Fault> {
+        let core = self.core;
+        let parsed = self.parsed;
+        let opening = (parsed.keys).open(core, &parsed.collection, &self.store, &chosen.full);
+        let open = opening.await?;
+        let what = format!("reading the chain {} in {}", chosen.full, parsed.collection);
+        let chain = core.bounded(what, open.store.load_chosen(chosen)).await?;
+        Ok(RestoreChain {
+            chain,
+            encryption: open.key,
+            note: None,
+            request: PointRequest::End,
+            runs: Vec::new(),
+            last_log: None,
+            store: open.store,
+            later_chain: None,
+        })
+    }
+
+    /// Like [`Self::open`]. The inner error means that the chain has other keys, or is damaged.
+    async fn try_open(&self, full: &str) -> Result<Result<RestoreChain, Fault>, Fault> {
+        let chosen = ChainSelection {
+            full: full.to_owned(),
+            last: None,
+        };
+        match self.open(&chosen).await {
+            Err(fault) if fault.is_retryable() => Err(fault),
+            opened => Ok(opened),
+        }
+    }
+
+    /// Lists the chains before the chosen one, newest first.
+    async fn list_older(&self) -> Result<Vec<ChainSummary>, Fault> {
+        let what = format!("reading the chains in {}", self.parsed.collection);
+        let summaries = self.core.bounded(what, self.store.summaries()).await?;
+        let older = summaries.into_iter().rev();
+        Ok(older.filter(|it| it.full < self.chosen.full).collect())
+    }
+
+    /// Finds the newest point with a name, in the chain that has it.
+    async fn find_named(&self, name: &PointName) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        let mut chains = vec![self.chosen.clone()];
+        if !parsed.names_chain() {
+            let older = self.list_older().await?.into_iter();
+            chains.extend(older.map(|it| ChainSelection {
+                full: it.full,
+                last: None,
+            }));
+        }
+        for chosen in &chains {
+            let what = format!("listing the points in {}", parsed.collection);
+            let mut named = self
+                .core
+                .bounded(what, self.store.named_points(&chosen.full))
+                .await?;
+            named.retain(|(own, _)| own == name);
+            if let Some((_, time)) = named.pop() {
+                let found = self
+                    .open(chosen)
+                    .await?
+                    .at(parsed, Hlc::at(time).into())
+                    .await?;
+                let note = Some(format!("restoring the point {name}, as of {time}"));
+                return Ok(RestoreChain { note, ..found });
+            }
+        }
+        let message = format!(
+            "\"{name}\" is neither a time, nor a point in {}",
+            parsed.collection
+        );
+        Err(Fault::invalid(message).hint(
+            "write a time such as '2026-11-23 19:08:00', or a name that `holdfast point list` shows",
+        ))
+    }
+
+    /// Finds the newest chain that covers a position.
+    async fn find_covering(&self, position: Position) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        if parsed.names_chain() {
+            return self.open(&self.chosen).await?.at(parsed, position).await;
+        }
+        // The keys may have changed since, so the newest chain need not open.
+        let mut read = Vec::new();
+        let mut closed = None;
+        match self.try_open(&self.chosen.full).await? {
+            Ok(newest) => {
+                let newest = newest.at(parsed, position).await?;
+                if newest.surely_covers() {
+                    return Ok(newest);
+                }
+                read.push(newest);
+            }
+            Err(fault) => closed = Some(fault),
+        }
+        let older = self.list_older().await?;
+        // A chain's name may come from a clock that is ahead, so try one that seems to start later.
+        let later = older.iter().take_while(|it| !begins_before(it, position));
+        let skipped = later.count().saturating_sub(1);
+        for summary in older.iter().skip(skipped).take(MOST_CHAINS) {
+            let may_have_it = begins_before(summary, position) && ends_after(summary, position);
+            let found = match self.try_open(&summary.full).await? {
+                Ok(found) if read.iter().all(|it| it.is_of_same_source(&found)) => found,
+                Ok(_) => continue,
+                Err(fault) => {
+                    let context = "cannot read a chain that may cover the requested time";
+                    closed = closed.or(may_have_it.then(|| fault.context(context)));
+                    continue;
+                }
+            };
+            let found = found.at(parsed, position).await?;
+            if found.surely_covers() {
+                return Ok(found.instead_of_newest(position, &summary.full));
+            }
+            read.push(found);
+            // All older chains ended before the position.
+            if !ends_after(summary, position) {
+                break;
+            }
+        }
+        if let Some(place) = read.iter().position(|it| it.choose_point().is_ok()) {
+            return Ok(read.swap_remove(place));
+        }
+        closed.map_or_else(|| refuse(read, position), Err)
+    }
+
+    /// Finds the latest restorable time. The log of an older chain may reach further than the
+    /// newest chain: just after a full, or if that full started no chain.
+    async fn find_latest(&self) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        if parsed.names_chain() {
+            return self.open(&self.chosen).await?.at_latest(parsed).await;
+        }
+        let newest = match self.try_open(&self.chosen.full).await? {
+            Ok(newest) => Ok(newest.at_latest(parsed).await?),
+            closed => closed,
+        };
+        let end = match &newest {
+            Ok(found) if found.time_in_log().is_some() => return newest,
+            Ok(found) => found.chain.last().map(|it| it.manifest.ended_by().wall),
+            Err(_) => {
+                let indexed = self.store.newest_indexed(&self.chosen.full);
+                let indexed = self.core.bounded("reading the index", indexed).await?;
+                Some(indexed.map_or(Timestamp::MAX, |(end, _)| end.wall))
+            }
+        };
+        let Some(mut followed) = self.find_followed(newest.as_ref().ok()).await? else {
+            return newest;
+        };
+        if followed.time_in_log() <= end {
+            return newest;
+        }
+        followed.later_chain = newest.ok().map(Box::new);
+        Ok(followed)
+    }
+
+    /// Opens the newest of the older chains that has a log, at the end of that log.
+    async fn find_followed(
+        &self,
+        newest: Option<&RestoreChain>,
+    ) -> Result<Option<RestoreChain>, Fault> {
+        for summary in self.list_older().await?.iter().take(MOST_CHAINS) {
+            let what = format!("listing the collected log in {}", self.parsed.collection);
+            if self
+                .core
+                .bounded(what, self.store.log_until(&summary.full))
+                .await?
+                .is_some()
+                && let Ok(found) = self.try_open(&summary.full).await?
+                && newest.is_none_or(|newest| found.is_of_same_source(newest))
+            {
+                return found.at_latest(self.parsed).await.map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds the newest state that contains the whole target. If there is none, returns the newest
+    /// chain, which later reports what it lacks.
+    async fn find_last_state(&self, newest: RestoreChain) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        let members = chosen_members(&parsed.members);
+        let end = newest.chain.last().map(|layer| layer.manifest.end);
+        match newest.chain.newest_with(&parsed.target, &members) {
+            Some(last) if Some(last) == end => return Ok(newest),
+            Some(last) => return Ok(newest.up_to(last, parsed)),
+            None => {}
+        }
+        for summary in self.list_older().await?.iter().take(MOST_CHAINS) {
+            if let Ok(found) = self.try_open(&summary.full).await?
+                && let Some(last) = found.chain.newest_with(&parsed.target, &members)
+                && found.is_of_same_source(&newest)
+            {
+                return Ok(found.up_to(last, parsed));
+            }
+        }
+        Ok(newest)
+    }
+}
+
+/// Refuses a time that none of the chains covers. For an LSN, returns the newest chain instead.
+fn refuse(read: Vec<RestoreChain>, position: Position) -> Result<RestoreChain, Fault> {
+    let mut read = read.into_iter();
+    let newest = (read.next()).ok_or_else(|| Fault::internal("a restore has read no chain"))?;
+    let Position::Hlc(at) = position else {
+        return Ok(newest);
+    };
+    let mut chains = vec![newest.chain];
+    chains.extend(read.map(|it| it.chain));
+    let fault = Chain::not_covered_by(&chains, at);
+    Err(chains[0].explain_refusal(fault, &newest.request, &newest.runs))
+}
+
+impl RestoreChain {
+    fn choose_point(&self) -> Result<ChosenPoint<'_>, Fault> {
+        self.chain.choose_point(&self.request, &self.runs)
+    }
+
+    /// Determines what is restored, as of when, and from which part of the log.
+    pub(super) fn plan(
+        &self,
+        parsed: &RestoreRequest,
+    ) -> Result<(RestorePlan, Option<LogPoint>), Fault> {
+        let point = self.choose_point()?;
+        let plan = self.chain.plan_point(&point, &parsed.target)?;
+        let log = if point.segments.is_empty() {
+            self.last_log.clone()
+        } else {
+            Some(log_point(point.segments, parsed, false))
+        };
+        Ok((plan, log))
+    }
+
+    /// Returns the time that is restored, if it lies in the collected log.
+    fn time_in_log(&self) -> Option<Timestamp> {
+        let point = self.choose_point().ok()?;
+        point.at.time().filter(|_| !point.segments.is_empty())
+    }
+
+    /// Returns whether no older chain can serve the request better. That includes a request that no
+    /// chain could serve, which planning then reports.
+    fn surely_covers(&self) -> bool {
+        match self.choose_point() {
+            Ok(point) => !point.may_precede_full(),
+            Err(fault) => fault.code != ErrorCode::NotCovered,
+        }
+    }
+
+    fn is_of_same_source(&self, other: &Self) -> bool {
+        let source = |chain: &Chain| {
+            let manifest = chain.last().map(|layer| &layer.manifest);
+            manifest.map(|manifest| (manifest.source.clone(), manifest.kind))
+        };
+        source(&self.chain) == source(&other.chain)
+    }
+
+    /// Lists the log for a request.
+    async fn list_log(self, parsed: &RestoreRequest, request: PointRequest) -> Result<Self, Fault> {
+        let runs = Box::pin(list_for(&self.store, &self.chain, parsed, &request)).await?;
+        Ok(Self {
+            request,
+            runs,
+            ..self
+        })
+    }
+
+    async fn at(self, parsed: &RestoreRequest, position: Position) -> Result<Self, Fault> {
+        let request = match position {
+            Position::Hlc(time) => PointRequest::Time(time),
+            Position::Lsn(place) => {
+                let member = member_of_log(&self.chain, &parsed.members, place)?;
+                PointRequest::Lsn(member.clone(), place)
+            }
+            other => {
+                let message = format!("cannot restore as of {other}");
+                return Err(Fault::unsupported(message));
+            }
+        };
+        let found = self.list_log(parsed, request).await?;
+        Box::pin(found.try_older_log(parsed)).await
+    }
+
+    /// Leaves out a layer that some database had not finished at the requested time, if the log after
+    /// the layer before it gives more. A follower may have stopped between the databases' ends, or a
+    /// table may have been dropped while the layer waited for its snapshot.
+    async fn try_older_log(self, parsed: &RestoreRequest) -> Result<Self, Fault> {
+        let (&PointRequest::Time(time), Some(base)) =
+            (&self.request, self.chain.log_base(&self.request))
+        else {
+            return Ok(self);
+        };
+        let mut runs = self.runs.iter();
+        let was_unfinished =
+            runs.any(|run| base.was_unfinished(&run.member, run.database, time.wall));
+        let may_lack_log = time < base.ended_by() && self.choose_point().is_err();
+        if base.is_full() || !(was_unfinished || may_lack_log) {
+            return Ok(self);
+        }
+        let older = (self.chain.all_layers()).filter(|layer| layer.manifest.end < base.end);
+        let chain = Chain::assemble(older.cloned().collect())?;
+        let runs = list_for(&self.store, &chain, parsed, &self.request).await?;
+        let Ok(point) = chain.choose_point(&self.request, &runs) else {
+            return Ok(self);
+        };
+        let is_better = match (self.plan(parsed), chain.plan_point(&point, &parsed.target)) {
+            (Ok((own, _)), Ok(older)) => !list_relations(&older).is_subset(&list_relations(&own)),
+            (Err(_), Ok(_)) => true,
+            (_, Err(_)) => may_lack_log,
+        };
+        if !is_better {
+            return Ok(self);
+        }
+        Ok(Self {
+            chain,
+            runs,
+            ..self
+        })
+    }
+
+    /// Looks for the end of the chain's collected log, and notes what it is.
+    async fn at_latest(self, parsed: &RestoreRequest) -> Result<Self, Fault> {
+        if !parsed.reads_log {
+            return Ok(self);
+        }
+        let found = self.list_log(parsed, PointRequest::Latest).await?;
+        let note = Some(match found.time_in_log() {
+            Some(time) => format!("restoring as of {time}"),
+            None => {
+                let why = describe_log_end(&found.runs);
+                let why = why.as_deref().unwrap_or("no collected log follows it");
+                format!("restoring the end of the newest backup, because {why}")
+            }
+        });
+        Ok(Self { note, ..found })
+    }
+
+    fn instead_of_newest(self, position: Position, full: &str) -> Self {
+        let note = Some(format!(
+            "{} is restored from the chain {full}: the newest one does not cover it",
+            AsOf::from(position)
+        ));
+        Self { note, ..self }
+    }
+
+    /// Finds the collected log between the layer that ends at `end` and the next one.
+    pub(super) async fn log_after(
+        &self,
+        parsed: &RestoreRequest,
+        end: Hlc,
+    ) -> Result<Option<LogPoint>, Fault> {
+        Box::pin(after_layer(&self.store, &self.chain, parsed, end)).await
+    }
+
+    /// Continues the last state with the collected log, which has a dropped table's last changes.
+    async fn with_last_log(self, parsed: &RestoreRequest) -> Result<Self, Fault> {
+        // Several databases would each get their own time.
+        let (&PointRequest::Time(end), true) = (&self.request, self.is_one_database(parsed)) else {
+            return Ok(self);
+        };
+        let last_log = self.log_after(parsed, end).await?;
+        if last_log.is_none() {
+            return Ok(self);
+        }
+        let note = Some(format!(
+            "the newest backup does not have {}: it is restored from the backup of {}, and from the log that was collected after it",
+            parsed.target, end.wall
+        ));
+        Ok(Self {
+            note,
+            last_log,
+            ..self
+        })
+    }
+
+    /// Returns whether the target lies in one database of one member.
+    fn is_one_database(&self, parsed: &RestoreRequest) -> bool {
+        let is_one_member = match chosen_members(&parsed.members).len() {
+            0 => (self.chain.last()).is_some_and(|layer| layer.manifest.members.len() == 1),
+            count => count == 1,
+        };
+        is_one_member
+            && match &parsed.target {
+                Target::Source => false,
+                Target::Databases(names) => names.len() == 1,
+                Target::Tables(names) => {
+                    (names.windows(2)).all(|pair| pair[0].database == pair[1].database)
+                }
+            }
+    }
+
+    /// Notes that the collected log has later commits than the chain's end, which is restored.
+    async fn mention_log(self, parsed: &RestoreRequest) -> Self {
+        if self.note.is_some() {
+            return self;
+        }
+        let chain = &self.chain;
+        let request = PointRequest::Latest;
+        // The restore does not need the log, so an error must not stop it.
+        let runs = Box::pin(list_for(&self.store, chain, parsed, &request)).await;
+        let latest = runs.and_then(|runs| chain.choose_point(&request, &runs));
+        let note = latest.ok().filter(|it| !it.segments.is_empty()).and_then(|latest| {
+            let end = chain.last()?.manifest.history_until().wall;
+            let until = latest.at.time()?;
+            let lost = round_up(until.as_micros().saturating_sub(end.as_micros()).div_ceil(1000));
+            Some(format!(
+                "restoring the end of a backup, although the collected log continues until {until}: that leaves out up to {} of commits; restore as of 'latest' to get those commits too",
+                lost.in_words()
+            ))
+        });
+        Self { note, ..self }
+    }
+
+    /// Limits the chain to a state that is not the newest one.
+    fn up_to(self, end: Hlc, parsed: &RestoreRequest) -> Self {
+        let note = Some(format!(
+            "the newest backup does not have {}: it is restored as of {}, from the last backup that has it",
+            parsed.target, end.wall
+        ));
+        Self {
+            note,
+            request: PointRequest::Time(end),
+            ..self
+        }
+    }
+}
+
+/// Rounds milliseconds up to a whole number of seconds, minutes or hours.
+fn round_up(millis: u64) -> Millis {
+    let unit = [3_600_000, 60_000]
+        .into_iter()
+        .find(|unit| millis > 2 * unit);
+    Millis(millis.next_multiple_of(unit.unwrap_or(1000)))
+}
+
+/// Returns whether a chain's earliest restore point is at or before a position. Always true for an
+/// LSN, which a listing cannot judge.
+fn begins_before(chain: &ChainSummary, position: Position) -> bool {
+    match position {
+        Position::Hlc(at) => chain.start.wall <= at.wall,
+        _ => true,
+    }
+}
+
+/// Returns whether a chain ends at or after a position. Always true for an LSN, which a listing
+/// cannot judge.
+fn ends_after(chain: &ChainSummary, position: Position) -> bool {
+    match position {
+        Position::Hlc(at) => chain.end.wall >= at.wall,
+        _ => true,
+    }
+}
+
+fn list_relations(plan: &RestorePlan) -> BTreeSet<(u16, RelationId)> {
+    let mut all = BTreeSet::new();
+    for member in &plan.members {
+        all.extend(
+            member
+                .relations
+                .iter()
+                .map(|it| (member.index, it.relation.id)),
+        );
+    }
+    all
+}

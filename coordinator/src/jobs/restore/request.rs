@@ -1,0 +1,275 @@
+//! Reads and checks the request for a restore.
+
+use holdfast_proto::v1;
+use holdfast_types::{
+    AsOf, Fault, Globals, JobKind, JobOptions, Locality, PointName, RequestKey, RestoreOptions,
+    SourceKind, SourceName, Target, TimeRequest,
+};
+
+use super::members::{MemberMapping, read_choices};
+use super::names::NewNames;
+use crate::location::Collection;
+use crate::read_keys::ReadKeys;
+use crate::submit::target::read_target;
+use crate::submit::{execution_locality, job_options, own_key};
+
+/// A parsed restore request.
+pub(super) struct RestoreRequest {
+    pub(super) request: Option<RequestKey>,
+    pub(super) collection: Collection,
+    pub(super) subdir: String,
+    pub(super) target: Target,
+    pub(super) as_of: Option<AsOf>,
+    /// The name that was given instead of a time.
+    pub(super) point: Option<PointName>,
+    pub(super) into_source: Option<SourceName>,
+    pub(super) names: NewNames,
+    /// The UTC offset in seconds for the time in the new names of tables whose names are taken.
+    /// `None` refuses such a restore.
+    pub(super) name_clock: Option<i32>,
+    /// Whether to restore the last state that contains the target, if the newest state does not.
+    pub(super) last_state: bool,
+    /// Whether the point may lie in the collected log.
+    pub(super) reads_log: bool,
+    /// Whether the rows go to the caller, and not into a source.
+    pub(super) is_export: bool,
+    pub(super) options: RestoreOptions,
+    pub(super) job_options: JobOptions,
+    pub(super) members: Vec<MemberMapping>,
+    pub(super) execution_locality: Locality,
+    pub(super) keys: ReadKeys,
+}
+
+impl RestoreRequest {
+    pub(super) fn time_request(&self) -> TimeRequest {
+        match (self.as_of, &self.point) {
+            (_, Some(_)) => TimeRequest::Name,
+            (None | Some(AsOf::Latest), None) => TimeRequest::Latest,
+            (Some(_), None) => TimeRequest::Time,
+        }
+    }
+
+    /// Returns whether the user named the chain to read.
+    pub(super) fn names_chain(&self) -> bool {
+        !self.subdir.eq_ignore_ascii_case("LATEST")
+    }
+}
+
+pub(super) fn non_empty(text: String) -> Option<String> {
+    (!text.is_empty()).then_some(text)
+}
+
+pub(super) fn read(
+    request: v1::SubmitRestoreRequest,
+    collection: Collection,
+) -> Result<RestoreRequest, Fault> {
+    let point: Option<PointName> = request.as_of.parse().ok();
+    let parsed = RestoreRequest {
+        request: own_key(&request.request_key)?,
+        collection,
+        subdir: non_empty(request.subdir).unwrap_or_else(|| "LATEST".to_owned()),
+        target: read_target(request.target)?,
+        as_of: non_empty(request.as_of)
+            .filter(|_| point.is_none())
+            .map(|text| text.parse())
+            .transpose()?,
+        point,
+        into_source: non_empty(request.into_source)
+            .map(|text| text.parse())
+            .transpose()?,
+        names: NewNames {
+            into_db: non_empty(request.into_db),
+            into_schema: non_empty(request.into_schema),
+            table: non_empty(request.new_table_name),
+            database: non_empty(request.new_db_name),
+        },
+        name_clock: request.new_name_if_exists.then_some(request.utc_offset),
+        last_state: request.last_state,
+        reads_log: true,
+        is_export: false,
+        options: RestoreOptions {
+            schema_only: request.schema_only,
+            verify_data: request.verify_backup_table_data,
+            skip_missing_foreign_keys: request.skip_missing_foreign_keys,
+            skip_missing_sequences: request.skip_missing_sequences,
+            skip_missing_sequence_owners: request.skip_missing_sequence_owners,
+            grants: request.grants.unwrap_or(true),
+            owners: request.owners.unwrap_or(true),
+            skip_missing_roles: request.skip_missing_roles,
+        },
+        job_options: job_options(request.options)?,
+        members: read_choices(&request.members)?,
+        execution_locality: execution_locality(&request.execution_locality)?,
+        keys: ReadKeys::parse(request.encryption)?,
+    };
+    if parsed.job_options.globals == Globals::Only && parsed.target != Target::Source {
+        return Err(
+            Fault::invalid("cannot use \"globals_only\" with databases or tables")
+                .hint("leave one of them out"),
+        );
+    }
+    parsed.names.check(&parsed.target)?;
+    check_options(&parsed)?;
+    Ok(parsed)
+}
+
+/// Checks the options that are valid only in certain combinations.
+fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
+    let options = &parsed.options;
+    let is_of_tables = matches!(parsed.target, Target::Tables(_));
+    let refused = [
+        (
+            !parsed.job_options.condition.is_empty() && (!is_of_tables || options.schema_only),
+            "cannot use \"where\" without the rows of named tables",
+            "name the tables whose rows it selects, and leave out schema_only",
+        ),
+        (
+            !parsed.job_options.first_tables.is_empty()
+                && (is_of_tables
+                    || options.schema_only
+                    || parsed.job_options.globals == Globals::Only),
+            "cannot use \"first_tables\" without the rows of whole databases",
+            "leave the option out, or restore databases with their rows",
+        ),
+        (
+            options.verify_data && !options.schema_only,
+            "cannot use \"verify_backup_table_data\" without \"schema_only\"",
+            "a restore that loads the rows verifies them anyway",
+        ),
+        (
+            options.skip_missing_sequences && !is_of_tables,
+            "cannot use \"skip_missing_sequences\" with whole databases: all of their sequences are restored",
+            "leave the option out, or name tables",
+        ),
+        (
+            options.skip_missing_sequence_owners && !is_of_tables,
+            "cannot use \"skip_missing_sequence_owners\" with whole databases: all of their sequences are restored",
+            "leave the option out, or name tables",
+        ),
+        (
+            parsed.name_clock.is_some() && !is_of_tables,
+            "cannot use \"new_name_if_exists\" with whole databases: it is for tables",
+            "leave the option out, or give a database another name with new_db_name",
+        ),
+    ];
+    match refused.into_iter().find(|(is_refused, ..)| *is_refused) {
+        Some((_, message, hint)) => Err(Fault::invalid(message).hint(hint)),
+        None => Ok(()),
+    }
+}
+
+/// Checks the options that only some kinds of sources support.
+pub(super) fn check_kind(parsed: &RestoreRequest, kind: SourceKind) -> Result<(), Fault> {
+    if parsed.options.schema_only && !kind.descriptor().has_definitions {
+        return Err(Fault::unsupported(format!(
+                "cannot use \"schema_only\" with a source of kind {kind}: its tables consist only of rows"
+            ),
+        )
+        .hint("verify the backup instead, which reads all of it and writes nothing"));
+    }
+    parsed.job_options.check(JobKind::Restore, kind)?;
+    let given = parsed.options.given();
+    if let (Some(option), false) = (given.first(), kind.descriptor().has_definitions) {
+        return Err(Fault::unsupported(format!(
+                "cannot use \"{option}\" with a source of kind {kind}: it has no foreign keys, sequences or privileges"
+            ),
+        )
+        .hint("leave the option out"));
+    }
+    parsed.names.check_kind(kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_is_read_with_its_options() {
+        let request = v1::SubmitRestoreRequest {
+            from: "memory://c".into(),
+            target: Some(v1::Target {
+                databases: Vec::new(),
+                tables: vec!["a.s.t".into()],
+            }),
+            into_schema: "x".into(),
+            new_table_name: "y".into(),
+            schema_only: true,
+            members: vec!["m1=a".into()],
+            ..v1::SubmitRestoreRequest::default()
+        };
+        let parsed = read(request.clone(), Collection::plain("memory://c")).expect("legal");
+        assert_eq!(parsed.subdir, "LATEST");
+        assert!(parsed.options.schema_only && parsed.members.len() == 1);
+        assert!(check_kind(&parsed, SourceKind::Postgres).is_ok());
+        let fault = check_kind(&parsed, SourceKind::Mvcc).expect_err("not known there");
+        assert!(fault.message.contains("schema_only"), "{fault}");
+        let plain = || v1::SubmitRestoreRequest {
+            from: "memory://c".into(),
+            ..v1::SubmitRestoreRequest::default()
+        };
+        for (request, option) in [
+            (
+                v1::SubmitRestoreRequest {
+                    skip_missing_foreign_keys: true,
+                    ..plain()
+                },
+                "skip_missing_foreign_keys",
+            ),
+            (
+                v1::SubmitRestoreRequest {
+                    grants: Some(false),
+                    ..plain()
+                },
+                "grants",
+            ),
+            (
+                v1::SubmitRestoreRequest {
+                    owners: Some(false),
+                    ..plain()
+                },
+                "owners",
+            ),
+        ] {
+            let parsed = read(request, Collection::plain("memory://c")).expect("legal");
+            assert!(check_kind(&parsed, SourceKind::Postgres).is_ok());
+            let fault = check_kind(&parsed, SourceKind::Mvcc).expect_err("not known there");
+            assert!(fault.message.contains(option), "{fault}");
+        }
+        for (change, text) in [
+            (
+                v1::SubmitRestoreRequest {
+                    schema_only: false,
+                    verify_backup_table_data: true,
+                    ..request.clone()
+                },
+                "without \"schema_only\"",
+            ),
+            (
+                v1::SubmitRestoreRequest {
+                    skip_missing_sequences: true,
+                    ..plain()
+                },
+                "\"skip_missing_sequences\" with whole databases",
+            ),
+            (
+                v1::SubmitRestoreRequest {
+                    target: None,
+                    ..request.clone()
+                },
+                "cannot use \"into_schema\"",
+            ),
+            (
+                v1::SubmitRestoreRequest {
+                    members: vec!["=".into()],
+                    ..request
+                },
+                "not a legal name",
+            ),
+        ] {
+            let fault = read(change, Collection::plain("memory://c"))
+                .err()
+                .expect(text);
+            assert!(fault.message.contains(text), "{fault}");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Finds the parts of a collection that are newer than a restore of its newest state, and that the
+//! restore cannot reach. Such a restore must not pass for complete.
+
+use holdfast_collection::BackupId;
+use holdfast_format::describe_unreachable_log;
+use holdfast_types::{ErrorCode, Fault, Position, TimeRequest};
+
+use super::read_chain::RestoreChain;
+use super::request::RestoreRequest;
+use crate::core::Core;
+
+/// The command level that can record shortfalls.
+const LEVEL: u32 = 2;
+/// The maximum number of shortfalls that a job names.
+const MAX_SHORTFALLS: usize = 20;
+
+/// Describes each shortfall of a restore as of `at`.
+///
+/// # Errors
+/// `NotCovered` if there is one, and the restore is strict.
+pub(super) async fn find_shortfalls(
+    core: &Core,
+    parsed: &RestoreRequest,
+    found: &RestoreChain,
+    at: Position,
+) -> Result<Vec<String>, Fault> {
+    let asks_for_newest =
+        parsed.time_request() == TimeRequest::Latest && parsed.subdir.parse::<BackupId>().is_err();
+    let newest = found.later_chain.as_deref().unwrap_or(found);
+    let (Position::Hlc(reached), Some(layer), true) = (at, newest.chain.last(), asks_for_newest)
+    else {
+        return Ok(Vec::new());
+    };
+    let listing = async {
+        let mut lost = newest.store.lost_layers(&newest.chain).await?;
+        if !parsed.names_chain() {
+            let full = &layer.manifest.path.full;
+            lost.extend(newest.store.lost_chains_after(full).await?);
+        }
+        Ok(lost)
+    };
+    let what = format!("reading the index of {}", parsed.collection);
+    let mut lost = core.bounded(what, Box::pin(listing)).await?;
+    lost.retain(|it| it.end > reached);
+    let mut reasons: Vec<String> = lost.into_iter().map(|it| it.fault.message).collect();
+    let is_end = reached == layer.manifest.end;
+    let time = if is_end {
+        layer.manifest.ended_by()
+    } else {
+        reached
+    };
+    reasons.extend(describe_unreachable_log(&found.runs, time.wall));
+    if let Some(later) = &found.later_chain {
+        reasons.extend(describe_unreachable_log(&later.runs, time.wall));
+    }
+    let older = format!("the state as of {} is not the newest one", reached.wall);
+    let hint = format!(
+        "complete the collection from its original, or accept that state: restore AS OF {}",
+        reached.wall
+    );
+    accept_shortfalls(core, parsed, &older, reasons, hint)
+}
+
+/// Returns the problems of a restore that has a `lack` for each of these reasons.
+///
+/// # Errors
+/// `NotCovered` if there is one, and the restore is strict or the cluster cannot record it.
+pub(super) fn accept_shortfalls(
+    core: &Core,
+    parsed: &RestoreRequest,
+    lack: &str,
+    mut reasons: Vec<String>,
+    hint: String,
+) -> Result<Vec<String>, Fault> {
+    if reasons.len() > MAX_SHORTFALLS {
+        let more = reasons.split_off(MAX_SHORTFALLS - 1).len();
+        reasons.push(format!("and {more} more"));
+    }
+    if !reasons.is_empty() && (parsed.job_options.strict || !core.replica.decodes(LEVEL)) {
+        let message = format!("{lack}: {}", reasons.join("; "));
+        return Err(Fault::new(ErrorCode::NotCovered, message).hint(hint));
+    }
+    let describe = |reason| format!("{lack}: {reason}");
+    Ok(reasons.into_iter().map(describe).collect())
+}

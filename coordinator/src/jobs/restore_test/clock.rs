@@ -1,0 +1,142 @@
+//! The restore test clock submits the restore tests that are due.
+//!
+//! If the leader dies between submitting a test and recording that, the next one finds the job under
+//! the test's request key. The ledger records the result when the job ends, and drops the scratch
+//! databases through the job's own tasks.
+
+use holdfast_ledger::{Action, LayerRecord, Ledger, RestoreTestChange, RestoreTestRecord};
+use holdfast_types::{
+    BackupTemplate, ErrorCode, Fault, RequestKey, ScheduleId, Timestamp, WorkerId,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::actors::schedule_clock::next_of;
+use crate::actors::term_loop::TermLoop;
+use crate::core::Core;
+use crate::jobs::restore::{ScratchRestore, submit_scratch_restore};
+use crate::leader_term::LeaderTerm;
+use crate::plaintext::worker_of_first_release;
+
+/// The interval between checks for due tests.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The backoff between two attempts to submit a test.
+const RETRY_BACKOFF: Duration = Duration::from_secs(15);
+/// How long a test that cannot be submitted is retried before it counts as failed.
+const RETRY_PERIOD: Duration = Duration::from_secs(600);
+
+/// The first and the last failed attempt to submit each due test, on the monotonic clock.
+type TestAttempts = BTreeMap<ScheduleId, (Duration, Duration)>;
+
+/// Starts the restore test clock of a leader term.
+pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
+    TermLoop::start("restore test clock", core, term, |core, _| async move {
+        let mut attempts = TestAttempts::new();
+        loop {
+            attempts = run_due_tests(Arc::clone(&core), attempts).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    })
+}
+
+async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
+    let now = core.env.clock.now();
+    let all: Vec<DueTest> = core.replica.read(|ledger| {
+        let tests = ledger.restore_tests();
+        (tests.filter_map(|test| DueTest::of(ledger, test, now))).collect()
+    });
+    let mut attempts = TestAttempts::new();
+    for due in all {
+        let schedule = due.test.schedule;
+        let monotonic = core.env.clock.monotonic();
+        let earlier = before.get(&schedule).copied();
+        if let Some(earlier) = earlier.filter(|(_, last)| monotonic < *last + RETRY_BACKOFF) {
+            attempts.insert(schedule, earlier);
+            continue;
+        }
+        let first = earlier.map_or(monotonic, |(first, _)| first);
+        let error = Box::pin(due.submit(&core)).await.err();
+        if let Some(fault) = &error {
+            // If it is unknown whether a job exists, only a retry can tell.
+            let is_unknown = matches!(fault.code, ErrorCode::Unknown | ErrorCode::NoLeader);
+            if is_unknown || fault.is_retryable() && monotonic < first + RETRY_PERIOD {
+                tracing::debug!(%schedule, %fault, "a restore test will be submitted again");
+                attempts.insert(schedule, (first, monotonic));
+                continue;
+            }
+            tracing::error!(%schedule, %fault, "a restore test could not be submitted");
+        }
+        let change = RestoreTestChange::Fire {
+            due: due.test.next_run,
+            next: next_of(&due.test.cron, core.env.clock.now()),
+            error,
+        };
+        let action = Action::RestoreTest { schedule, change };
+        if let Err(fault) = core.replica.make(action).await {
+            tracing::debug!(%schedule, %fault, "a restore test's start is not recorded");
+        }
+    }
+    attempts
+}
+
+/// A restore test that is due.
+struct DueTest {
+    test: RestoreTestRecord,
+    template: Arc<BackupTemplate>,
+    /// The layer to restore. `None` if there is no backup yet, or the test has its job already.
+    layer: Option<LayerRecord>,
+    older_worker: Option<WorkerId>,
+}
+
+impl DueTest {
+    /// Returns `None` if the test is not due, is paused, or waits for the previous one.
+    fn of(ledger: &Ledger, test: &RestoreTestRecord, now: Timestamp) -> Option<Self> {
+        let full = ledger.schedule(test.schedule)?;
+        if test.next_run > now || full.paused {
+            return None;
+        }
+        let key = RequestKey::of_restore_test(full.id, test.next_run);
+        let is_submitted = ledger.job_of_request(&key).is_some();
+        if !is_submitted && ledger.running_restore_test(full.id).is_some() {
+            return None;
+        }
+        Some(Self {
+            test: test.clone(),
+            template: Arc::clone(&full.template),
+            layer: (ledger.layer_to_test(full).filter(|_| !is_submitted)).cloned(),
+            older_worker: worker_of_first_release(ledger).cloned(),
+        })
+    }
+
+    async fn submit(&self, core: &Core) -> Result<(), Fault> {
+        let Some(layer) = &self.layer else {
+            return Ok(());
+        };
+        // Such a worker would refuse the tasks, including those that drop the scratch databases.
+        if let Some(worker) = &self.older_worker {
+            let message = format!("worker {worker} runs a release without restore tests");
+            return Err(Fault::precondition(message).hint("upgrade that worker, or remove it"));
+        }
+        let template = self.template.as_ref();
+        let is_of_copy = template.copy.as_ref().is_some_and(|it| it.is_tested);
+        // The copy may be about to get that backup, so its absence fails the test only in the end.
+        let wait_for_copy = |fault: Fault| match fault.code {
+            ErrorCode::NotFound | ErrorCode::NotCovered if is_of_copy => Fault::unavailable(
+                format!("the copy lacks the newest backup: {}", fault.message),
+            ),
+            _ => fault,
+        };
+        let restore = ScratchRestore {
+            schedule: self.test.schedule,
+            template,
+            chain: &layer.path.full,
+            end: layer.end,
+            into: self.test.into.as_ref().unwrap_or(&template.source),
+            request: RequestKey::of_restore_test(self.test.schedule, self.test.next_run),
+        };
+        submit_scratch_restore(core, restore)
+            .await
+            .map_err(wait_for_copy)
+    }
+}

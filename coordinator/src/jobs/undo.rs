@@ -1,0 +1,299 @@
+//! Plans and submits undos, and finds the state on either side of a transaction.
+
+use holdfast_proto::{ChangeQuery, v1};
+use holdfast_types::changes::{ListedTransaction, RowFilter, TransactionSide};
+use holdfast_types::undo::{LaterChain, TransactionChoice, Undo, UndoPart, UndoPlan};
+use holdfast_types::{ErrorCode, Fault, Hlc, JobSpec, Lsn, Millis, SourceName, Target, Timestamp};
+
+use crate::access::call;
+use crate::changes::chains::{ChainMember, ChainSearch};
+use crate::changes::request::{
+    ChangeRequest, Continuation, FILTER_LEVEL, check_patterns, read_kinds,
+};
+use crate::changes::transactions::find_transactions;
+use crate::changes::views;
+use crate::core::Core;
+use crate::submit::{catch_up, earlier_job, own_key, propose};
+
+/// The number of chains that one undo reads.
+const MAX_CHAINS: usize = 32;
+
+/// An undo, and the member that it writes to.
+struct ResolvedUndo {
+    member: ChainMember,
+    undo: Undo,
+    transaction: Option<ListedTransaction>,
+}
+
+impl ResolvedUndo {
+    async fn find(
+        core: &Core,
+        search: &mut ChainSearch<'_>,
+        request: &v1::UndoRequest,
+        check_right: fn(&SourceName) -> Result<(), Fault>,
+    ) -> Result<Self, Fault> {
+        let parsed = search.request;
+        check_patterns(&request.exclude_tables)?;
+        let mut undo = Undo {
+            scope: parsed.scope.clone(),
+            commit: None,
+            exclude_tables: request.exclude_tables.clone(),
+            on_conflict: Some(&request.on_conflict)
+                .filter(|it| !it.is_empty())
+                .map(|it| it.parse())
+                .transpose()?
+                .unwrap_or_default(),
+            fires_triggers: request.fire_triggers,
+            into_db: Some(request.into_db.clone()).filter(|it| !it.is_empty()),
+            allows_other_database: request
+                .other_database
+                .unwrap_or(!request.into_db.is_empty()),
+            part: read_part(request)?,
+        };
+        let mut transaction = None;
+        let mut chains = if parsed.transactions.is_empty() {
+            check_period(parsed, &undo.part)?;
+            search.needs_earlier = matches!(undo.part, UndoPart::DroppedColumns(_));
+            find_period(search).await?
+        } else if undo.part == UndoPart::Whole {
+            let mut found = find_transactions(search).await?;
+            narrow_to(&mut undo, &found.listed);
+            transaction = found.listed.pop().filter(|_| undo.commit.is_some());
+            found.chains
+        } else {
+            let message = "named transactions cannot be combined with filters or dropped columns";
+            return Err(Fault::invalid(message).hint("give a period instead of the transactions"));
+        };
+        // The later chains show which rows were moved or replaced since.
+        if let Some(newest) = chains
+            .first()
+            .filter(|_| core.replica.decodes(FILTER_LEVEL))
+        {
+            let room = MAX_CHAINS.saturating_sub(chains.len());
+            let following = search.open_following(newest, room).await?;
+            chains.splice(..0, following.into_iter().rev());
+        }
+        let mut member = join_chains(chains)?;
+        member.spec.job_options.needs_new_worker = undo.part != UndoPart::Whole;
+        member.connect_to(core, &request.into_source, check_right)?;
+        Ok(Self {
+            member,
+            undo,
+            transaction,
+        })
+    }
+
+    fn job(&self) -> JobSpec {
+        let mut spec = self.member.spec.clone();
+        spec.target = self
+            .undo
+            .scope
+            .database
+            .clone()
+            .map_or(Target::Source, |it| Target::Databases(vec![it]));
+        spec.as_of = Hlc::at(self.undo.scope.since).into();
+        spec.job_options.undo = Some(Box::new(self.undo.clone()));
+        JobSpec::Restore(spec)
+    }
+}
+
+/// Whether a request has options that release 0.3.0 lacks, and would ignore.
+pub(crate) fn has_new_options(request: &v1::UndoRequest) -> bool {
+    read_part(request).is_ok_and(|part| part != UndoPart::Whole)
+}
+
+fn read_part(request: &v1::UndoRequest) -> Result<UndoPart, Fault> {
+    let choice = TransactionChoice {
+        commits: Vec::new(),
+        kinds: read_kinds(&request.kinds)?,
+        min_rows: request.min_rows,
+        rows: RowFilter {
+            columns: request.columns.clone(),
+            condition: request.condition.clone(),
+        },
+    };
+    let has_filters = choice != TransactionChoice::default();
+    match (has_filters, request.dropped_columns.as_slice()) {
+        (false, []) => Ok(UndoPart::Whole),
+        (true, []) => Ok(UndoPart::Transactions(choice)),
+        (false, names) => Ok(UndoPart::DroppedColumns(names.to_vec())),
+        (true, _) => Err(
+            Fault::invalid("dropped columns cannot be combined with filters")
+                .hint("undo one after the other"),
+        ),
+    }
+}
+
+/// Refuses a request that might undo far more than was meant.
+fn check_period(request: &ChangeRequest, part: &UndoPart) -> Result<(), Fault> {
+    let has_tables = !request.scope.tables.is_empty();
+    let message = match part {
+        UndoPart::Whole if !request.has_period || !has_tables => {
+            "name a transaction, or else tables and both ends of a period"
+        }
+        UndoPart::Transactions(_) if !request.has_period => "filters need both ends of a period",
+        UndoPart::DroppedColumns(_) if !has_tables => "name the table that has lost the column",
+        _ => return Ok(()),
+    };
+    Err(Fault::invalid(message).hint("list the changes with `holdfast changes`"))
+}
+
+/// Makes an undo one of exactly these transactions.
+fn narrow_to(undo: &mut Undo, listed: &[ListedTransaction]) {
+    let summaries = || listed.iter().map(|it| &it.summary);
+    let starts = summaries().map(|it| it.since.unwrap_or(it.time).minus(Millis(1)));
+    let scope = &mut undo.scope;
+    scope.since = starts.min().unwrap_or(scope.since);
+    scope.until = summaries().map(|it| it.time).max().unwrap_or(scope.until);
+    scope.database = listed.first().map(|it| it.database.clone());
+    match Vec::from_iter(summaries().filter_map(|it| it.commit)) {
+        commits if commits.len() == 1 => undo.commit = Some(commits[0]),
+        commits => {
+            undo.part = UndoPart::Transactions(TransactionChoice {
+                commits,
+                ..TransactionChoice::default()
+            });
+        }
+    }
+}
+
+/// Finds the only member of each chain, back to the newest one that starts before a period. An older
+/// one counts too if it goes on beside that, as a followed chain does beside a plain full.
+async fn find_period(search: &mut ChainSearch<'_>) -> Result<Vec<ChainMember>, Fault> {
+    let since = search.request.scope.since;
+    // A database of a full may have ended before the full itself. The source knows that.
+    let mut chains = Vec::new();
+    while let Some(mut members) = search.next_chain().await? {
+        if members.len() > 1 {
+            let names = Vec::from_iter(members.iter().map(|it| it.name().as_str())).join(", ");
+            return Err(
+                Fault::invalid(format!("the backup has several members: {names}"))
+                    .hint("name one of them"),
+            );
+        }
+        chains.append(&mut members);
+        search.needs_earlier &= chains.last().is_none_or(|it| since < it.start);
+    }
+    search.finish()?;
+    if chains.is_empty() {
+        return Err(Fault::new(
+            ErrorCode::NotCovered,
+            format!("no backup precedes {since}"),
+        ));
+    }
+    Ok(chains)
+}
+
+/// Returns the oldest of some chains, which are given newest first, with the others as its later ones.
+fn join_chains(mut chains: Vec<ChainMember>) -> Result<ChainMember, Fault> {
+    if chains.len() > MAX_CHAINS {
+        let message = format!("the period has more than {MAX_CHAINS} full backups");
+        return Err(Fault::invalid(message).hint("undo one part after another, the latest first"));
+    }
+    let mut oldest = chains
+        .pop()
+        .ok_or_else(|| Fault::internal("an undo has no chain"))?;
+    chains.retain(|it| it.name() == oldest.name());
+    let later = chains.into_iter().rev().map(|it| LaterChain {
+        layers: it.spec.layers,
+        key: it.spec.encryption,
+    });
+    oldest.spec.job_options.later_chains = later.collect();
+    Ok(oldest)
+}
+
+/// Compares an undo with the live rows.
+pub(crate) async fn plan_undo(
+    core: &Core,
+    request: v1::UndoRequest,
+    continuation: Continuation,
+) -> Result<v1::UndoPlan, Fault> {
+    let parsed = ChangeRequest::read(core, request.scope.clone(), continuation)?;
+    let mut search = ChainSearch::begin(core, &parsed).await?;
+    let resolved =
+        ResolvedUndo::find(core, &mut search, &request, call::check_restore_into).await?;
+    let query = ChangeQuery::Plan {
+        undo: resolved.undo.clone(),
+        with_script: request.script,
+    };
+    let plan: UndoPlan = search.ask(&resolved.member, &query).await?;
+    Ok(v1::UndoPlan {
+        description: resolved.job().describe(),
+        transaction: resolved
+            .transaction
+            .as_ref()
+            .map(|it| views::transaction(resolved.member.name(), it)),
+        source: resolved.member.spec.source.to_string(),
+        ..views::plan(resolved.member.name(), plan)
+    })
+}
+
+/// Starts the job of an undo.
+pub(crate) async fn submit_undo(
+    core: &Core,
+    request: v1::UndoRequest,
+    continuation: Continuation,
+) -> Result<v1::SubmitJobResponse, Fault> {
+    let key = own_key(&request.request_key)?;
+    catch_up(core).await?;
+    if let Some(earlier) = earlier_job(core, key.as_ref()) {
+        return Ok(earlier);
+    }
+    let parsed = ChangeRequest::read(core, request.scope.clone(), continuation)?;
+    let finding = async {
+        let mut search = ChainSearch::begin(core, &parsed).await?;
+        ResolvedUndo::find(core, &mut search, &request, call::check_undo_into).await
+    };
+    let resolved = continuation.limit(finding, |_| Err(too_slow())).await?;
+    propose(core, resolved.job(), key, core.env.clock.now()).await
+}
+
+fn too_slow() -> Fault {
+    Fault::new(
+        ErrorCode::DeadlineExceeded,
+        "the transaction was not found in time",
+    )
+    .hint("name it by the LSN of its commit, which `holdfast changes --json` shows")
+}
+
+/// Replaces a side of a transaction in a restore's `as_of`. Returns a note for the requester.
+///
+/// Before a transaction is the last time that excludes it. Like any time, that also covers the other
+/// members, and may give a complete point. No time is certain to include it, so after it is an LSN.
+pub(crate) async fn resolve_side(
+    core: &Core,
+    request: &mut v1::SubmitRestoreRequest,
+) -> Result<Option<String>, Fault> {
+    let Some(side) = TransactionSide::read(&request.as_of) else {
+        return Ok(None);
+    };
+    let member = match request.members.as_slice() {
+        [only] => only.split('=').next().unwrap_or_default(),
+        _ => "",
+    };
+    let scope = v1::ChangeScope {
+        collection: request.from.clone(),
+        more_collections: request.more_from.clone(),
+        encryption: request.encryption.clone(),
+        member: member.to_owned(),
+        transaction: side.transaction.to_string(),
+        ..v1::ChangeScope::default()
+    };
+    let continuation = Continuation::of(core, None)?;
+    let parsed = ChangeRequest::read(core, Some(scope), continuation)?;
+    let finding = async { find_transactions(&mut ChainSearch::begin(core, &parsed).await?).await };
+    let found = continuation.limit(finding, |_| Err(too_slow())).await?;
+    let member = &found.chains[0];
+    let summary = &found.listed[0].summary;
+    if side.is_after || summary.since.is_some() {
+        request.as_of =
+            Lsn::at(summary.commit.unwrap_or_default() + u64::from(side.is_after)).to_string();
+        if request.members.is_empty() {
+            request.members.push(member.name().to_string());
+        }
+    } else {
+        request.as_of =
+            Timestamp::from_micros(summary.time.as_micros().saturating_sub(1)).to_string();
+    }
+    Ok(Some(format!("{side} is {}", request.as_of)))
+}

@@ -1,0 +1,299 @@
+//! Follows the log of one member. The task never finishes; it runs until it is stopped.
+//!
+//! # Concurrency
+//! Each database has its own loop, so a huge transaction or an error in one does not delay the
+//! others. The loops share the task's reporter. The task watches the collection for new layers,
+//! which decide the databases to follow. It also marks the chain as followed, and fails if the chain
+//! is gone.
+
+mod chain_guard;
+mod data_writer;
+mod database;
+mod gap_times;
+mod point_budget;
+mod points;
+
+mod segment_writer;
+mod upload_queue;
+mod uploader;
+mod versions;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use holdfast_collection::CollectionStore;
+use holdfast_proto::LeaseReportBody;
+use holdfast_source::{LoggedSource, Source};
+use holdfast_types::{
+    BackupSpec, DEFAULT_POINT_BUDGET, DatabaseName, Fault, Hlc, HoldId, HoldUse, LayerPath,
+    LogReport, MemberName, Millis, Relation, RelationId, Timestamp,
+};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+
+use self::chain_guard::ChainGuard;
+use self::point_budget::PointBudget;
+use super::context::TaskContext;
+use super::halt::Halt;
+use super::layers::JobLayers;
+use super::logged::layer_reader::JobLayerReader;
+use super::reporter::Reporter;
+use super::stage::StageHandle;
+use crate::bounds::MANIFEST_DEADLINE;
+
+/// A longer recovery point is treated like this one. An incremental waits for the follower while
+/// it holds its snapshot, and the member expects a reply now and then.
+const LONGEST_PERIOD: Millis = Millis(60_000);
+
+/// The longest time between two looks for a request for a complete point.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The chain's newest layer, as far as it concerns one member.
+struct BaseLayer {
+    reader: JobLayerReader,
+    path: LayerPath,
+    end: Hlc,
+    /// The member's index in the manifest.
+    member: u16,
+    /// The position before which the layer has all changes of all databases.
+    start: u64,
+    /// The time until which the layer is complete.
+    until: Timestamp,
+    databases: BTreeMap<RelationId, DatabaseName>,
+    /// The relations at the layer's end, if the source is read by versions.
+    relations: Vec<Relation>,
+}
+
+/// The client of a followed member.
+enum FollowedSource {
+    Logged(Arc<dyn LoggedSource>),
+    Versions(Arc<dyn Source>),
+}
+
+/// The state that the loops of a member's databases share.
+struct MemberFollower<'a> {
+    context: &'a TaskContext,
+    spec: &'a BackupSpec,
+    hold: HoldId,
+    source: FollowedSource,
+    store: CollectionStore,
+    recovery_point: Millis,
+    /// The recovery point, at most [`LONGEST_PERIOD`].
+    period: Duration,
+    budget: Mutex<PointBudget>,
+    /// The number of the last request for a complete point.
+    requests: watch::Sender<u64>,
+
+    /// A task has only one report in flight.
+    reporter: tokio::sync::Mutex<StageHandle<Reporter>>,
+    /// The number of the lease's next object.
+    sequence: Arc<AtomicU32>,
+    /// The databases whose last attempt failed, and that have nothing left to upload.
+    failing: Mutex<BTreeSet<RelationId>>,
+    /// The number of databases whose last attempt failed, and that still have objects to upload.
+    /// The member may be lost, and those objects the only copy.
+    draining: AtomicU32,
+}
+
+/// Runs the task of a follow job.
+pub(in crate::task) async fn run(
+    context: &TaskContext,
+    spec: &BackupSpec,
+    member: u32,
+) -> Result<(), Halt> {
+    let (HoldUse::Chain(hold), Some(period)) = (&spec.hold, spec.job_options.recovery_point) else {
+        let message = "a follow job names no hold or no recovery point";
+        return Err(Fault::internal(message).into());
+    };
+    let name = &context.member(member)?.name;
+    let percent = spec
+        .job_options
+        .point_budget
+        .unwrap_or(DEFAULT_POINT_BUDGET);
+    let follower = MemberFollower {
+        context,
+        spec,
+        hold: *hold,
+        source: if spec.kind.is_logged() {
+            FollowedSource::Logged(context.logged(spec.kind, member)?)
+        } else {
+            FollowedSource::Versions(context.source(spec.kind, member)?)
+        },
+        store: context.collection_for(member).await?,
+        recovery_point: period,
+        period: period.min(LONGEST_PERIOD).into(),
+        budget: Mutex::new(PointBudget::new(percent)),
+        requests: watch::Sender::new(0),
+
+        reporter: tokio::sync::Mutex::new(context.reporter()),
+        sequence: Arc::default(),
+        failing: Mutex::default(),
+        draining: AtomicU32::new(0),
+    };
+    let full = &spec.path.full;
+    let checking = follower.store.check_followable(&spec.path);
+    context
+        .read("following the log", MANIFEST_DEADLINE, checking)
+        .await?;
+    let Some(first) = follower.layer_after(name, None).await? else {
+        return Err(follower.store.chain_gone_error(full).into());
+    };
+    let (sender, mut layers) = watch::channel(Arc::new(first));
+    let guard = ChainGuard::new(&follower, member);
+    guard.renew_mark().await?;
+    let mut guarding = Box::pin(guard.run(layers.clone()));
+    let mut watching = pin!(follower.watch_layers(name, sender));
+    let mut loops = FuturesUnordered::new();
+    let mut followed = BTreeSet::new();
+    let halt = loop {
+        let base = Arc::clone(&layers.borrow_and_update());
+        for id in base.databases.keys() {
+            if followed.insert(*id) {
+                loops.push(database::follow(&follower, *id, layers.clone()));
+            }
+        }
+        tokio::select! {
+            biased;
+            Some(ended) = loops.next() => match ended {
+                Ok(id) => followed.remove(&id),
+                Err(halt) => break halt,
+            },
+            halt = &mut watching => break halt,
+            halt = &mut guarding => break halt,
+            changed = layers.changed() => changed.is_ok(),
+        };
+    };
+    // No write may be in flight when a stopped task releases its lease.
+    while context.stop.is_cancelled() && loops.next().await.is_some() {}
+    if context.stop.is_cancelled() {
+        guard.remove_mark().await;
+    }
+    Err(halt)
+}
+
+impl MemberFollower<'_> {
+    /// Passes each new layer and request for a point to the loops. Returns only when the task must end.
+    async fn watch_layers(&self, name: &MemberName, sender: watch::Sender<Arc<BaseLayer>>) -> Halt {
+        loop {
+            let known = sender.borrow().end;
+            let looking = async {
+                self.watch_requests(self.period / 2).await?;
+                self.layer_after(name, Some(known)).await
+            };
+            match looking.await {
+                Ok(Some(layer)) => drop(sender.send_replace(Arc::new(layer))),
+                Ok(None) => {}
+                // Ending the task would discard its spool. The uploaders report the outage.
+                Err(Halt::Failed(fault)) if !self.must_end(&fault) => {
+                    tracing::debug!(%fault, "cannot look for a new layer");
+                }
+                Err(halt) => return halt,
+            }
+        }
+    }
+
+    /// Pauses, and looks for requests meanwhile if any database makes points.
+    async fn watch_requests(&self, mut left: Duration) -> Result<(), Halt> {
+        while !self.requests.is_closed() && !left.is_zero() {
+            let pause = left.min(REQUEST_INTERVAL);
+            self.pause(pause).await?;
+            self.look_for_request().await?;
+            left -= pause;
+        }
+        self.pause(left).await
+    }
+
+    async fn look_for_request(&self) -> Result<(), Halt> {
+        let listing = self.store.last_point_request(&self.spec.path.full);
+        let last = (self
+            .context
+            .read("following the log", MANIFEST_DEADLINE, listing))
+        .await?;
+        (self.requests).send_if_modified(|known| std::mem::replace(known, last) != last);
+        Ok(())
+    }
+
+    /// Returns the chain's newest layer, if it ends after `known`.
+    async fn layer_after(
+        &self,
+        name: &MemberName,
+        known: Option<Hlc>,
+    ) -> Result<Option<BaseLayer>, Halt> {
+        let loading = async {
+            let newest = self.store.newest_indexed(&self.spec.path.full).await?;
+            if newest.is_none() {
+                self.store.check_followable(&self.spec.path).await?;
+            }
+            match newest.filter(|(end, _)| Some(*end) > known) {
+                Some((_, path)) => self.load(name, &path).await.map(Some),
+                None => Ok(None),
+            }
+        };
+        let doing = "following the log";
+        self.context.read(doing, MANIFEST_DEADLINE, loading).await
+    }
+
+    async fn load(&self, name: &MemberName, path: &LayerPath) -> Result<BaseLayer, Fault> {
+        let layer = self.store.load_layer(path).await?;
+        let manifest = &layer.manifest;
+        let mut members = (0u16..).zip(&manifest.members);
+        let Some((member, own)) = members.find(|(_, member)| member.name == *name) else {
+            let message = format!("layer {path} has no member {name}");
+            return Err(Fault::corrupted(message));
+        };
+        let (start, logs) = manifest.logs_of(own).unwrap_or_default();
+        let databases = logs.into_iter().map(|(id, name)| (id, name.to_owned()));
+        let databases = databases.collect();
+        let relations = (own.relations.iter().map(|held| &held.relation))
+            .filter(|relation| !manifest.kind.is_logged() && relation.dropped_at.is_none());
+        let relations = relations.cloned().collect();
+        let end = manifest.end;
+        let until = own.complete_until.unwrap_or(manifest.end);
+        let layers = JobLayers::of_layers(self.store.clone(), vec![layer]);
+        Ok(BaseLayer {
+            reader: JobLayerReader::without_task(&self.context.shared, layers, name),
+            path: path.clone(),
+            end,
+            member,
+            start,
+            until: until.wall,
+            databases,
+            relations,
+        })
+    }
+
+    /// Waits, unless the task is stopped first.
+    async fn pause(&self, duration: Duration) -> Result<(), Halt> {
+        let sleeping = tokio::time::sleep(duration);
+        let slept = self.context.stop.run_until_cancelled(sleeping).await;
+        slept.ok_or(Halt::Stopped)
+    }
+
+    /// Sends a report, and returns once the coordinators have committed it.
+    async fn report(&self, report: LogReport) -> Result<(), Halt> {
+        let body = LeaseReportBody::Collected(Box::new(report.bounded()));
+        let reporter = self.reporter.lock().await;
+        self.context.report(&reporter, body).await
+    }
+
+    /// Returns whether an error of the store ends the task. Waiting cannot cure a permanent one,
+    /// but the next lease may have newer credentials.
+    fn must_end(&self, fault: &Fault) -> bool {
+        !fault.is_retryable() && self.draining.load(Ordering::Relaxed) == 0
+    }
+
+    /// Records whether a database's last attempt failed. Returns whether all of them did.
+    fn note_attempt(&self, id: RelationId, has_failed: bool, base: &BaseLayer) -> bool {
+        let mut failing = self.failing.lock();
+        if has_failed {
+            failing.insert(id)
+        } else {
+            failing.remove(&id)
+        };
+        base.databases.keys().all(|id| failing.contains(id))
+    }
+}
