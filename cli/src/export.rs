@@ -5,7 +5,7 @@ mod private_server;
 mod remote;
 mod result;
 
-pub(crate) use destination::Destination;
+pub(crate) use destination::ExportOutput;
 pub(crate) use private_server::PrivateServer;
 pub(crate) use remote::RemoteExport;
 pub(crate) use result::{ResultStyle, SpooledResult};

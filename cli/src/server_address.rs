@@ -37,7 +37,7 @@ const FILE_KEYWORDS: [&str; 4] = ["sslrootcert", "sslcert", "sslkey", "password_
 
 /// The origin of a setting that was not typed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Origin {
+pub enum SettingOrigin {
     /// A service of a service file.
     Service(String),
     /// An environment variable.
@@ -47,7 +47,7 @@ pub enum Origin {
     Default,
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for SettingOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Service(name) => write!(f, "from service {name}"),
@@ -74,7 +74,7 @@ pub struct ServerAddress {
     /// connect, or to which database, do not affect it.
     pub job_key: String,
     /// The origins of the settings that were not typed, by keyword.
-    origins: BTreeMap<String, Origin>,
+    origins: BTreeMap<String, SettingOrigin>,
 }
 
 impl ServerAddress {
@@ -93,7 +93,7 @@ impl ServerAddress {
 
     /// Returns the origin of a setting, by its connection string keyword (`dbname`, `password`).
     /// Returns `None` if the setting was typed or is absent.
-    pub fn origin(&self, keyword: &str) -> Option<&Origin> {
+    pub fn origin(&self, keyword: &str) -> Option<&SettingOrigin> {
         self.origins.get(keyword)
     }
 
@@ -228,7 +228,7 @@ pub fn resolve(
             )
             .hint("write postgres://ROLE@HOST/DATABASE")
         })?;
-        parts.set("user", user, Origin::Default);
+        parts.set("user", user, SettingOrigin::Default);
     }
     parts.into_servers(typed_in_full(address, &typed).as_deref(), environment)
 }
@@ -301,7 +301,7 @@ fn is_used_by(name: &str, user: UsedBy) -> bool {
 struct AddressParts {
     settings: Settings,
     /// The origins of the settings that were not typed.
-    origins: BTreeMap<String, Origin>,
+    origins: BTreeMap<String, SettingOrigin>,
     warnings: Vec<String>,
 }
 
@@ -312,13 +312,13 @@ impl AddressParts {
         value.filter(|value| !value.is_empty())
     }
 
-    fn set(&mut self, name: &str, value: String, origin: Origin) {
+    fn set(&mut self, name: &str, value: String, origin: SettingOrigin) {
         self.settings.insert(name.to_owned(), value);
         self.origins.insert(name.to_owned(), origin);
     }
 
     /// Adds a setting unless the keyword already has a value, even an empty one.
-    fn set_if_missing(&mut self, name: &str, value: String, origin: Origin) {
+    fn set_if_missing(&mut self, name: &str, value: String, origin: SettingOrigin) {
         if !self.settings.contains_key(name) {
             self.set(name, value, origin);
         }
@@ -332,7 +332,7 @@ impl AddressParts {
         };
         let found = service_file::find(&service, self.get("servicefile"), environment)?;
         for (name, value) in found {
-            self.set_if_missing(&name, value, Origin::Service(service.clone()));
+            self.set_if_missing(&name, value, SettingOrigin::Service(service.clone()));
         }
         Ok(())
     }
@@ -350,7 +350,7 @@ impl AddressParts {
                 continue;
             }
             if keyword.used_by != UsedBy::Nobody {
-                self.set_if_missing(keyword.name, value, Origin::Variable(variable));
+                self.set_if_missing(keyword.name, value, SettingOrigin::Variable(variable));
             } else if !self.settings.contains_key(keyword.name)
                 && let Some(loss) = keywords::loss(keyword.name, &value)
             {
@@ -360,7 +360,7 @@ impl AddressParts {
         }
         let is_required = environment.variable("PGREQUIRESSL");
         if is_required.is_some_and(|value| value.starts_with('1')) {
-            let origin = Origin::Variable("PGREQUIRESSL");
+            let origin = SettingOrigin::Variable("PGREQUIRESSL");
             self.set_if_missing("sslmode", "require".to_owned(), origin);
         }
     }
@@ -445,7 +445,7 @@ impl AddressParts {
         let host = named.unwrap_or_else(|| {
             let host = environment::default_host(&port).to_owned();
             settings.insert("host".to_owned(), host.clone());
-            origins.insert("host".to_owned(), Origin::Default);
+            origins.insert("host".to_owned(), SettingOrigin::Default);
             host
         });
         let password = password.cloned().or_else(|| {
@@ -462,7 +462,7 @@ impl AddressParts {
                 database: self.get("dbname").unwrap_or(role),
                 role,
             })?;
-            let origin = Origin::PasswordFile(file.path.clone());
+            let origin = SettingOrigin::PasswordFile(file.path.clone());
             origins.insert("password".to_owned(), origin);
             Some(found)
         });
@@ -480,7 +480,7 @@ impl AddressParts {
                 _ => fault,
             });
         }
-        let is_variable = matches!(origins.get("dbname"), Some(Origin::Variable(_)));
+        let is_variable = matches!(origins.get("dbname"), Some(SettingOrigin::Variable(_)));
         let database = self.get("dbname").filter(|_| !is_variable);
         // A host that was added to `hostaddr` only names the certificate, and does not select a
         // different server.
@@ -510,7 +510,7 @@ impl AddressParts {
 }
 
 /// Describes the settings of an address that were not typed: `host from PGHOST, user by default`.
-fn additions(origins: &BTreeMap<String, Origin>) -> Option<String> {
+fn additions(origins: &BTreeMap<String, SettingOrigin>) -> Option<String> {
     let additions: Vec<String> = KEYWORDS
         .iter()
         .filter(|keyword| keyword.used_by == UsedBy::Session && keyword.name != "password")

@@ -1,7 +1,7 @@
 //! Who a caller is, what it may do, and the record of what it did.
 //!
 //! [`login`] turns a proof into a [`Session`]. [`Guard`] is the `ControlApi` of one session. It
-//! has a [`rule::Rule`] for every call (see [`calls`]), and checks it against the ledger each time.
+//! has a [`rule::ExpiryRule`] for every call (see [`calls`]), and checks it against the ledger each time.
 //! While an admitted call runs, [`call`] lets its commands and its questions to the leader name
 //! the caller.
 

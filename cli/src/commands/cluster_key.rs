@@ -40,7 +40,7 @@ struct KeyFileView {
 
 /// What the operator does next.
 #[derive(Debug, PartialEq, Eq)]
-enum Step {
+enum NextStep {
     /// This process has a later revision of the file.
     Fetch(String),
     /// These processes have another file, or do not report theirs.
@@ -63,7 +63,7 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
     let force = match command {
         ClusterKeyCommand::Status => {
             let cluster = fetch_keys(context).await?;
-            let step = Step::next(&file, &cluster);
+            let step = NextStep::next(&file, &cluster);
             return Ok(show(context, path, &file, Some(cluster), &step));
         }
         ClusterKeyCommand::Add { force } => file.add(context.env.entropy.as_ref()).map(|()| force),
@@ -94,7 +94,13 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
         Fault::unavailable(message)
             .hint("run this as the file's owner or as root, or on a copy of the file")
     })?;
-    Ok(show(context, path, &file, None, &Step::Copy(Vec::new())))
+    Ok(show(
+        context,
+        path,
+        &file,
+        None,
+        &NextStep::Copy(Vec::new()),
+    ))
 }
 
 async fn fetch_keys(context: &Context) -> Result<v1::ClusterKeys, Fault> {
@@ -112,9 +118,9 @@ fn check_ready(
     is_drop: bool,
     path: &str,
 ) -> Result<(), Fault> {
-    let step = match (Step::next(file, cluster), old_needs(file, cluster)) {
-        (step @ (Step::Fetch(_) | Step::Copy(_)), _) => step,
-        (_, Some(needs)) if is_drop => Step::Wait(needs),
+    let step = match (NextStep::next(file, cluster), old_needs(file, cluster)) {
+        (step @ (NextStep::Fetch(_) | NextStep::Copy(_)), _) => step,
+        (_, Some(needs)) if is_drop => NextStep::Wait(needs),
         _ => return Ok(()),
     };
     let hint = match (is_drop, file.has(KeyState::Old)) {
@@ -153,7 +159,7 @@ fn some_of(names: &[String]) -> String {
     }
 }
 
-impl Step {
+impl NextStep {
     fn next(file: &KeyFile, cluster: &v1::ClusterKeys) -> Self {
         let own = v1::KeyFile {
             revision: file.revision(),
@@ -217,7 +223,7 @@ fn show(
     path: &str,
     file: &KeyFile,
     cluster: Option<v1::ClusterKeys>,
-    step: &Step,
+    step: &NextStep,
 ) -> Exit {
     let keys = file.keys().into_iter().map(|(state, id)| KeyView {
         id,
@@ -316,17 +322,17 @@ mod tests {
         promoted.promote().expect("promoted");
         let second = || "worker 1".to_owned();
         for (file, other, expected) in [
-            (&first, Some(&first), Step::None),
-            (&first, Some(&added), Step::Fetch(second())),
-            (&added, Some(&first), Step::Copy(vec![second()])),
-            (&added, None, Step::Copy(vec![second()])),
-            (&added, Some(&added), Step::Promote),
-            (&promoted, Some(&promoted), Step::Drop),
+            (&first, Some(&first), NextStep::None),
+            (&first, Some(&added), NextStep::Fetch(second())),
+            (&added, Some(&first), NextStep::Copy(vec![second()])),
+            (&added, None, NextStep::Copy(vec![second()])),
+            (&added, Some(&added), NextStep::Promote),
+            (&promoted, Some(&promoted), NextStep::Drop),
         ] {
             let cluster = cluster(&[Some(file), other]);
             let is_ready = check_ready(file, &cluster, false, "k").is_ok();
             assert_eq!(is_ready, other == Some(file), "{expected:?}");
-            assert_eq!(Step::next(file, &cluster), expected);
+            assert_eq!(NextStep::next(file, &cluster), expected);
         }
         let mut cluster = cluster(&[Some(&promoted)]);
         cluster.needs.push(v1::KeyNeed {

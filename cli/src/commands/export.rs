@@ -11,7 +11,7 @@ use super::backup_state::{BackupState, with_state};
 use crate::args::{ExportArgs, ExportFormat};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::export::{Destination, ResultStyle, SpooledResult};
+use crate::export::{ExportOutput, ResultStyle, SpooledResult};
 
 const ARCHIVE_NOTE: &str = "note: load it with `pg_restore -d DATABASE`. Its rows are binary, so `pg_restore -f` cannot make a script of it; --format plain writes one.
 note: unlike pg_restore, `holdfast restore` checks the server first, resumes after a kill, shows the database only when it is whole, \
@@ -25,14 +25,14 @@ pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit
     let is_one_table = matches!(tables.as_slice(), [only] if !only.ends_with('*'));
     let is_directory =
         format == ExportFormat::Directory || format == ExportFormat::Csv && !is_one_table;
-    let mut output = Destination::create(&context.env, &arguments.output, is_directory)?;
+    let mut output = ExportOutput::create(&context.env, &arguments.output, is_directory)?;
     let needs_roles = format != ExportFormat::Csv && tables.is_empty() && !output.is_stream();
     let beside =
         needs_roles.then(|| format!("{}.roles.sql", arguments.output.trim_end_matches('/')));
     let roles_path = arguments.roles.clone().or(beside);
     let mut roles = roles_path
         .as_ref()
-        .map(|path| Destination::create(&context.env, path, false))
+        .map(|path| ExportOutput::create(&context.env, path, false))
         .transpose()?;
     let exporting = async |state: &BackupState<'_>| {
         if let Some(roles) = &mut roles {
@@ -149,7 +149,7 @@ fn choose_format(arguments: &ExportArgs) -> Result<ExportFormat, Fault> {
 async fn write_part(
     state: &BackupState<'_>,
     part: ExportPart,
-    output: &mut Destination,
+    output: &mut ExportOutput,
 ) -> Result<(), Fault> {
     let mut pieces = state.export.read(part);
     let mut file = String::new();
@@ -167,7 +167,7 @@ async fn write_part(
 async fn write_csv(
     scratch: &mut ScratchDatabase<'_>,
     arguments: &ExportArgs,
-    output: &mut Destination,
+    output: &mut ExportOutput,
     is_directory: bool,
 ) -> Result<(), Fault> {
     let style = if arguments.spreadsheet_safe {

@@ -12,7 +12,7 @@ use super::backup_state::{BackupState, with_state};
 use crate::args::{OpenArgs, QueryArgs, QueryFormat, TableChoice};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::export::{Destination, ResultStyle, SpooledResult};
+use crate::export::{ExportOutput, ResultStyle, SpooledResult};
 
 pub(super) async fn run(context: &Context, mut arguments: QueryArgs) -> Result<Exit, Fault> {
     let style = match (arguments.format, arguments.spreadsheet_safe) {
@@ -52,7 +52,7 @@ pub(super) async fn run(context: &Context, mut arguments: QueryArgs) -> Result<E
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             other => other,
         };
-        Destination::create(&context.env, "-", false)?
+        ExportOutput::create(&context.env, "-", false)?
             .write_with(printing)
             .await?;
     }

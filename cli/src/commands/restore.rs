@@ -9,7 +9,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use self::destination::Destination;
+use self::destination::TargetServer;
 use super::backup::{announce, print_job_notes};
 use super::known_backups::find_collection;
 use super::table_names::complete_tables;
@@ -241,8 +241,8 @@ async fn restore(
     server: ServerAddress,
 ) -> Result<Exit, Fault> {
     let member = request.member(one_shot.cluster().api()).await?.parse()?;
-    let opening = Destination::open(context, server, &request);
-    let Destination { server, database } = Box::pin(opening).await?;
+    let opening = TargetServer::open(context, server, &request);
+    let TargetServer { server, database } = Box::pin(opening).await?;
     let submit = async |cluster: &LocalCluster, source: String| {
         let mut request = request
             .resolve_choices(context, cluster.api(), &database)
@@ -266,8 +266,8 @@ async fn dry_run_here(
 ) -> Result<Exit, Fault> {
     let api = one_shot.cluster().api();
     let member = request.member(api).await?.parse()?;
-    let opening = Destination::open(context, server, &request);
-    let Destination { server, database } = Box::pin(opening).await?;
+    let opening = TargetServer::open(context, server, &request);
+    let TargetServer { server, database } = Box::pin(opening).await?;
     let source = LOCAL_SOURCE.to_owned();
     one_shot.register(&source, member, server.server).await?;
     let request = request.resolve_choices(context, api, &database).await?;

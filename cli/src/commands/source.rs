@@ -9,7 +9,7 @@ use super::{kind_of, only, read_members};
 use crate::args::{LimitArgs, MemberAddress, SourceArgs, SourceCommand};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::server_address::Origin;
+use crate::server_address::SettingOrigin;
 use crate::server_identity::is_here;
 use crate::views::{CheckView, SourceView, SourcesView};
 
@@ -107,7 +107,10 @@ async fn keep_passwords(
 ) -> Result<(), Fault> {
     let is_from_file = |member: &MemberAddress| {
         let origin = member.server.origin("password");
-        matches!(origin, Some(Origin::Service(_) | Origin::PasswordFile(_)))
+        matches!(
+            origin,
+            Some(SettingOrigin::Service(_) | SettingOrigin::PasswordFile(_))
+        )
     };
     if !members.iter().any(is_from_file) {
         return Ok(());

@@ -15,7 +15,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 
 /// A file, a directory of files, or a stream. Only the user can read what it creates.
 #[derive(Debug)]
-pub(crate) struct Destination {
+pub(crate) struct ExportOutput {
     env: Env,
     path: PathBuf,
     /// `None` for a stream.
@@ -79,7 +79,7 @@ fn create_file(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-impl Destination {
+impl ExportOutput {
     /// Opens a path, of which `-` is standard output. It replaces nothing but an empty directory.
     pub(crate) fn create(env: &Env, path: &str, is_directory: bool) -> Result<Self, Fault> {
         let mut own = Self {

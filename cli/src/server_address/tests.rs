@@ -170,7 +170,7 @@ fn who_named_the_database_is_told() {
     std::fs::write(&file, "[shop]\nhost=h\ndbname=shop\npassword=s3cret\n").expect("a file");
     let file = file.to_string_lossy();
     let variables = [("PGDATABASE", "env"), ("PGSERVICEFILE", &*file)];
-    let service = Origin::Service("shop".to_owned());
+    let service = SettingOrigin::Service("shop".to_owned());
     for (typed, variables, name, origin) in [
         ("postgres://u@h/d", &variables[..], Some("d"), None),
         ("postgres://u@h/?dbname=d", &variables, Some("d"), None),
@@ -182,7 +182,7 @@ fn who_named_the_database_is_told() {
             "host=h",
             &variables,
             None,
-            Some(&Origin::Variable("PGDATABASE")),
+            Some(&SettingOrigin::Variable("PGDATABASE")),
         ),
         ("service=shop", &variables, Some("shop"), Some(&service)),
         ("service=shop dbname=d", &variables, Some("d"), None),

@@ -100,7 +100,7 @@ impl Guard {
                 rights,
                 is_recorded: AtomicBool::new(false),
             });
-            let mut record = Record {
+            let mut record = AuditRecorder {
                 guard: self,
                 call: &call,
                 result: Err(ErrorCode::Unknown),
@@ -172,13 +172,13 @@ fn is_refusal(code: ErrorCode) -> bool {
 }
 
 /// Records a change that no command carried, even if the call is cancelled.
-struct Record<'a> {
+struct AuditRecorder<'a> {
     guard: &'a Guard,
     call: &'a Call,
     result: Result<(), ErrorCode>,
 }
 
-impl Drop for Record<'_> {
+impl Drop for AuditRecorder<'_> {
     fn drop(&mut self) {
         let (Some(entry), false) = (&self.call.entry, self.guard.is_passed_on) else {
             return;

@@ -4,7 +4,6 @@ use holdfast_ledger::{Job, Ledger, Principal, TokenRecord};
 use holdfast_types::{Digest, ErrorCode, Fault, Role, RoleGrant, SourceName, Timestamp, UserName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::fmt::Write;
 
 /// What a caller has proved. It says nothing about roles: those are looked up for each call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -25,10 +25,10 @@ const FORGET_AFTER: Duration = Duration::from_secs(15 * 60);
 const MAX_RECORDS: usize = 8_192;
 
 /// A host, and the digest of a user's name if the record is about one user.
-type Key = (String, Option<Digest>);
+type ThrottleKey = (String, Option<Digest>);
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Record {
+struct FailureRecord {
     failures: u32,
     next_turn: Duration,
     used: Duration,
@@ -37,7 +37,7 @@ struct Record {
 
 /// Recent failures. All times are monotonic.
 #[derive(Debug, Default)]
-pub(super) struct Throttle(BTreeMap<Key, Record>);
+pub(super) struct Throttle(BTreeMap<ThrottleKey, FailureRecord>);
 
 impl Throttle {
     /// How long an attempt would wait for its turn. `None` means that it is refused.
@@ -77,7 +77,7 @@ impl Throttle {
         Some(wait)
     }
 
-    fn get(&self, key: &Key, now: Duration) -> Record {
+    fn get(&self, key: &ThrottleKey, now: Duration) -> FailureRecord {
         let mut record = self.0.get(key).copied().unwrap_or_default();
         if now.saturating_sub(record.used) > FORGET_AFTER {
             record.failures = 0;
@@ -85,7 +85,7 @@ impl Throttle {
         record
     }
 
-    fn touch(&mut self, key: Key, now: Duration) -> &mut Record {
+    fn touch(&mut self, key: ThrottleKey, now: Duration) -> &mut FailureRecord {
         let current = self.get(&key, now);
         if self.0.len() >= MAX_RECORDS && !self.0.contains_key(&key) {
             let records = self.0.iter();
@@ -95,7 +95,7 @@ impl Throttle {
             }
         }
         let record = self.0.entry(key).or_default();
-        *record = Record {
+        *record = FailureRecord {
             used: now,
             ..current
         };
@@ -103,7 +103,7 @@ impl Throttle {
     }
 }
 
-fn keys(user: &str, host: &str) -> [Key; 2] {
+fn keys(user: &str, host: &str) -> [ThrottleKey; 2] {
     let host = network(host);
     let user = Digest::of(user.as_bytes());
     [(host.clone(), Some(user)), (host, None)]

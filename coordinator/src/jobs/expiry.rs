@@ -38,7 +38,7 @@ use self::lineage::lineage_of;
 pub(crate) use self::lineage::lineage_of_schedule;
 pub(crate) use self::pins::pin;
 use self::proof::{Prover, keep_unreplaced};
-use self::rule::Rule;
+use self::rule::ExpiryRule;
 pub(crate) use self::schedules::{ExpiryOutcome, due_expiries, expire_copy};
 pub(crate) use self::succession::{find_taken_up, read_retention, record_retention, take_up};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
@@ -64,11 +64,11 @@ pub(crate) async fn expire(
     let named = Some(request.chain.trim_matches('/').to_owned()).filter(|it| !it.is_empty());
     let calendar = v1::Calendar::read_whole(request.keep_calendar);
     let rule = match named {
-        None => Rule::read(&request.older_than, request.keep_fulls, calendar, now)?,
+        None => ExpiryRule::read(&request.older_than, request.keep_fulls, calendar, now)?,
         Some(_)
             if request.older_than.is_empty() && request.keep_fulls == 0 && calendar.is_empty() =>
         {
-            Rule::default()
+            ExpiryRule::default()
         }
         Some(_) => {
             return Err(Fault::invalid("a chain is named, and a rule is given too")
@@ -114,7 +114,7 @@ pub(crate) async fn expire(
 /// A collection, and the rule by which its chains expire.
 struct ExpiryRequest<'a> {
     collection: &'a Collection,
-    rule: Rule,
+    rule: ExpiryRule,
     /// The time zone of the rule's calendar.
     zone: Zone,
     /// The only chain to remove, instead of following the rule.

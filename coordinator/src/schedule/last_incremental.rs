@@ -46,7 +46,7 @@ enum ClosingStep {
 }
 
 struct LastIncremental {
-    origin: Origin,
+    origin: OptionSource,
     /// The chain's newest layer.
     parent: LayerRecord,
     /// The full's end, if the source can be read as of a past time.
@@ -57,7 +57,7 @@ struct LastIncremental {
 }
 
 /// What gives the incremental its options and its key.
-enum Origin {
+enum OptionSource {
     Schedule(Box<ScheduleRecord>),
     Follower(Box<BackupSpec>),
 }
@@ -91,7 +91,7 @@ impl LastIncremental {
     async fn submit(&self, core: &Core) -> Result<JobId, Fault> {
         let next_full = self.next_full.clone();
         let response = match &self.origin {
-            Origin::Schedule(record) => {
+            OptionSource::Schedule(record) => {
                 let layer = Layer::AppendTo(self.parent.path.full.clone());
                 let as_of = self.as_of.clone();
                 let request = make_request(core, record, layer, as_of, self.key.to_string())?;
@@ -99,7 +99,7 @@ impl LastIncremental {
                 let added = Additions { former, next_full };
                 submit_scheduled(core, request, added).await?.response
             }
-            Origin::Follower(follower) => {
+            OptionSource::Follower(follower) => {
                 let now = core.env.clock.now();
                 let description = "automatic: a new full ends the chain".to_owned();
                 let mut spec = layer_for_follower(follower, &self.parent, now, description);
@@ -129,11 +129,11 @@ fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
     let follower = find_follower(ledger, spec);
     let (origin, key) = match (incrementals_of(ledger, spec), follower) {
         (Some(record), _) => (
-            Origin::Schedule(Box::new(record.clone())),
+            OptionSource::Schedule(Box::new(record.clone())),
             RequestKey::of_last_incremental(record.id, id),
         ),
         (None, Some(follower)) => (
-            Origin::Follower(Box::new(follower.clone())),
+            OptionSource::Follower(Box::new(follower.clone())),
             RequestKey::of_followed_chain_end(id),
         ),
         (None, None) => return ClosingStep::Nothing,

@@ -414,7 +414,7 @@ fn epoch_status(job: &Job, index: u32, epoch: Epoch) -> EpochStatus {
         return EpochStatus::Lingering;
     }
     if let Some(finished) = job.tasks.finished(index) {
-        return if finished == Some(epoch) {
+        return if finished.epoch == Some(epoch) {
             EpochStatus::Finished
         } else {
             EpochStatus::Stale

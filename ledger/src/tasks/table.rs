@@ -43,6 +43,12 @@ pub(crate) struct TaskTable {
     leased: BTreeSet<u32>,
 }
 
+/// What is left of a finished task.
+pub(crate) struct FinishedTask {
+    /// The epoch of its last lease, if that is still known.
+    pub(crate) epoch: Option<Epoch>,
+}
+
 impl TaskTable {
     /// Creates the plan tasks.
     pub(crate) fn begin_planning(&mut self, members: impl IntoIterator<Item = Option<u32>>) {
@@ -205,17 +211,19 @@ impl TaskTable {
         self.work(index)?.lease.as_ref()
     }
 
-    /// Returns `Some` if a task is finished, with its epoch if that is still known.
-    pub(crate) fn finished(&self, index: u32) -> Option<Option<Epoch>> {
+    /// Returns `Some` if a task is finished.
+    pub(crate) fn finished(&self, index: u32) -> Option<FinishedTask> {
         let place = self.locate(index)?;
         if let Some(step) = self.step(place) {
-            return step.done.then_some(Some(step.work.epoch));
+            return step.done.then_some(FinishedTask {
+                epoch: Some(step.work.epoch),
+            });
         }
         let TaskIndex::Span { segment, slot } = place else {
             return None;
         };
         match self.segments.get(segment)?.slot(slot)? {
-            SlotRef::Done(epoch) => Some(epoch),
+            SlotRef::Done(epoch) => Some(FinishedTask { epoch }),
             SlotRef::Fresh | SlotRef::Open(_) => None,
         }
     }

@@ -231,8 +231,7 @@ impl<'t> Sweep<'t> {
         let versions = self.rows.range::<&[u8]>(start.as_slice()..end.as_slice())?;
         for (index, entry) in versions.enumerate() {
             let (row_key, stored) = entry?;
-            let value =
-                layout::stored_value(stored.value()).ok_or_else(|| corrupted("row value"))?;
+            let value = layout::stored_value(stored.value())?;
             if index > 0 || value.is_none() {
                 garbage.push(row_key.value().to_vec());
             }

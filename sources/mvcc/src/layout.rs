@@ -32,8 +32,10 @@
 //! rows are in no run. A window that starts before their table was published scans the whole table,
 //! which is new in that window anyway.
 
-use holdfast_types::{Hlc, Millis, RelationId, Timestamp};
+use holdfast_types::{Fault, Hlc, Millis, RelationId, Timestamp};
 use redb::TableDefinition;
+
+use crate::engine::corrupted;
 
 /// The number of keys at which a run of the change index is closed.
 pub(crate) const RUN_KEYS: u64 = 4096;
@@ -195,12 +197,12 @@ pub(crate) fn store_value(value: Option<&[u8]>, target: &mut [u8]) {
     }
 }
 
-/// Decodes a stored value. Returns `Some(None)` for a deletion, and `None` if it is malformed.
-pub(crate) fn stored_value(bytes: &[u8]) -> Option<Option<&[u8]>> {
-    match bytes.split_first()? {
-        (&TAG_PUT, value) => Some(Some(value)),
-        (&TAG_DELETE, []) => Some(None),
-        _ => None,
+/// Decodes a stored value, which is `None` for a deletion.
+pub(crate) fn stored_value(bytes: &[u8]) -> Result<Option<&[u8]>, Fault> {
+    match bytes.split_first() {
+        Some((&TAG_PUT, value)) => Ok(Some(value)),
+        Some((&TAG_DELETE, [])) => Ok(None),
+        _ => Err(corrupted("row value")),
     }
 }
 
@@ -316,10 +318,10 @@ mod tests {
         for value in [None, Some(&b""[..]), Some(&b"v"[..])] {
             let mut stored = vec![0; stored_len(value)];
             store_value(value, &mut stored);
-            assert_eq!(stored_value(&stored), Some(value));
+            assert_eq!(stored_value(&stored), Ok(value));
         }
-        assert_eq!(stored_value(b""), None);
-        assert_eq!(stored_value(b"\x02x"), None);
+        assert!(stored_value(b"").is_err());
+        assert!(stored_value(b"\x02x").is_err());
     }
 
     #[test]

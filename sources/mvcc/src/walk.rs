@@ -117,8 +117,7 @@ pub(crate) fn walk(
                 cursor.decided = true;
                 continue;
             }
-            let value =
-                layout::stored_value(stored.value()).ok_or_else(|| corrupted("row value"))?;
+            let value = layout::stored_value(stored.value())?;
             if value.is_some() || view.after.is_some() {
                 sink.take(&cursor.key, position, value)?;
             }

@@ -37,7 +37,7 @@ enum ChainScope {
 
 /// A database, and the newest chain that contains it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Candidate {
+struct FoundDatabase {
     database: String,
     subdir: String,
 }
@@ -79,12 +79,12 @@ fn databases_of(tables: &[v1::LayerTable]) -> Vec<String> {
 }
 
 /// Lists each database once, with the first chain that contains it.
-fn candidates<'a>(chains: impl IntoIterator<Item = &'a ChainContents>) -> Vec<Candidate> {
-    let mut found: Vec<Candidate> = Vec::new();
+fn candidates<'a>(chains: impl IntoIterator<Item = &'a ChainContents>) -> Vec<FoundDatabase> {
+    let mut found: Vec<FoundDatabase> = Vec::new();
     for chain in chains {
         for database in chain.databases() {
             if found.iter().all(|known| known.database != *database) {
-                found.push(Candidate {
+                found.push(FoundDatabase {
                     database: database.clone(),
                     subdir: chain.subdir.clone(),
                 });
@@ -190,8 +190,8 @@ impl RestoreInvocation {
     async fn ask_for_database<'a>(
         &self,
         context: &Context,
-        candidates: &'a [Candidate],
-    ) -> Result<Option<&'a Candidate>, Fault> {
+        candidates: &'a [FoundDatabase],
+    ) -> Result<Option<&'a FoundDatabase>, Fault> {
         let names: Vec<String> = (candidates.iter())
             .map(|candidate| candidate.database.clone())
             .collect();
@@ -212,7 +212,7 @@ impl RestoreInvocation {
 
     /// Repeats the typed command for each database, and for all of them if one restore can cover
     /// them.
-    fn commands(&self, candidates: &[Candidate], has_all: bool) -> String {
+    fn commands(&self, candidates: &[FoundDatabase], has_all: bool) -> String {
         let each = candidates.iter().map(|candidate| {
             let mut more = vec!["--database", candidate.database.as_str()];
             if !has_all {
@@ -268,7 +268,7 @@ fn only_one(databases: &[String]) -> Option<String> {
 }
 
 /// Returns whether all candidates are in one chain, so that one restore can cover them.
-fn is_one_chain(candidates: &[Candidate]) -> bool {
+fn is_one_chain(candidates: &[FoundDatabase]) -> bool {
     let mut chains = candidates.windows(2);
     chains.all(|pair| matches!(pair, [left, right] if left.subdir == right.subdir))
 }

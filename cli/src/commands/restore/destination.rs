@@ -24,12 +24,12 @@ pub(super) enum NamedDatabase {
 
 /// The destination server, and the database that its address names.
 #[derive(Debug)]
-pub(super) struct Destination {
+pub(super) struct TargetServer {
     pub(super) server: OpenServer,
     pub(super) database: NamedDatabase,
 }
 
-impl Destination {
+impl TargetServer {
     /// Opens a session on the server. The named database need not exist yet.
     pub(super) async fn open(
         context: &Context,

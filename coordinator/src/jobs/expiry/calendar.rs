@@ -49,7 +49,7 @@ pub(super) fn choose<'a>(
 #[cfg(test)]
 mod tests {
     use super::super::decide::{ChainFacts, decide};
-    use super::super::rule::Rule;
+    use super::super::rule::ExpiryRule;
     use super::*;
     use holdfast_types::{Digest, Millis};
     use std::collections::BTreeSet;
@@ -63,9 +63,9 @@ mod tests {
             periods: [7, 5, 14, 6],
             sheds: false,
         };
-        let rule = Rule {
+        let rule = ExpiryRule {
             calendar,
-            ..Rule::default()
+            ..ExpiryRule::default()
         };
         let mut now = Timestamp::from_millis(1_790_000_000_000);
         let mut stored = Vec::new();

@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::calendar::{self, Periods};
-use super::rule::Rule;
+use super::rule::ExpiryRule;
 
 /// The known facts about a chain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -145,7 +145,11 @@ impl KeepReason {
 }
 
 /// Returns a decision for every chain, in the given order.
-pub(crate) fn decide<'a>(chains: &'a [ChainFacts], rule: Rule, now: Timestamp) -> Vec<Decision> {
+pub(crate) fn decide<'a>(
+    chains: &'a [ChainFacts],
+    rule: ExpiryRule,
+    now: Timestamp,
+) -> Vec<Decision> {
     // A marked chain no longer counts as a backup.
     let mut whole: BTreeMap<Digest, Vec<&ChainFacts>> = BTreeMap::new();
     for chain in chains
@@ -238,7 +242,7 @@ pub(crate) fn limit(decisions: &mut [Decision], max_chains: usize) {
 }
 
 /// Returns why all of a chain is to be kept, given the restorable chains of its lineage.
-fn why_wanted(chain: &ChainFacts, others: &[&ChainFacts], rule: Rule) -> Option<KeepReason> {
+fn why_wanted(chain: &ChainFacts, others: &[&ChainFacts], rule: ExpiryRule) -> Option<KeepReason> {
     if let Some(reason) = &chain.pin {
         return Some(KeepReason::Pinned(reason.clone()));
     }
@@ -301,15 +305,15 @@ mod tests {
         }
     }
 
-    fn older_than(number: u64) -> Rule {
-        Rule {
+    fn older_than(number: u64) -> ExpiryRule {
+        ExpiryRule {
             calendar: Calendar::default(),
             before: Some(day(number)),
             keep_fulls: None,
         }
     }
 
-    fn reasons(chains: &[ChainFacts], rule: Rule) -> Vec<String> {
+    fn reasons(chains: &[ChainFacts], rule: ExpiryRule) -> Vec<String> {
         let decisions = decide(chains, rule, day(100));
         let show = |decision: Decision| {
             if decision.goes() {
@@ -378,7 +382,7 @@ mod tests {
     #[test]
     fn both_rules_must_allow_it() {
         let chains = [chain(1, 1), chain(2, 2), chain(3, 3), chain(4, 4)];
-        let rule = |before: Option<u64>, keep| Rule {
+        let rule = |before: Option<u64>, keep| ExpiryRule {
             calendar: Calendar::default(),
             before: before.map(day),
             keep_fulls: Some(keep),
@@ -501,12 +505,12 @@ mod tests {
         })
     }
 
-    fn any_rule() -> impl Strategy<Value = Rule> {
+    fn any_rule() -> impl Strategy<Value = ExpiryRule> {
         let parts = (
             proptest::option::of(0u64..100),
             proptest::option::of(1u32..6),
         );
-        parts.prop_map(|(before, keep_fulls)| Rule {
+        parts.prop_map(|(before, keep_fulls)| ExpiryRule {
             calendar: Calendar::default(),
             before: before.map(day),
             keep_fulls,

@@ -1,6 +1,5 @@
 //! Tells which chains replace each other.
 
-use futures::StreamExt;
 use holdfast_ledger::{Ledger, ScheduleRecord};
 use holdfast_types::{ClusterId, Digest, SourceName, Target};
 

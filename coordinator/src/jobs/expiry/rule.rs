@@ -5,7 +5,7 @@ use std::fmt;
 
 /// The conditions for removing a chain. A chain is removed only if all given conditions allow it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Rule {
+pub(crate) struct ExpiryRule {
     /// Allows removing chains that end before this instant. Every later restore point is kept.
     pub(crate) before: Option<Timestamp>,
     /// Allows removing chains that have at least this many newer fulls of the same lineage.
@@ -14,7 +14,7 @@ pub(crate) struct Rule {
     pub(crate) calendar: Calendar,
 }
 
-impl Rule {
+impl ExpiryRule {
     /// Parses a request's age or time, and the number of fulls to keep. An empty text and 0 mean
     /// unspecified.
     ///
@@ -53,7 +53,7 @@ impl Rule {
     }
 }
 
-impl fmt::Display for Rule {
+impl fmt::Display for ExpiryRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let before = self.before.map(|before| format!("OLDER THAN '{before}'"));
         let keep = self
@@ -111,12 +111,12 @@ mod tests {
             ("2026-11-23T19:08:00Z", "2026-11-23T19:08:00Z"),
         ];
         for (text, expected) in cases {
-            let rule = Rule::read(text, 0, Calendar::default(), now).expect(text);
+            let rule = ExpiryRule::read(text, 0, Calendar::default(), now).expect(text);
             let expected: Timestamp = expected.parse().expect("a time");
             assert_eq!(rule.before, Some(expected), "{text}");
             assert_eq!(rule.to_string(), format!("OLDER THAN '{expected}'"));
         }
-        let both = Rule::read("1d", 8, Calendar::default(), now).expect("legal");
+        let both = ExpiryRule::read("1d", 8, Calendar::default(), now).expect("legal");
         assert_eq!(
             both.to_string(),
             "OLDER THAN '2026-11-30T00:00:00Z' KEEP LAST 8 FULLS"
@@ -136,12 +136,12 @@ mod tests {
             "2027-01-01T00:00:00Z",
             "é",
         ] {
-            let fault = Rule::read(wrong, 0, Calendar::default(), now).expect_err(wrong);
+            let fault = ExpiryRule::read(wrong, 0, Calendar::default(), now).expect_err(wrong);
             assert_eq!(fault.code, ErrorCode::InvalidArgument, "{wrong}");
             assert!(fault.hint.is_some(), "{wrong}");
         }
         assert!(
-            Rule::read("", 0, Calendar::default(), now).is_err(),
+            ExpiryRule::read("", 0, Calendar::default(), now).is_err(),
             "nothing is said"
         );
     }

@@ -9,7 +9,7 @@ use holdfast_types::{
 
 use super::decide::{Decision, KeepReason};
 use super::lineage::lineage_of_schedule;
-use super::rule::Rule;
+use super::rule::ExpiryRule;
 use super::{ExpiryRequest, StoredChain, carry_out, record_retention};
 use crate::core::Core;
 use crate::encryption::read_ring;
@@ -108,7 +108,7 @@ impl DueExpiry {
         let order = ExpiryRequest {
             key: Some(key),
             schedule_ring: read_ring(open_keys(core, template.keys.as_ref())?)?,
-            ..request_of(core, &self.record, &collection, Rule::of(keep, now))
+            ..request_of(core, &self.record, &collection, ExpiryRule::of(keep, now))
         };
         let (chains, submitted) = carry_out(core, &order, now).await?;
         if let Some(submitted) = submitted {
@@ -146,7 +146,7 @@ fn request_of<'a>(
     core: &Core,
     schedule: &ScheduleRecord,
     collection: &'a Collection,
-    rule: Rule,
+    rule: ExpiryRule,
 ) -> ExpiryRequest<'a> {
     let lineage = Some(
         core.replica
@@ -203,7 +203,12 @@ pub(crate) async fn expire_copy(core: &Core, schedule: &CopiedSchedule) -> Resul
     let collection = Collection::to_read(core, &first, &more)?;
     carry_out(
         core,
-        &request_of(core, &schedule.record, &collection, Rule::of(keep, now)),
+        &request_of(
+            core,
+            &schedule.record,
+            &collection,
+            ExpiryRule::of(keep, now),
+        ),
         now,
     )
     .await

@@ -38,7 +38,7 @@ pub(super) struct OmittedObjects {
 }
 
 /// A relation that may be left out.
-struct Candidate {
+struct OmissionCandidate {
     oid: Oid,
     schema: String,
     name: String,
@@ -327,7 +327,7 @@ async fn candidates(
     database: &str,
     patterns: &ExclusionPatterns,
     has_patterns: bool,
-) -> Result<Vec<Candidate>, Fault> {
+) -> Result<Vec<OmissionCandidate>, Fault> {
     let role = &session.info().user;
     let rows = session.query(CANDIDATES, &[&has_patterns]).await?;
     let candidates = rows.iter().filter_map(|row| {
@@ -349,7 +349,7 @@ async fn candidates(
             let columns: Vec<&[u8]> = row.get(7);
             findings.extend(refuse_column_names(&schema, &name, &columns));
         }
-        (is_excluded || !findings.is_empty()).then(|| Candidate {
+        (is_excluded || !findings.is_empty()).then(|| OmissionCandidate {
             oid: Oid(row.get(0)),
             schema,
             name,

@@ -39,7 +39,7 @@ use super::follow::UnusableTables;
 use super::follow::followed_server::FollowedServer;
 use super::follow::summaries::PointChanges;
 use super::unreadable_objects::UnreadRelation;
-use super::yielding::{Lookout, Sessions, Work};
+use super::yielding::{Lookout, Work, WorkSessions};
 use crate::layer::catalog::{from_json, to_json};
 use crate::layer::point::{PG_LARGEOBJECT, PointContents, PointDetails, VERSION};
 use crate::log::snapshot::{clock, import, log_end};
@@ -158,7 +158,7 @@ impl DatabasePoints {
         let member = self.server.member.clone();
         let work = Work {
             database: &control.info().database,
-            sessions: Sessions::Named(&control.info().application_name),
+            sessions: WorkSessions::Named(&control.info().application_name),
             is_cheap: true,
         };
         let making = self.make_point(&control, meter);

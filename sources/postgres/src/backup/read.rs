@@ -6,7 +6,7 @@ use holdfast_types::{ByteCount, Fault, KeyRange, Relation};
 
 use super::plan::{RelationPlan, relation_plan};
 use super::spans::page_bound;
-use super::yielding::{Lookout, Sessions, Work};
+use super::yielding::{Lookout, Work, WorkSessions};
 use super::{PostgresMember, unreadable_objects, wal_budget};
 use crate::layer::catalog::split_relation_id;
 use crate::log::hold;
@@ -59,7 +59,7 @@ pub(crate) async fn read(
     let lookout = Lookout::new(member);
     let work = Work {
         database,
-        sessions: Sessions::One(session.info().pid),
+        sessions: WorkSessions::One(session.info().pid),
         is_cheap: false,
     };
     let mut renames = 0;

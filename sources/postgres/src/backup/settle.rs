@@ -40,7 +40,7 @@ use std::time::Duration;
 use super::omissions::OmittedObjects;
 use super::plan::{DatabasePlan, LogPlan, database_plan};
 use super::unreadable_objects::UnreadRelation;
-use super::yielding::{Lookout, Sessions, Work};
+use super::yielding::{Lookout, Work, WorkSessions};
 use super::{PostgresMember, any_database, unreadable_objects};
 use crate::layer::catalog::{
     Content, DatabaseCatalog, HoldState, RelationEntry, RelationStamp, table_name,
@@ -64,7 +64,7 @@ use final_snapshot::DatabaseSnapshot;
 use tokio::sync::OnceCell;
 
 use small_tables::SmallRelation;
-use window::Window;
+use window::WindowStart;
 
 /// The number of final snapshots to try before backing off, because the application keeps
 /// truncating or dropping tables.
@@ -79,7 +79,7 @@ struct SettleContext<'a> {
     backup: &'a LoggedBackup,
     plan: &'a DatabasePlan,
     dsn: Dsn,
-    window: Window,
+    window: WindowStart,
     scratch: ScratchDir,
     /// A session for occasional queries, outside any transaction.
     session: Session,
@@ -122,7 +122,7 @@ pub(crate) async fn settle(
     let mut own = backup.clone();
     own.job_options.exclude.clone_from(&plan.exclude);
     let backup = &own;
-    let window = Window::of(backup, &plan, planned)?;
+    let window = WindowStart::of(backup, &plan, planned)?;
     let _permit = member.throttle.settling().await?;
     let settling = settle_database(member, backup, &plan, window, layer_writer);
     let settled = match Box::pin(settling).await {
@@ -138,7 +138,7 @@ async fn settle_database(
     member: &PostgresMember,
     backup: &LoggedBackup,
     plan: &DatabasePlan,
-    window: Window,
+    window: WindowStart,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
     let session = if plan.is_exact {
@@ -178,7 +178,7 @@ async fn settle_database(
     let lookout = Lookout::new(member);
     let work = Work {
         database: &plan.name,
-        sessions: Sessions::Named(&settling.session.info().application_name),
+        sessions: WorkSessions::Named(&settling.session.info().application_name),
         is_cheap: false,
     };
     let mut tries = 0;

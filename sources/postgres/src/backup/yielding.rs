@@ -52,19 +52,19 @@ struct Wait {
     /// The table, unless it waits for a snapshot or for the database.
     table: Option<u32>,
     /// `None` if it waits for every session of the database.
-    holder: Option<Holder>,
+    holder: Option<LockHolder>,
     waited: Duration,
 }
 
 #[derive(Debug, Clone)]
-struct Holder {
+struct LockHolder {
     pid: i32,
     application_name: String,
 }
 
 impl Wait {
     fn from_row(row: &Row) -> Self {
-        let holder = row.get::<_, Option<i32>>(3).map(|pid| Holder {
+        let holder = row.get::<_, Option<i32>>(3).map(|pid| LockHolder {
             pid,
             application_name: row.get::<_, Option<String>>(4).unwrap_or_default(),
         });
@@ -80,7 +80,7 @@ impl Wait {
 
 /// The sessions of some work.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Sessions<'a> {
+pub(super) enum WorkSessions<'a> {
     /// The one with this process id.
     One(i32),
     /// Those that the server shows with this application name, and their pg_dump.
@@ -91,16 +91,16 @@ pub(super) enum Sessions<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Work<'a> {
     pub(super) database: &'a str,
-    pub(super) sessions: Sessions<'a>,
+    pub(super) sessions: WorkSessions<'a>,
     /// Whether it is given up at once, because the next attempt costs little.
     pub(super) is_cheap: bool,
 }
 
 impl Work<'_> {
-    fn is_dump(&self, holder: &Holder) -> bool {
+    fn is_dump(&self, holder: &LockHolder) -> bool {
         match self.sessions {
-            Sessions::One(_) => false,
-            Sessions::Named(name) => holder.application_name.starts_with(&dump_name(name, "")),
+            WorkSessions::One(_) => false,
+            WorkSessions::Named(name) => holder.application_name.starts_with(&dump_name(name, "")),
         }
     }
 
@@ -110,8 +110,8 @@ impl Work<'_> {
             return wait.database == self.database;
         };
         let is_own = match self.sessions {
-            Sessions::One(pid) => holder.pid == pid,
-            Sessions::Named(name) => holder.application_name == name || self.is_dump(holder),
+            WorkSessions::One(pid) => holder.pid == pid,
+            WorkSessions::Named(name) => holder.application_name == name || self.is_dump(holder),
         };
         let grace = match wait.table {
             _ if self.is_cheap => Duration::ZERO,

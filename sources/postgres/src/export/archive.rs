@@ -33,7 +33,7 @@ const BLOCK_BYTES: u64 = 1 << 20;
 const LARGE_OBJECTS_FILE: &str = "blobs.toc";
 
 /// A step in writing the data.
-enum Step {
+enum ArchiveStep {
     /// Bytes of a file that are not compressed.
     Plain(String, Bytes),
     /// The start of the data of a table or a large object, with its file in a directory.
@@ -42,7 +42,7 @@ enum Step {
     End,
 }
 
-type Steps<'a> = BoxStream<'a, Result<(Step, f64), Fault>>;
+type Steps<'a> = BoxStream<'a, Result<(ArchiveStep, f64), Fault>>;
 
 /// The fields of an archive.
 trait Fields: BufMut {
@@ -90,7 +90,7 @@ pub(super) fn write<'a>(
     };
     let entries = list_entries(contents);
     let toc = (
-        Step::Plain("toc.dat".to_owned(), writer.write_toc(&entries, level)?),
+        ArchiveStep::Plain("toc.dat".to_owned(), writer.write_toc(&entries, level)?),
         0.0,
     );
     let total = contents
@@ -119,11 +119,11 @@ pub(super) fn write<'a>(
         .chain(data)
         .map_ok(move |(step, fraction)| {
             let data = match step {
-                Step::Plain(name, bytes) => {
+                ArchiveStep::Plain(name, bytes) => {
                     file = name;
                     bytes
                 }
-                Step::Begin(name) => {
+                ArchiveStep::Begin(name) => {
                     let header;
                     file = if matches!(writer.method, Method::None) {
                         name
@@ -133,8 +133,8 @@ pub(super) fn write<'a>(
                     (joiner, header) = Joiner::begin(writer.method);
                     writer.frame(header, false)
                 }
-                Step::Block(block) => writer.frame(joiner.add(block), false),
-                Step::End => writer.frame(joiner.end(), true),
+                ArchiveStep::Block(block) => writer.frame(joiner.add(block), false),
+                ArchiveStep::End => writer.frame(joiner.end(), true),
             };
             ExportPiece {
                 file: if writer.is_custom {
@@ -256,11 +256,11 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the bytes that only a custom archive has: perhaps the kind of some data, and a number.
-    fn mark(self, kind: Option<u8>, number: i32) -> Option<Step> {
+    fn mark(self, kind: Option<u8>, number: i32) -> Option<ArchiveStep> {
         let mut bytes = BytesMut::from(kind.as_slice());
         bytes.put_number(number);
         self.is_custom
-            .then(|| Step::Plain(String::new(), bytes.freeze()))
+            .then(|| ArchiveStep::Plain(String::new(), bytes.freeze()))
     }
 
     fn write_rows(self, id: EntryId, table: &'a Table) -> Steps<'a> {
@@ -270,18 +270,23 @@ impl<'a> Writer<'a> {
             self.exporter,
             self.database,
             table.layout.oid,
-            move |block| method.compress(data.convert(block)?.bytes).map(Step::Block),
+            move |block| {
+                method
+                    .compress(data.convert(block)?.bytes)
+                    .map(ArchiveStep::Block)
+            },
         );
         let mut copy = CopyWriter::new();
         let first = self
             .mark(Some(1), id)
             .into_iter()
-            .chain([Step::Begin(format!("{id}.dat"))])
+            .chain([ArchiveStep::Begin(format!("{id}.dat"))])
             .map(Ok);
-        let first = Vec::from_iter(first.chain([method.compress(copy.take()).map(Step::Block)]));
+        let first =
+            Vec::from_iter(first.chain([method.compress(copy.take()).map(ArchiveStep::Block)]));
         let last = [
-            method.compress(copy.finish()).map(Step::Block),
-            Ok(Step::End),
+            method.compress(copy.finish()).map(ArchiveStep::Block),
+            Ok(ArchiveStep::End),
         ];
         let first = stream::iter(first).map_ok(|step| (step, 0.0));
         first
@@ -315,7 +320,7 @@ impl<'a> Writer<'a> {
             .collect();
         let last = self
             .mark(None, 0)
-            .unwrap_or_else(|| Step::Plain(LARGE_OBJECTS_FILE.to_owned(), list.into()));
+            .unwrap_or_else(|| ArchiveStep::Plain(LARGE_OBJECTS_FILE.to_owned(), list.into()));
         let steps = stream::iter(self.mark(Some(3), id).map(Ok))
             .chain(data.try_flatten())
             .chain(stream::iter([Ok(last)]));
@@ -334,20 +339,20 @@ struct ObjectReader<'a> {
 }
 
 impl ObjectReader<'_> {
-    async fn next_steps(&mut self, writer: Writer<'_>) -> Result<Option<Vec<Step>>, Fault> {
+    async fn next_steps(&mut self, writer: Writer<'_>) -> Result<Option<Vec<ArchiveStep>>, Fault> {
         let Some((LargeObject { oid, .. }, rest)) = self.left.split_first() else {
             return Ok(None);
         };
         let mut steps = Vec::new();
         if self.offset.is_none() {
             steps.extend(writer.mark(None, oid.0.cast_signed()));
-            steps.push(Step::Begin(format!("blob_{oid}.dat")));
+            steps.push(ArchiveStep::Begin(format!("blob_{oid}.dat")));
         }
         let start = self.offset.unwrap_or_default();
         let (block, is_last) = self.read_block(*oid, start).await?;
         self.offset = (!is_last).then_some(start + block.len() as u64);
         let method = writer.method;
-        steps.push(Step::Block(
+        steps.push(ArchiveStep::Block(
             writer
                 .exporter
                 .env
@@ -355,7 +360,7 @@ impl ObjectReader<'_> {
                 .await?,
         ));
         if is_last {
-            steps.push(Step::End);
+            steps.push(ArchiveStep::End);
             self.left = rest;
         }
         Ok(Some(steps))

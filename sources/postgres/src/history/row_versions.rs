@@ -148,22 +148,15 @@ pub(super) async fn find(
             *place == version.place || found.notes.is_empty() && layout_at(*place).same_form(layout)
         };
         let before = match previous.take().filter(is_valid) {
-            Some((_, row)) => Some(row),
+            Some((_, row)) => EarlierRow::from(row),
             None => Box::pin(history.find_row(layout, &versions.key, &version.transaction)).await?,
         };
-        if let (Some(row), Some(Some(before)), true) =
+        if let (Some(row), EarlierRow::Present(before), true) =
             (&mut version.row, &before, version.continues)
         {
             *row = row.filled_from(before)?;
         }
-        if let Some(difference) = compare(
-            layout,
-            before.as_ref().map(Option::as_ref),
-            &version,
-            &mut values,
-        )
-        .await
-        {
+        if let Some(difference) = compare(layout, &before, &version, &mut values).await {
             let counts = count_one(difference.kind);
             let summary = TransactionSummary {
                 tables: [(layout.display_name(), counts)].into(),
@@ -291,22 +284,38 @@ async fn read_key(
     Ok((key, !is_loose || stored.is_some()))
 }
 
-/// Describes a version. `before` is `None` if the previous one is unknown. Returns `None` if the key
-/// had no row, and has none.
+/// What a key had before one of its versions.
+enum EarlierRow {
+    Unknown,
+    Absent,
+    Present(Tuple),
+}
+
+impl From<Option<Tuple>> for EarlierRow {
+    fn from(row: Option<Tuple>) -> Self {
+        row.map_or(Self::Absent, Self::Present)
+    }
+}
+
+/// Describes a version. Returns `None` if the key had no row, and has none.
 async fn compare(
     layout: &Layout,
-    before: Option<Option<&Tuple>>,
+    before: &EarlierRow,
     version: &KeyVersion,
     values: &mut ValueConverter<'_>,
 ) -> Option<RowDifference> {
     let kind = match (before, &version.row) {
-        (Some(None), None) => return None,
+        (EarlierRow::Absent, None) => return None,
         (_, None) if version.is_truncation => ChangeKind::Truncate,
         (_, None) => ChangeKind::Delete,
-        (Some(None), Some(_)) => ChangeKind::Insert,
+        (EarlierRow::Absent, Some(_)) => ChangeKind::Insert,
         (_, Some(_)) => ChangeKind::Update,
     };
-    let [old, new] = [before.flatten(), version.row.as_ref()]
+    let old_row = match before {
+        EarlierRow::Present(row) => Some(row),
+        EarlierRow::Unknown | EarlierRow::Absent => None,
+    };
+    let [old, new] = [old_row, version.row.as_ref()]
         .map(|row| Vec::from_iter(row.into_iter().flat_map(Tuple::fields)));
     let mut columns = Vec::new();
     for (place, column) in layout.columns.iter().enumerate() {
@@ -323,7 +332,7 @@ async fn compare(
             };
         }
         let [mut earlier, after] = texts;
-        if before.is_none() {
+        if matches!(before, EarlierRow::Unknown) {
             earlier = Some("(unknown)".to_owned());
         }
         columns.push(ColumnChange {
@@ -366,23 +375,26 @@ fn summarize(transaction: Transaction, window: &Window, has_number: bool) -> Tra
 }
 
 impl DatabaseHistory<'_> {
-    /// Returns what a key had before a transaction, or `None` if that is unknown.
+    /// Returns what a key had before a transaction.
     async fn find_row(
         &self,
         layout: &Layout,
         key: &Key,
         transaction: &TransactionSummary,
-    ) -> Result<Option<Option<Tuple>>, Fault> {
-        let cut = Cut::Position(WalPosition(transaction.commit.unwrap_or_default()));
+    ) -> Result<EarlierRow, Fault> {
+        let Some(commit) = transaction.commit else {
+            return Ok(EarlierRow::Unknown);
+        };
+        let cut = Cut::Position(WalPosition(commit));
         let Some(states) = self.select_at(cut, &|it| it.oid == layout.oid).await? else {
-            return Ok(None);
+            return Ok(EarlierRow::Unknown);
         };
         let Some(relation) = states
             .state
             .relation(layout.oid)
             .filter(|it| it.layout.same_form(layout))
         else {
-            return Ok(None);
+            return Ok(EarlierRow::Unknown);
         };
         let table = self.open_table(&states.state, relation).await?;
         let finder = RowFinder {
@@ -391,8 +403,8 @@ impl DatabaseHistory<'_> {
             row: None,
         };
         Ok(match read_all(self.chain, &table, finder).await? {
-            FilledSink::Exact(finder) => Some(finder.row),
-            FilledSink::Inexact(_) => None,
+            FilledSink::Exact(finder) => finder.row.into(),
+            FilledSink::Inexact(_) => EarlierRow::Unknown,
         })
     }
 

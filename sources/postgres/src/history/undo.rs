@@ -175,7 +175,7 @@ impl PreparedUndo {
         outcome.note(notes)
     }
 
-    async fn write(&self) -> Result<report::Outcome, Fault> {
+    async fn write(&self) -> Result<report::AttemptPlan, Fault> {
         let session = &self.session;
         let work = &self.work;
         self.begin("READ COMMITTED").await?;
@@ -183,7 +183,7 @@ impl PreparedUndo {
             run(session, CONTEXT, SILENCE_TRIGGERS).await?;
         }
         run(session, CONTEXT, &checks::compare_rows(work, true)).await?;
-        let outcome = report::Outcome::read(session, work).await?;
+        let outcome = report::AttemptPlan::read(session, work).await?;
         if work.on_conflict == OnConflict::Stop {
             outcome.refuse_conflicts()?;
         }

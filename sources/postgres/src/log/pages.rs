@@ -217,11 +217,11 @@ async fn open(
     let found = if locked {
         compare(&session, layout).await.map_err(context)?
     } else {
-        RelationState::Changed(LayoutChange::Gone)
+        RelationStanding::Changed(LayoutChange::Gone)
     };
     let has_expressions = match found {
-        RelationState::AsPlanned { has_expressions } => has_expressions,
-        RelationState::Changed(change) => {
+        RelationStanding::AsPlanned { has_expressions } => has_expressions,
+        RelationStanding::Changed(change) => {
             if owns_transaction {
                 session.execute("ROLLBACK").await?;
             }
@@ -264,7 +264,7 @@ async fn lock(session: &Session, table: &str) -> Result<bool, Fault> {
 }
 
 /// A relation's current state, compared with its plan.
-enum RelationState {
+enum RelationStanding {
     AsPlanned {
         /// Whether the planner may inline functions from the relation's indexes.
         has_expressions: bool,
@@ -274,7 +274,7 @@ enum RelationState {
 
 /// Compares the relation in the snapshot with its plan. Its file and its column names must also be
 /// the same now, and the lock keeps them that way.
-async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fault> {
+async fn compare(session: &Session, layout: &Layout) -> Result<RelationStanding, Fault> {
     let sql = format!(
         "SELECT count(*), coalesce(min(c.relfilenode), 0),
                 coalesce(pg_catalog.pg_relation_filenode($1::oid::pg_catalog.regclass), 0), {HAS_EXPRESSIONS}
@@ -283,24 +283,24 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationState, Fa
     let row = session.query_one(&sql, &[&layout.oid.0]).await?;
     let planned = layout.file_node;
     if row.get::<_, i64>(0) != 1 {
-        return Ok(RelationState::Changed(LayoutChange::Gone));
+        return Ok(RelationStanding::Changed(LayoutChange::Gone));
     }
     let seen = FileNode(row.get(1));
     let now = FileNode(row.get(2));
     if seen != planned || now != planned {
-        return Ok(RelationState::Changed(LayoutChange::Rewritten));
+        return Ok(RelationStanding::Changed(LayoutChange::Rewritten));
     }
     let has_expressions = row.get(3);
     // The name was locked in its current meaning, but the snapshot may be older. A lock on this OID
     // proves that the name still refers to it. The name is not passed as a text parameter, because
     // that would be read in the session's encoding.
     if !holds_lock(session, layout).await? {
-        return Ok(RelationState::Changed(LayoutChange::Gone));
+        return Ok(RelationStanding::Changed(LayoutChange::Gone));
     }
     Ok(if has_columns(session, layout).await? {
-        RelationState::AsPlanned { has_expressions }
+        RelationStanding::AsPlanned { has_expressions }
     } else {
-        RelationState::Changed(LayoutChange::Columns)
+        RelationStanding::Changed(LayoutChange::Columns)
     })
 }
 

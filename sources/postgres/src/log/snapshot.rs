@@ -241,7 +241,8 @@ pub async fn log_end(session: &Session) -> Result<WalPosition, Fault> {
 pub(crate) async fn oldest_running(session: &Session) -> Result<u32, Fault> {
     const OLDEST: &str = "SELECT pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.text::pg_catalog.int8 & 4294967295";
     let row = session.query_one(OLDEST, &[]).await?;
-    Ok(u32::try_from(row.get::<_, i64>(0)).unwrap_or_default())
+    u32::try_from(row.get::<_, i64>(0))
+        .map_err(|_| Fault::internal("a transaction id has more than 32 bits"))
 }
 
 /// Reads the server's clock. An exact snapshot waits for all current writers, so one that is
@@ -250,9 +251,9 @@ pub(crate) async fn clock(session: &Session) -> Result<Timestamp, Fault> {
     const CLOCK: &str =
         "SELECT (extract(epoch FROM pg_catalog.clock_timestamp()) * 1000000)::pg_catalog.int8";
     let row = session.query_one(CLOCK, &[]).await?;
-    Ok(Timestamp::from_micros(
-        u64::try_from(row.get::<_, i64>(0)).unwrap_or_default(),
-    ))
+    u64::try_from(row.get::<_, i64>(0))
+        .map(Timestamp::from_micros)
+        .map_err(|_| Fault::precondition("the server's clock is before 1970").hint("set it"))
 }
 
 /// Parses an LSN that the server returned.

@@ -14,7 +14,7 @@ use super::load::absent_tables;
 use super::load::postponed_rows::postpone_generated;
 use super::load::{NoProgress, OnRejection};
 use super::plan::definitions::DatabaseSchema;
-use super::plan::{Contents, OWN_DATABASES, PlannedDatabase};
+use super::plan::{OWN_DATABASES, PlannedContents, PlannedDatabase};
 use super::select::skipped_objects;
 use super::select::{SelectedDatabase, SelectedRelation, Stage};
 use super::test_owners::note_untested;
@@ -86,7 +86,7 @@ impl Restorer {
         {
             let mut skipped = BTreeSet::new();
             match (contents, maintenance.take()) {
-                (Contents::Database(new), maintenance) => {
+                (PlannedContents::Database(new), maintenance) => {
                     definitions.options.tablespaces.clone_from(&tablespaces);
                     if matches!(selected.stage, Stage::First(_)) {
                         drop(maintenance);
@@ -102,7 +102,7 @@ impl Restorer {
                         .boxed()
                         .await?;
                 }
-                (Contents::Tables(both), maintenance) => {
+                (PlannedContents::Tables(both), maintenance) => {
                     drop(maintenance);
                     let (tables, planned) = *both;
                     let tool = self.tool(plan.target.major).await?;

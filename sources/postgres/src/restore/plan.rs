@@ -65,11 +65,11 @@ pub(super) struct RestorePlan<'a> {
 pub(super) struct PlannedDatabase<'a> {
     pub(super) selected: &'a SelectedDatabase,
     pub(super) definitions: DatabaseSchema,
-    pub(super) contents: Contents,
+    pub(super) contents: PlannedContents,
 }
 
 /// The contents to create: a whole database, or tables in an existing one.
-pub(super) enum Contents {
+pub(super) enum PlannedContents {
     Database(Box<DatabaseRestore>),
     Tables(Box<(TableRestore, TablePlan)>),
 }
@@ -212,7 +212,7 @@ impl Restorer {
         definitions: &DatabaseSchema,
         target: &TargetFacts,
         maintenance: &Session,
-    ) -> Result<(Contents, Vec<Finding>), Fault> {
+    ) -> Result<(PlannedContents, Vec<Finding>), Fault> {
         let destination = self.destination_with_session(restore, selected, Some(maintenance));
         let (contents, mut findings) = match destination.await? {
             Destination::New(new) => {
@@ -235,13 +235,13 @@ impl Restorer {
                         findings
                     }
                 };
-                (Contents::Database(Box::new(new)), findings)
+                (PlannedContents::Database(Box::new(new)), findings)
             }
             Destination::Existing(tables) => {
                 let tables = tables.with_lookups(definitions.options.lookups.clone());
                 let plan = tables.plan(&definitions.subset, target).await?;
                 let findings = plan.findings.clone();
-                (Contents::Tables(Box::new((tables, plan))), findings)
+                (PlannedContents::Tables(Box::new((tables, plan))), findings)
             }
         };
         if let TargetDatabase::New(Some(chosen)) = &selected.into {

@@ -172,7 +172,7 @@ pub(crate) fn unique_index(sql: &str) -> Option<UniqueIndex> {
         Some(split) => (format!("{};", split.index), split.constraint),
         None => (body.to_owned(), String::new()),
     };
-    let mut scan = Scanner::new(&definition);
+    let mut scan = PrefixParser::new(&definition);
     if !scan.words("CREATE UNIQUE INDEX") {
         return None;
     }
@@ -206,7 +206,7 @@ fn statement_end(text: &str) -> Option<usize> {
 
 /// Splits a unique constraint into index and constraint.
 pub(crate) fn unique_constraint(definition: &str) -> Option<UniqueConstraint> {
-    let mut scan = Scanner::new(definition);
+    let mut scan = PrefixParser::new(definition);
     let (table, name) = scan.add_constraint()?;
     let primary = scan.words("PRIMARY KEY");
     if !primary && !scan.words("UNIQUE") {
@@ -251,7 +251,7 @@ pub(crate) fn unique_constraint(definition: &str) -> Option<UniqueConstraint> {
 /// Splits a foreign key into adding and validating it. Returns `None` if it is not valid at the
 /// source either.
 pub(crate) fn foreign_key(definition: &str) -> Option<TwoStepConstraint> {
-    let mut scan = Scanner::new(definition);
+    let mut scan = PrefixParser::new(definition);
     let (table, name) = scan.add_constraint()?;
     if !scan.words("FOREIGN KEY") {
         return None;
@@ -268,11 +268,11 @@ pub(crate) fn foreign_key(definition: &str) -> Option<TwoStepConstraint> {
 }
 
 /// Parses statement prefixes as pg_dump writes them, with every identifier quoted.
-struct Scanner<'a> {
+struct PrefixParser<'a> {
     rest: &'a str,
 }
 
-impl<'a> Scanner<'a> {
+impl<'a> PrefixParser<'a> {
     fn new(text: &'a str) -> Self {
         Self { rest: text }
     }

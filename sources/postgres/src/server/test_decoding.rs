@@ -37,7 +37,7 @@ pub(crate) struct TableName<'a> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum LineAction {
     Insert,
     Update,
     Delete,
@@ -47,7 +47,7 @@ pub(crate) enum Action {
 #[cfg_attr(test, derive(Debug, PartialEq))]
 pub(crate) struct Change<'a> {
     pub(crate) table: TableName<'a>,
-    pub(crate) action: Action,
+    pub(crate) action: LineAction,
     /// All columns of the new row. For a deletion, those of the replica identity that are not null.
     pub(crate) fields: Vec<Field<'a>>,
     /// Likewise for an update, if the replica identity has changed or is `FULL`.
@@ -74,7 +74,8 @@ pub(crate) enum Value<'a> {
 /// # Errors
 /// `Corrupted` if it is malformed. The error never contains a value.
 pub(crate) fn parse(line: &[u8]) -> Result<Line<'_>, Fault> {
-    (Input(line).line()).ok_or_else(|| Fault::corrupted("test_decoding printed a malformed line"))
+    (LineRest(line).line())
+        .ok_or_else(|| Fault::corrupted("test_decoding printed a malformed line"))
 }
 
 /// Returns the name that an identifier stands for.
@@ -100,9 +101,9 @@ fn undouble(text: &[u8], quote: u8) -> Cow<'_, [u8]> {
 }
 
 /// The rest of a line.
-struct Input<'a>(&'a [u8]);
+struct LineRest<'a>(&'a [u8]);
 
-impl<'a> Input<'a> {
+impl<'a> LineRest<'a> {
     fn line(mut self) -> Option<Line<'a>> {
         if self.skip(b"table ") {
             return self.change();
@@ -123,11 +124,11 @@ impl<'a> Input<'a> {
     fn change(mut self) -> Option<Line<'a>> {
         let table = self.table()?;
         let action = if self.skip(b": INSERT:") {
-            Action::Insert
+            LineAction::Insert
         } else if self.skip(b": UPDATE:") {
-            Action::Update
+            LineAction::Update
         } else if self.skip(b": DELETE:") {
-            Action::Delete
+            LineAction::Delete
         } else {
             return self.truncation(table);
         };
@@ -258,7 +259,7 @@ mod tests {
             a[text]:'null' b[text]:null c[text[]]:unchanged-toast-datum d[bit varying]:B'01'";
         let expected = Change {
             table: TABLE,
-            action: Action::Update,
+            action: LineAction::Update,
             fields: vec![
                 field("id", "integer", text("-2")),
                 field("a", "text", text("null")),

@@ -53,7 +53,7 @@ pub(super) struct RelationChanges {
 }
 
 /// The changes between the end of the last whole layer and the state's moment.
-enum LastChanges {
+enum FinalChanges {
     None,
     /// Every version in a layer's history, and the LSN before which they count.
     History(Box<Fold>, WalPosition),
@@ -65,7 +65,7 @@ enum LastChanges {
 #[derive(Clone, Copy)]
 struct ExpectedBalance {
     net_rows: i64,
-    /// Whether that includes the [`LastChanges`]. A history does not count up to each commit.
+    /// Whether that includes the [`FinalChanges`]. A history does not count up to each commit.
     has_last: bool,
 }
 
@@ -140,7 +140,7 @@ impl RelationChanges {
         relation: SelectedRelation,
         identity: RowIdentity,
         folds: LayerFolds,
-        last: LastChanges,
+        last: FinalChanges,
         expected: Option<ExpectedBalance>,
     ) -> Result<Self, Fault> {
         let older = folds.all.finish()?;
@@ -148,9 +148,11 @@ impl RelationChanges {
         let without_last = expected.filter(|it| !it.has_last);
         let counted = without_last.map(|_| CountedChanges::of(&older));
         let rows = match last {
-            LastChanges::None => older,
-            LastChanges::History(fold, upto) => as_of(&scratch, older, *fold, upto, has_base)?,
-            LastChanges::Logged(rows, count) => complete(&scratch, older, (rows, count), has_base)?,
+            FinalChanges::None => older,
+            FinalChanges::History(fold, upto) => as_of(&scratch, older, *fold, upto, has_base)?,
+            FinalChanges::Logged(rows, count) => {
+                complete(&scratch, older, (rows, count), has_base)?
+            }
         };
         let mut balance = None;
         let mut surplus = 0;
@@ -317,15 +319,15 @@ async fn read_last_changes(
     state: &DatabaseState,
     relation: &SelectedRelation,
     layer_reader: &dyn LayerReader,
-) -> Result<LastChanges, Fault> {
+) -> Result<FinalChanges, Fault> {
     let oid = relation.layout.oid;
     let last = relation.changes.last();
     let Some(upto) = last.and_then(|place| state.history_of(*place)) else {
-        return Ok(LastChanges::None);
+        return Ok(FinalChanges::None);
     };
     if let Some(log) = &state.log {
         let (rows, count) = log.rows_of(oid);
-        return Ok(LastChanges::Logged(rows, count));
+        return Ok(FinalChanges::Logged(rows, count));
     }
     let layer = state
         .layers
@@ -361,7 +363,7 @@ async fn read_last_changes(
             fold = adding.await?;
         }
     }
-    Ok(LastChanges::History(Box::new(fold), upto))
+    Ok(FinalChanges::History(Box::new(fold), upto))
 }
 
 /// Computes the state at `upto` in a history, on top of the older layers' changes. Blocking.

@@ -60,7 +60,7 @@ FROM pg_catalog.pg_replication_slots WHERE slot_name::pg_catalog.text = $1 AND N
 AND pg_catalog.current_setting('idle_replication_slot_timeout', true) <> '0'";
 
 /// The connection over which changes arrive.
-enum Transport {
+enum FeedConnection {
     Stream {
         stream: LogStream,
         /// The first message of a transaction after the previous window.
@@ -74,7 +74,7 @@ enum Transport {
 
 /// The changes of one slot.
 pub(super) struct Feed {
-    transport: Transport,
+    transport: FeedConnection,
     names: HoldNames,
     plugin: Plugin,
     /// `None` for `pgoutput`.
@@ -124,11 +124,11 @@ impl Feed {
         enable_failover(&mut sender, control, slot).await?;
         let free: i64 = control.query_one(FREE_SENDERS, &[]).await?.get(0);
         let transport = if !server.is_seated() {
-            Transport::Visiting(Box::new(server.clone()))
+            FeedConnection::Visiting(Box::new(server.clone()))
         } else if free < SPARE_SENDERS || matches_all(control).await? {
             drop(sender);
             let connecting = Session::connect(&member.env, &dsn, Purpose::Data);
-            Transport::Sql(control.unless_database_wanted(connecting).await?)
+            FeedConnection::Sql(control.unless_database_wanted(connecting).await?)
         } else {
             let connecting = Session::connect(&member.env, &dsn, Purpose::Control);
             let guard =
@@ -149,7 +149,7 @@ impl Feed {
             if state.and_then(|state| state.active_pid) != Some(stream.pid()) {
                 return Err(several_servers());
             }
-            Transport::Stream {
+            FeedConnection::Stream {
                 stream,
                 ahead: None,
                 guard,
@@ -198,7 +198,7 @@ impl Feed {
         let request = WindowRequest::of(&self.names, self.plugin, writer.window.clone());
         let reading = async {
             match &mut self.transport {
-                Transport::Stream { stream, ahead, .. } => {
+                FeedConnection::Stream { stream, ahead, .. } => {
                     if matches_all(control).await? {
                         let message = "synchronous_standby_names now matches every WAL sender";
                         return Err(Fault::unavailable(message));
@@ -210,10 +210,10 @@ impl Feed {
                 _ if writer.window.is_empty() => {
                     control.query(KEEP_ACTIVE, &[&self.names.slot]).await?;
                 }
-                Transport::Sql(session) => {
+                FeedConnection::Sql(session) => {
                     read_by_sql(session, control, &request, decoder, &mut writer).await?;
                 }
-                Transport::Visiting(server) => {
+                FeedConnection::Visiting(server) => {
                     let connecting = server.connect(Purpose::Data);
                     let session = control.unless_database_wanted(connecting).await?;
                     read_by_sql(&session, control, &request, decoder, &mut writer).await?;
@@ -237,7 +237,7 @@ impl Feed {
             if let Ok(done) = tokio::time::timeout(KEEP_ALIVE_INTERVAL, &mut work).await {
                 return Ok(done);
             }
-            if let Transport::Stream { stream, guard, .. } = &mut self.transport {
+            if let FeedConnection::Stream { stream, guard, .. } = &mut self.transport {
                 guard.check().await?;
                 stream.keep_alive().await?;
             }
@@ -255,7 +255,7 @@ impl Feed {
         duration: Duration,
     ) -> Result<(), Fault> {
         let pause = tokio::time::sleep(duration);
-        if let Transport::Stream { guard, .. } = &mut self.transport {
+        if let FeedConnection::Stream { guard, .. } = &mut self.transport {
             guard.check().await?;
             return self.keep_alive_during(pause).await;
         }
@@ -266,8 +266,8 @@ impl Feed {
     /// See [`StreamGuard::renew`].
     pub(super) async fn renew_lock(&mut self, control: &Session) -> Result<(), Fault> {
         match &self.transport {
-            Transport::Stream { guard, .. } => guard.renew(control).await,
-            Transport::Sql(_) | Transport::Visiting(_) => Ok(()),
+            FeedConnection::Stream { guard, .. } => guard.renew(control).await,
+            FeedConnection::Sql(_) | FeedConnection::Visiting(_) => Ok(()),
         }
     }
 
@@ -278,8 +278,8 @@ impl Feed {
         upto: WalPosition,
     ) -> Result<(), Fault> {
         match &mut self.transport {
-            Transport::Stream { stream, .. } => stream.confirm(upto).await,
-            Transport::Sql(_) | Transport::Visiting(_) => {
+            FeedConnection::Stream { stream, .. } => stream.confirm(upto).await,
+            FeedConnection::Sql(_) | FeedConnection::Visiting(_) => {
                 let advancing = hold::advance(control, &self.names.slot, upto);
                 control.with_database_locked(advancing).await.map(drop)
             }

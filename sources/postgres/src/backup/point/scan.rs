@@ -12,7 +12,7 @@ use std::ops::Range;
 use super::UNLOCK;
 use super::bundles::Bundles;
 use super::meter::Meter;
-use super::table_reads::{RangeDigests, TableRows, TableToScan};
+use super::table_reads::{RangeDigests, TableRead, TableToScan};
 use crate::backup::PostgresMember;
 use crate::layer::point::{Piece, PointContents, ScannedTable, TableCopy};
 use crate::layer::scanned_rows::CopyEncoder;
@@ -142,7 +142,7 @@ impl Scanner {
             Some(known) => (known.plan(&digests, snapshot), known.stored.copies.clone()),
             None => (NextCopy::Full, Vec::new()),
         };
-        let mut writer = CopyWriter {
+        let mut writer = ScanWriter {
             member,
             bundles: &mut self.bundles,
             meter,
@@ -281,15 +281,15 @@ async fn lock_within_limit(session: &Session, table: &TableToScan) -> Result<(),
 }
 
 /// Writes the records of one copy.
-struct CopyWriter<'a, 'b> {
+struct ScanWriter<'a, 'b> {
     member: &'a PostgresMember,
     bundles: &'a mut Bundles,
     meter: &'a mut Meter<'b>,
     pieces: Vec<Piece>,
 }
 
-impl CopyWriter<'_, '_> {
-    async fn write(&mut self, mut rows: TableRows<'_>) -> Result<(), Fault> {
+impl ScanWriter<'_, '_> {
+    async fn write(&mut self, mut rows: TableRead<'_>) -> Result<(), Fault> {
         let mut encoder = CopyEncoder::default();
         loop {
             let has_more = rows.encode_next(&mut encoder).await?;

@@ -130,12 +130,12 @@ impl TableToScan {
     }
 
     /// Starts to read all rows. The table must be locked.
-    pub(super) async fn read_all(&self, session: &Session) -> Result<TableRows<'_>, Fault> {
+    pub(super) async fn read_all(&self, session: &Session) -> Result<TableRead<'_>, Fault> {
         if self.has_addresses() {
             return self.read_addressed(session, "true", "true").await;
         }
         let sql = copy_statement(&self.layout, None, session.spelling());
-        Ok(TableRows {
+        Ok(TableRead {
             rows: CopyRows::new(session.copy_out(&sql).await?, self.layout.columns.len()),
             layout: &self.layout,
             counted: Some(0),
@@ -150,7 +150,7 @@ impl TableToScan {
         session: &Session,
         ranges: &Range<u32>,
         xmin: u64,
-    ) -> Result<TableRows<'_>, Fault> {
+    ) -> Result<TableRead<'_>, Fault> {
         let pages = PageRange {
             start: ranges.start * RANGE_PAGES,
             end: ranges.end.checked_mul(RANGE_PAGES),
@@ -165,7 +165,7 @@ impl TableToScan {
         session: &Session,
         is_listed: &str,
         is_read: &str,
-    ) -> Result<TableRows<'_>, Fault> {
+    ) -> Result<TableRead<'_>, Fault> {
         let layout = &self.layout;
         let spelling = session.spelling();
         let sql = format!(
@@ -173,7 +173,7 @@ impl TableToScan {
             select_list(layout, spelling),
             spelling.qualified(&layout.schema, &layout.name)
         );
-        Ok(TableRows {
+        Ok(TableRead {
             rows: CopyRows::new(session.copy_out_blocks(&sql).await?, 2),
             layout,
             counted: None,
@@ -183,7 +183,7 @@ impl TableToScan {
 }
 
 /// A running read of a scanned table.
-pub(super) struct TableRows<'a> {
+pub(super) struct TableRead<'a> {
     rows: CopyRows,
     layout: &'a Layout,
     /// The number of rows so far, if they come without addresses.
@@ -191,7 +191,7 @@ pub(super) struct TableRows<'a> {
     values: BytesMut,
 }
 
-impl TableRows<'_> {
+impl TableRead<'_> {
     /// Encodes the next row. Returns `false` at the end.
     pub(super) async fn encode_next(&mut self, encoder: &mut CopyEncoder) -> Result<bool, Fault> {
         let Some(row) = self.rows.next().await? else {

@@ -9,13 +9,13 @@ use crate::layer::point::{PointContents, ScannedTable, TableCopy};
 use crate::server::layout::Oid;
 
 /// What shows whether a scanned table has changed: its number of rows, and its newest copy.
-type TableState = (u64, Option<TableCopy>);
+type ScanMark = (u64, Option<TableCopy>);
 
 /// The previous point's time and tables.
 #[derive(Default)]
 pub(super) struct UnloggedChanges {
     time: Timestamp,
-    tables: BTreeMap<Oid, TableState>,
+    tables: BTreeMap<Oid, ScanMark>,
 }
 
 impl UnloggedChanges {

@@ -37,12 +37,12 @@ pub(super) struct ParentChain {
 pub(super) struct Difference {
     name: String,
     reason: String,
-    scope: Scope,
+    scope: DifferenceScope,
 }
 
 /// The earlier states that a difference concerns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum DifferenceScope {
     /// All since the table was last found equal.
     Period,
     /// The complete points that carried it across DDL.
@@ -108,7 +108,7 @@ impl SettleContext<'_> {
         .await
     }
 
-    pub(super) fn add_difference(&self, layout: &Layout, reason: String, scope: Scope) {
+    pub(super) fn add_difference(&self, layout: &Layout, reason: String, scope: DifferenceScope) {
         let difference = Difference {
             name: layout.display_name(),
             reason,
@@ -121,7 +121,7 @@ impl SettleContext<'_> {
     pub(super) fn note_unread(&self, layout: &Layout, fault: Fault) -> Result<bool, Fault> {
         let is_damage = matches!(fault.code, ErrorCode::Corrupted | ErrorCode::NotFound);
         if is_damage {
-            self.add_difference(layout, fault.message, Scope::Damage);
+            self.add_difference(layout, fault.message, DifferenceScope::Damage);
         } else {
             self.tolerate(&fault)?;
             self.backup.notes.add(format!(
@@ -238,19 +238,19 @@ impl SettleContext<'_> {
             self.add_difference(
                 layout,
                 format!("the chain lacks {lacking} of its rows"),
-                Scope::Period,
+                DifferenceScope::Period,
             );
             self.must_copy.lock().insert(layout.oid);
         } else if agreement == LogAgreement::Wrong {
             self.add_difference(
                 layout,
                 "the log gives other rows than it has".to_owned(),
-                Scope::Period,
+                DifferenceScope::Period,
             );
             self.must_copy.lock().insert(layout.oid);
         } else if agreement == LogAgreement::Explained && may_be_carried {
             let reason = "DDL has changed what its lines in the log mean".to_owned();
-            self.add_difference(layout, reason, Scope::CarriedPoints);
+            self.add_difference(layout, reason, DifferenceScope::CarriedPoints);
         }
     }
 
@@ -339,7 +339,7 @@ impl SettleContext<'_> {
                     continue;
                 }
             };
-            self.add_difference(layout, reason, Scope::Period);
+            self.add_difference(layout, reason, DifferenceScope::Period);
             self.must_copy.lock().insert(layout.oid);
         }
         let end = catalog.layer_end();
@@ -401,17 +401,17 @@ impl SettleContext<'_> {
             let period = equal.map_or("the chain's start".to_owned(), |it| it.time.to_string());
             let notes = &self.backup.notes;
             match scope {
-                Scope::Period => notes.warn(format!(
+                DifferenceScope::Period => notes.warn(format!(
                     "database {database}: table {table} differed from the server: {reason}; this backup has copied it again, but it may be wrong in those since {period}"
                 )),
-                Scope::Damage => notes.warn(format!(
+                DifferenceScope::Damage => notes.warn(format!(
                     "database {database}: table {table} is damaged in the chain: {reason}; this backup has copied it again; verify the earlier ones"
                 )),
-                Scope::CarriedPoints => notes.add(format!(
+                DifferenceScope::CarriedPoints => notes.add(format!(
                     "database {database}: table {table} may be wrong at the complete points since its DDL: {reason}"
                 )),
             }
-            let is_of_carried = scope == Scope::CarriedPoints;
+            let is_of_carried = scope == DifferenceScope::CarriedPoints;
             let mismatch = Mismatch {
                 relation: catalog.relation_id(oid),
                 name,
@@ -425,7 +425,7 @@ impl SettleContext<'_> {
             };
             catalog
                 .mismatches
-                .extend((scope != Scope::Damage).then_some(mismatch));
+                .extend((scope != DifferenceScope::Damage).then_some(mismatch));
         }
     }
 }

@@ -11,8 +11,8 @@ use std::sync::atomic::Ordering;
 
 use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
-use super::range_reads::{Need, RangeSink};
-use super::turns::{Candidate, choose_turn};
+use super::range_reads::{RangeSink, ReadPatience};
+use super::turns::{ComparableTable, choose_turn};
 use crate::backup::late_ddl::{ColumnTypes, check_names};
 use crate::backup::stamps;
 use crate::layer::catalog::DatabaseCatalog;
@@ -49,7 +49,7 @@ impl SettleContext<'_> {
         // A locked table has no size.
         let candidates = continued.iter().filter_map(|entry| {
             let oid = entry.layout.oid;
-            Some(Candidate {
+            Some(ComparableTable {
                 oid,
                 bytes: sizes.get(&oid)?.1,
                 equal: entry.equal,
@@ -139,7 +139,7 @@ impl SettleContext<'_> {
             }
             let sink = SumSink::new(Arc::clone(layout), view.forms_of(layout));
             match self
-                .read_ranges(held, view, layout, Need::Optional, sink)
+                .read_ranges(held, view, layout, ReadPatience::Optional, sink)
                 .await
             {
                 Ok(sink) => drop(evidence.insert(layout.oid, sink.sum)),
@@ -181,7 +181,7 @@ impl SettleContext<'_> {
         self.member.idle.give_back(session);
         let rows = group.split(&self.member.env, blocks).await?;
         let bytes = rows.iter().map(|it| it.sum.bytes.0).sum();
-        self.pass_throttle(bytes, Need::Optional).await?;
+        self.pass_throttle(bytes, ReadPatience::Optional).await?;
         let sinks = group
             .relations
             .iter()

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::SettleContext;
-use super::comparison::{AT_ONCE, Scope, describe_difference};
+use super::comparison::{AT_ONCE, DifferenceScope, describe_difference};
 use crate::layer::catalog::DatabaseCatalog;
 use crate::layer::fingerprint::RowForms;
 use crate::layer::lineage::LayerCatalog;
@@ -21,7 +21,7 @@ use crate::state::moment::{ChainReader, Moment, TableStates};
 use crate::state::{DatabaseState, SelectedRelation, StoredChanges, TableReader};
 
 /// One side of the comparison.
-struct Side<'a> {
+struct ComparedChain<'a> {
     state: DatabaseState,
     stored: Arc<StoredChanges>,
     layer_reader: &'a dyn LayerReader,
@@ -85,7 +85,7 @@ impl SettleContext<'_> {
         &'a self,
         full: &DatabaseCatalog,
         log: &'a dyn LogReader,
-    ) -> Result<Option<Side<'a>>, Fault> {
+    ) -> Result<Option<ComparedChain<'a>>, Fault> {
         let chain = self.read_chain().await?;
         let Some(newest) = chain.layers.last().map(|it| &it.catalog) else {
             return Ok(None);
@@ -127,9 +127,9 @@ impl SettleContext<'_> {
         &self,
         state: DatabaseState,
         layer_reader: &'a dyn LayerReader,
-    ) -> Result<Side<'a>, Fault> {
+    ) -> Result<ComparedChain<'a>, Fault> {
         let scratch = self.member.scratch_dirs.take().await?;
-        Ok(Side {
+        Ok(ComparedChain {
             stored: StoredChanges::read(scratch, &state, layer_reader).await?,
             state,
             layer_reader,
@@ -138,11 +138,11 @@ impl SettleContext<'_> {
 
     async fn compare_table(
         &self,
-        (old, before): (&Side<'_>, &SelectedRelation),
-        (new, after): (&Side<'_>, &SelectedRelation),
+        (old, before): (&ComparedChain<'_>, &SelectedRelation),
+        (new, after): (&ComparedChain<'_>, &SelectedRelation),
     ) -> Result<(), Fault> {
         let shapes = new.state.newest()?.catalog.shapes.as_ref();
-        let sum = async |side: &Side<'_>, table: &SelectedRelation| {
+        let sum = async |side: &ComparedChain<'_>, table: &SelectedRelation| {
             let forms = RowForms::new(&table.layout, |it| ValueShape::of_column(it, shapes));
             let scratch_dirs = &self.member.scratch_dirs;
             let stored = Some(&side.stored);
@@ -163,7 +163,7 @@ impl SettleContext<'_> {
         };
         if let Some(reason) = reason {
             let reason = format!("at the end of the new full backup, {reason}");
-            self.add_difference(&before.layout, reason, Scope::Period);
+            self.add_difference(&before.layout, reason, DifferenceScope::Period);
             self.must_copy.lock().insert(before.layout.oid);
         }
         Ok(())

@@ -38,7 +38,7 @@ pub(super) trait RangeSink: Send + 'static {
 
 /// How long a read waits for its table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Need {
+pub(super) enum ReadPatience {
     /// The layer needs the rows, so it waits as for a copy.
     Required,
     /// It gives up after a moment, and as soon as a statement waits for it.
@@ -51,18 +51,18 @@ impl SettleContext<'_> {
         held: &mut HeldSnapshot,
         view: &DatabaseSnapshot,
         layout: &Layout,
-        need: Need,
+        need: ReadPatience,
         mut sink: S,
     ) -> Result<S, Fault> {
         let env = &self.member.env;
         let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
         let session = self.member.data(&self.plan.name).await?;
         for range in pages::plan(heap, total, view.page_bytes) {
-            if need == Need::Optional {
+            if need == ReadPatience::Optional {
                 self.check_nobody_waits().await?;
             }
             import(&session, held.id()?).await?;
-            if need == Need::Optional {
+            if need == ReadPatience::Optional {
                 session.execute(&session.wait_briefly()).await?;
             }
             lock_unchanged(&session, layout).await?;
@@ -97,10 +97,10 @@ impl SettleContext<'_> {
     }
 
     /// Waits for the limit on the rate. An optional read gives up if that keeps a statement waiting.
-    pub(super) async fn pass_throttle(&self, bytes: u64, need: Need) -> Result<(), Fault> {
+    pub(super) async fn pass_throttle(&self, bytes: u64, need: ReadPatience) -> Result<(), Fault> {
         let mut passing = pin!(self.member.throttle.pass(bytes));
         while timeout(LOOK_INTERVAL, &mut passing).await.is_err() {
-            if need == Need::Optional {
+            if need == ReadPatience::Optional {
                 self.check_nobody_waits().await?;
             }
         }

@@ -10,7 +10,7 @@ use super::SettleContext;
 use super::changes::WindowChanges;
 use super::doubts::{DoubtedTable, Trust};
 use super::final_snapshot::DatabaseSnapshot;
-use super::range_reads::{Need, RangeSink};
+use super::range_reads::{RangeSink, ReadPatience};
 use crate::backup::late_ddl::ColumnTypes;
 use crate::layer::catalog::DatabaseCatalog;
 use crate::log::carry::{AddedValue, read_added_values};
@@ -114,8 +114,8 @@ impl SettleContext<'_> {
                 .await?,
         };
         let need = match table.trust {
-            Trust::Whole => Need::Optional,
-            _ => Need::Required,
+            Trust::Whole => ReadPatience::Optional,
+            _ => ReadPatience::Required,
         };
         let sink = self.read_ranges(held, view, layout, need, sink).await?;
         // Later DDL on a type shows in what an older snapshot reads.

@@ -19,7 +19,7 @@ const MAX_RATE: u64 = 4 << 10;
 
 /// A table that can be compared.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Candidate {
+pub(super) struct ComparableTable {
     pub(super) oid: Oid,
     pub(super) bytes: u64,
     pub(super) equal: Option<LayerEnd>,
@@ -35,7 +35,11 @@ pub(super) struct Turn {
 }
 
 /// Chooses among `candidates`, `elapsed` after a layer that left the allowance `saved`.
-pub(super) fn choose_turn(mut candidates: Vec<Candidate>, saved: u64, elapsed: Millis) -> Turn {
+pub(super) fn choose_turn(
+    mut candidates: Vec<ComparableTable>,
+    saved: u64,
+    elapsed: Millis,
+) -> Turn {
     let total: u64 = candidates.iter().map(|it| it.bytes).sum();
     let rate = total.div_ceil(CYCLE.0).min(MAX_RATE);
     let earned = BYTES_PER_LAYER.saturating_add(rate.saturating_mul(elapsed.0));
@@ -59,8 +63,8 @@ mod tests {
     use super::*;
     use holdfast_types::Timestamp;
 
-    fn list_tables(sizes: &[u64]) -> Vec<Candidate> {
-        let tables = sizes.iter().zip(0..).map(|(bytes, oid)| Candidate {
+    fn list_tables(sizes: &[u64]) -> Vec<ComparableTable> {
+        let tables = sizes.iter().zip(0..).map(|(bytes, oid)| ComparableTable {
             oid: Oid(oid),
             bytes: *bytes,
             equal: None,

@@ -22,7 +22,7 @@ pub(super) struct PlannedRelation {
 
 /// The state of the relations at the start of the window.
 #[derive(Default)]
-pub(super) struct Window {
+pub(super) struct WindowStart {
     /// The relations whose changes make the layer exact.
     pub(super) planned: BTreeMap<Oid, PlannedRelation>,
     /// All relations in the parent layer or the plan.
@@ -84,7 +84,7 @@ impl ParentState {
     }
 }
 
-impl Window {
+impl WindowStart {
     pub(super) fn of(
         backup: &LoggedBackup,
         plan: &DatabasePlan,

@@ -22,7 +22,7 @@ use super::groups;
 use super::live_constraints::KeyEnd;
 use super::live_tables::LiveColumn;
 use super::staging::text_of;
-use super::writes::Action;
+use super::writes::UndoAction;
 use super::{UndoTable, UndoWork};
 use crate::history::difference::{OtherChange, Side};
 use crate::server::identifier::quote;
@@ -123,7 +123,7 @@ impl UndoTable {
 
     /// Whether any row is inserted or updated.
     pub(super) fn writes_values(&self, work: &UndoWork) -> bool {
-        self.may(Action::Insert, work) || self.may(Action::Update, work)
+        self.may(UndoAction::Insert, work) || self.may(UndoAction::Update, work)
     }
 
     /// Lists the columns that can be written, and that the backup lacks.

@@ -12,7 +12,7 @@ use super::groups;
 use super::live_constraints::{ForeignKey, KeyEnd, RuleIndex};
 use super::live_tables::LiveColumn;
 use super::staging::{list_columns, text_of};
-use super::writes::Action;
+use super::writes::UndoAction;
 use super::{UndoTable, UndoWork};
 use crate::server::identifier::{literal, quote};
 
@@ -230,7 +230,7 @@ impl UndoTable {
         work: &'a UndoWork,
     ) -> impl Iterator<Item = &'a RuleIndex> {
         let indexes = self.live.indexes.iter();
-        indexes.filter(|index| self.may(Action::Insert, work) || self.may_update(index, work))
+        indexes.filter(|index| self.may(UndoAction::Insert, work) || self.may_update(index, work))
     }
 
     fn may_update(&self, index: &RuleIndex, work: &UndoWork) -> bool {
@@ -239,7 +239,7 @@ impl UndoTable {
             columns.any(|(place, it)| it.attnum == attnum && !self.sets(place, work))
         };
         let is_fixed = index.predicate.is_none() && index.parts.iter().all(|it| stays(it.attnum));
-        self.may(Action::Update, work) && !is_fixed
+        self.may(UndoAction::Update, work) && !is_fixed
     }
 
     /// Indexes the target rows, unless they can be joined with each other by a hash.

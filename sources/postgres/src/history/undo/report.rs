@@ -7,7 +7,7 @@ use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
 
 use super::live_constraints::RuleIndex;
 use super::staging::text_of;
-use super::writes::Action;
+use super::writes::UndoAction;
 use super::{CONTEXT, UndoTable, UndoWork};
 use crate::history::values::{MAX_SHOWN, shorten};
 use crate::layer::catalog::from_json;
@@ -60,7 +60,7 @@ pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
                 live.name
             ));
         }
-        if table.may(Action::Insert, work) {
+        if table.may(UndoAction::Insert, work) {
             describe_new_columns(table, work, plan);
         }
     }
@@ -179,13 +179,13 @@ pub(super) async fn describe_kept(
 
 /// How values are sent to a plan.
 #[derive(Debug, Clone, Copy)]
-enum Spelling {
+enum ValueTransfer {
     Plain,
     /// Bytes outside ASCII are escaped, because the connection's encoding may lack their characters.
     Escaped,
 }
 
-impl Spelling {
+impl ValueTransfer {
     fn spell(self, text: &str) -> String {
         let text = format!("left({text}, {})", MAX_SHOWN + 1);
         match self {
@@ -212,7 +212,7 @@ impl UndoTable {
         &self,
         session: &Session,
         kind: ChangeKind,
-        spelling: Spelling,
+        spelling: ValueTransfer,
     ) -> Result<Vec<RowDifference>, Fault> {
         let values = |alias: &str| {
             let value = |name: &String| {
@@ -270,9 +270,9 @@ pub(super) async fn add_rows(
     plan.notes.extend(describe_kept(session, work).await?);
     let is_encoded = session.info().server_encoding != "SQL_ASCII";
     let mut spellings = is_encoded
-        .then_some(Spelling::Plain)
+        .then_some(ValueTransfer::Plain)
         .into_iter()
-        .chain([Spelling::Escaped]);
+        .chain([ValueTransfer::Escaped]);
     loop {
         let Some(spelling) = spellings.next() else {
             plan.notes.push(
@@ -302,7 +302,7 @@ async fn add_values(
     session: &Session,
     work: &UndoWork,
     plan: &mut UndoPlan,
-    spelling: Spelling,
+    spelling: ValueTransfer,
 ) -> Result<(), Fault> {
     let mut samples = 0;
     for (counted, table) in plan.tables.iter_mut().zip(&work.tables) {
@@ -339,7 +339,7 @@ async fn add_values(
 }
 
 /// What one attempt of a job is about to write.
-pub(super) struct Outcome {
+pub(super) struct AttemptPlan {
     tables: Vec<TableUndo>,
     /// The conflicts by table and reason, each with whether they are overwritten.
     conflicts: Vec<(String, bool)>,
@@ -349,7 +349,7 @@ pub(super) struct Outcome {
     is_partly_done: bool,
 }
 
-impl Outcome {
+impl AttemptPlan {
     pub(super) async fn read(session: &Session, work: &UndoWork) -> Result<Self, Fault> {
         let mut tables = count_rows(session, work).await?;
         tables.retain(has_rows);

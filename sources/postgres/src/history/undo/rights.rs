@@ -2,7 +2,7 @@
 
 use holdfast_types::Fault;
 
-use super::writes::Action;
+use super::writes::UndoAction;
 use super::{CONTEXT, SILENCE_TRIGGERS, UndoWork};
 use crate::server::identifier::quote;
 use crate::server::session::Session;
@@ -15,8 +15,8 @@ pub(super) async fn list_missing(session: &Session, work: &UndoWork) -> Result<V
     for table in &work.tables {
         // Locking a row needs the right to update it.
         let is_needed = |name: &&String| {
-            let mut actions = [Action::Insert, Action::Delete].into_iter();
-            *name == Action::Update.privilege()
+            let mut actions = [UndoAction::Insert, UndoAction::Delete].into_iter();
+            *name == UndoAction::Update.privilege()
                 || actions.any(|it| *name == it.privilege() && table.may(it, work))
         };
         let missing = table.live.missing_privileges.iter().filter(is_needed);

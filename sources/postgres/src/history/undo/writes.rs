@@ -26,13 +26,13 @@ const UNORDERED_PLANS: [&str; 4] = [
 
 /// What an undo may do to a table. The order frees keys before it takes them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum UndoAction {
     Delete,
     Update,
     Insert,
 }
 
-impl Action {
+impl UndoAction {
     const ALL: [Self; 3] = [Self::Delete, Self::Update, Self::Insert];
 
     /// The privilege that it needs.
@@ -47,15 +47,15 @@ impl Action {
 
 impl UndoTable {
     /// Whether a target row can have an action. No statement needs a privilege without a reason.
-    pub(super) fn may(&self, action: Action, work: &UndoWork) -> bool {
+    pub(super) fn may(&self, action: UndoAction, work: &UndoWork) -> bool {
         let counts = self.difference.counts;
         let overwrites = work.on_conflict == OnConflict::Overwrite;
         match action {
-            Action::Delete => counts.inserted > 0 || overwrites && !self.columns.has_key(),
-            Action::Update => {
+            UndoAction::Delete => counts.inserted > 0 || overwrites && !self.columns.has_key(),
+            UndoAction::Update => {
                 self.columns.has_key() && (counts.updated > 0 || self.replaces_rows(work))
             }
-            Action::Insert => {
+            UndoAction::Insert => {
                 let revives = counts.updated > 0 && self.has_whole_rows;
                 counts.deleted > 0 || overwrites && (revives || !self.columns.has_key())
             }
@@ -74,7 +74,7 @@ impl UndoTable {
     }
 
     /// Returns the statement for an action, which returns the addresses of the new rows.
-    fn write(&self, action: Action, work: &UndoWork) -> Option<String> {
+    fn write(&self, action: UndoAction, work: &UndoWork) -> Option<String> {
         let table = &self.live.quoted;
         let target = self.target();
         let is_own = format!(
@@ -82,10 +82,10 @@ impl UndoTable {
             action.privilege().to_lowercase()
         );
         Some(match action {
-            Action::Delete => format!(
+            UndoAction::Delete => format!(
                 "DELETE FROM ONLY {table} l USING {target} t WHERE {is_own} AND l.ctid = t.holdfast_place RETURNING l.tableoid, NULL::tid"
             ),
-            Action::Update => {
+            UndoAction::Update => {
                 let is_fixed = |name: &String| {
                     self.live
                         .columns
@@ -111,7 +111,7 @@ impl UndoTable {
                     "UPDATE ONLY {table} l SET {set} FROM (SELECT * FROM {target} t WHERE {is_own}{order}) t WHERE l.ctid = t.holdfast_place RETURNING l.tableoid, l.ctid"
                 )
             }
-            Action::Insert => format!(
+            UndoAction::Insert => format!(
                 "INSERT INTO {table} AS l ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {target} t WHERE {is_own} RETURNING l.tableoid, l.ctid",
                 list_columns("", self.names()),
                 list_columns("t.", self.names())
@@ -203,7 +203,7 @@ pub(super) fn fail_if(condition: &str, message: &str) -> String {
 
 /// Builds the statement, which begins with `guards`. It fails unless every row was written as planned.
 pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
-    let actions = Action::ALL
+    let actions = UndoAction::ALL
         .into_iter()
         .flat_map(|action| work.tables.iter().map(move |table| (action, table)));
     let writes = actions.filter(|(action, table)| table.may(*action, work));

@@ -7,7 +7,7 @@ use crate::log::key::Key;
 use crate::log::multiset::change_key;
 use crate::server::layout::Layout;
 use crate::server::pgoutput::{Cell, OldRow};
-use crate::server::test_decoding::Action;
+use crate::server::test_decoding::LineAction;
 use crate::server::tuple::{Field, Tuple};
 
 /// Converts a change of a table with a key.
@@ -47,7 +47,7 @@ pub(super) fn row_change(
 /// Converts a change of a table without a key. It fails if the log lacks the row to remove.
 pub(super) fn multiset_change(
     layout: &Layout,
-    kind: Action,
+    kind: LineAction,
     position: ChangePosition,
     old: Option<&OldRow>,
     new: Option<&[Cell]>,
@@ -63,9 +63,9 @@ pub(super) fn multiset_change(
     let removed = old.map(|old| keyed(old.cells(), false)).transpose()?;
     let added = new.map(|cells| keyed(cells, true)).transpose()?;
     let (key, old_key, new) = match (kind, removed, added) {
-        (Action::Insert, _, Some((key, row))) => (key, None, Some(row)),
-        (Action::Update, Some((old, _)), Some((key, row))) => (key, Some(old), Some(row)),
-        (Action::Delete, Some((old, _)), _) => (old, None, None),
+        (LineAction::Insert, _, Some((key, row))) => (key, None, Some(row)),
+        (LineAction::Update, Some((old, _)), Some((key, row))) => (key, Some(old), Some(row)),
+        (LineAction::Delete, Some((old, _)), _) => (old, None, None),
         _ => return Err(out_of_order_error("a change has no old row")),
     };
     Ok(Event::Row(RowChange {

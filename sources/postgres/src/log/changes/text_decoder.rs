@@ -20,7 +20,7 @@ use crate::log::scratch_dirs::ScratchDirs;
 use crate::server::layout::{Layout, Oid, WalPosition};
 use crate::server::pgoutput::{Relation, encode};
 use crate::server::session::Session;
-use crate::server::test_decoding::{Action, Change, Field, Line, Value, parse};
+use crate::server::test_decoding::{Change, Field, Line, LineAction, Value, parse};
 use crate::server::text_form::{Form, ServerValues, parse_timestamp};
 
 /// The bytes of lines that are converted at once.
@@ -142,7 +142,7 @@ impl TextDecoder {
                 }
                 Line::Change(change) => {
                     let line = match change.action {
-                        Action::Delete => LineKind::Deletion,
+                        LineAction::Delete => LineKind::Deletion,
                         _ => LineKind::Row,
                     };
                     let found = (self.signatures).find(session, change.table, &change.fields, line);
@@ -216,21 +216,25 @@ fn describe(
     signature
 }
 
-fn put_start(action: Action, relation: Oid, out: &mut BytesMut) {
+fn put_start(action: LineAction, relation: Oid, out: &mut BytesMut) {
     out.put_u8(match action {
-        Action::Insert => b'I',
-        Action::Update => b'U',
-        Action::Delete => b'D',
+        LineAction::Insert => b'I',
+        LineAction::Update => b'U',
+        LineAction::Delete => b'D',
     });
     out.put_u32(relation.0);
 }
 
 /// Returns the byte before the last row of a change.
-fn row_kind(action: Action) -> u8 {
-    if action == Action::Delete { b'K' } else { b'N' }
+fn row_kind(action: LineAction) -> u8 {
+    if action == LineAction::Delete {
+        b'K'
+    } else {
+        b'N'
+    }
 }
 
-fn put_empty_row(action: Action, out: &mut BytesMut) {
+fn put_empty_row(action: LineAction, out: &mut BytesMut) {
     out.put_u8(row_kind(action));
     out.put_u16(0);
 }

@@ -1,6 +1,6 @@
 //! Translates change log messages into events for the planned layouts.
 
-use crate::server::test_decoding::Action;
+use crate::server::test_decoding::LineAction;
 use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,6 +46,13 @@ struct OpenTransaction {
     is_wanted: bool,
 }
 
+/// How the log identifies a relation.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum RelationKey {
+    Oid(Oid),
+    Name { schema: String, name: String },
+}
+
 /// Translates messages into events for the planned layouts. Only transactions that commit in a
 /// half-open window are included.
 #[derive(Debug)]
@@ -57,8 +64,8 @@ pub struct Translator {
     shapes: BTreeMap<Oid, Shape>,
     /// Those without changes so far have no `last` commit.
     unplanned: Vec<UnplannedRelation>,
-    /// Their indexes, by their OIDs or else their names.
-    unplanned_places: BTreeMap<Result<Oid, (String, String)>, usize>,
+    /// Their indexes.
+    unplanned_places: BTreeMap<RelationKey, usize>,
     tallies: BTreeMap<Oid, RowTally>,
     /// If it is given, reshaped relations yield the keys of their changes, except for these.
     keyless: Option<BTreeSet<Oid>>,
@@ -135,13 +142,13 @@ impl Translator {
             Message::Commit { commit, .. } => self.commit(commit),
             Message::Relation(relation) => Ok(self.relation(relation)),
             Message::Insert { relation, new } => {
-                self.row(Action::Insert, relation, None, Some(&new))
+                self.row(LineAction::Insert, relation, None, Some(&new))
             }
             Message::Update { relation, old, new } => {
-                self.row(Action::Update, relation, old.as_ref(), Some(&new))
+                self.row(LineAction::Update, relation, old.as_ref(), Some(&new))
             }
             Message::Delete { relation, old } => {
-                self.row(Action::Delete, relation, Some(&old), None)
+                self.row(LineAction::Delete, relation, Some(&old), None)
             }
             Message::Truncate {
                 relations,
@@ -295,9 +302,12 @@ impl Translator {
     fn add_unplanned(&mut self, relation: &Relation, name: (String, String)) -> usize {
         let is_named = relation.is_named();
         let key = if is_named {
-            Err(name.clone())
+            RelationKey::Name {
+                schema: name.0.clone(),
+                name: name.1.clone(),
+            }
         } else {
-            Ok(relation.oid)
+            RelationKey::Oid(relation.oid)
         };
         *self.unplanned_places.entry(key).or_insert_with(|| {
             let columns = relation.columns.iter().map(|column| lossy(&column.name));
@@ -329,7 +339,7 @@ impl Translator {
 
     fn row(
         &mut self,
-        kind: Action,
+        kind: LineAction,
         relation: Oid,
         old: Option<&OldRow>,
         new: Option<&[Cell]>,
@@ -366,9 +376,9 @@ impl Translator {
         let relation = shape.relation.unwrap_or_default();
         let tally = self.tallies.entry(relation).or_default();
         match (kind, old) {
-            (Action::Insert, _) => tally.net_rows += 1,
-            (Action::Delete, _) => tally.net_rows -= 1,
-            (Action::Update, old) => tally.has_plain_updates |= old.is_none(),
+            (LineAction::Insert, _) => tally.net_rows += 1,
+            (LineAction::Delete, _) => tally.net_rows -= 1,
+            (LineAction::Update, old) => tally.has_plain_updates |= old.is_none(),
         }
         match change {
             // Only the missing key shows that the table had another replica identity.

@@ -40,7 +40,7 @@ pub(super) struct RelatedObjects {
     /// The statements that recreate each schema that tables return to.
     schemas: BTreeMap<String, String>,
     /// Other tables' foreign keys to the restored tables.
-    keys: Vec<ForeignKey>,
+    keys: Vec<OutsideForeignKey>,
     /// Other objects that depend on these tables or are in their schemas, and are not restored.
     others: Vec<DependentObject>,
     /// The requested tables that are restored under a new name.
@@ -51,7 +51,7 @@ pub(super) struct RelatedObjects {
 
 /// A foreign key of a table that is not restored.
 #[derive(Debug)]
-struct ForeignKey {
+struct OutsideForeignKey {
     /// The key's name in messages.
     object: String,
     /// The qualified and quoted name of the key's table.
@@ -104,8 +104,8 @@ impl RelatedObjects {
         let by_id = archive.by_id();
         let keys = archive.entries.iter();
         let keys = keys.filter(|key| key.kind() == Kind::ForeignKey && needs_one(key, &ids));
-        let keys =
-            keys.filter_map(|key| ForeignKey::of(key, &by_id, &chosen, &definitions.options));
+        let keys = keys
+            .filter_map(|key| OutsideForeignKey::of(key, &by_id, &chosen, &definitions.options));
         let renamed = renamed.into_iter();
         let renamed = renamed.filter(|table| is_named(restore, database, table));
         Ok(Self {
@@ -207,7 +207,7 @@ impl Restorer {
     }
 }
 
-impl ForeignKey {
+impl OutsideForeignKey {
     /// Returns `None` if the key's own table is restored too, which includes the key.
     fn of(
         entry: &Entry,

@@ -101,7 +101,7 @@ pub async fn load_noted(
     note: impl FnOnce() -> Option<String> + Send,
 ) -> Result<LoadOutcome, Fault> {
     let mark = format!("part/{part}");
-    let table = TableState::read(session, target).await?;
+    let table = LoadFacts::read(session, target).await?;
     let target = &LoadTarget {
         freezes: target.freezes && table.may_be_replaced && !target.is_lenient,
         ..target.clone()
@@ -179,14 +179,14 @@ pub(crate) async fn prefer_fast_compression(session: &Session) -> Result<(), Fau
 }
 
 /// What decides how a part is loaded into a table.
-struct TableState {
+struct LoadFacts {
     /// Whether a server crash discards its rows.
     is_unlogged: bool,
     /// Whether it can get a new file, without losing a row or firing a trigger.
     may_be_replaced: bool,
 }
 
-impl TableState {
+impl LoadFacts {
     async fn read(session: &Session, target: &LoadTarget) -> Result<Self, Fault> {
         leave_transaction(session).await?;
         let sql = format!(

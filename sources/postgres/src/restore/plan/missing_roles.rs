@@ -46,14 +46,14 @@ pub fn spare_missing_roles(
     found
 }
 
-struct Cut {
+struct RoleCut {
     missing: Vec<String>,
     /// The remaining definition, or `None` if no role remains.
     definition: Option<String>,
 }
 
 /// Removes the missing roles from a policy or user mapping. Returns `None` if it names none.
-fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> {
+fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<RoleCut> {
     let (before, stop): (&str, &[&str]) = match entry.label.as_str() {
         "POLICY" => ("TO", &["USING", "WITH"]),
         "USER MAPPING" => ("FOR", &["SERVER"]),
@@ -102,7 +102,7 @@ fn without_missing(entry: &Entry, exists: impl Fn(&str) -> bool) -> Option<Cut> 
         let tail = text.get(end..)?;
         Some(format!("{head} {}{tail}", kept.join(", ")))
     };
-    Some(Cut {
+    Some(RoleCut {
         missing,
         definition,
     })

@@ -23,7 +23,7 @@ use crate::state::moment::ChainReader;
 use crate::state::segment::SegmentState;
 
 /// What a restore adds to a database's layers.
-pub(super) enum Extension {
+pub(super) enum Continuation {
     None,
     Log(Box<LogSelection>),
     Point(Box<UsablePoint>),
@@ -92,7 +92,7 @@ impl LogRestore<'_> {
         }
         unknown.refuse_from_log(self.as_of)?;
         for (selected, extension) in databases.iter_mut().zip(extensions) {
-            let is_log = matches!(extension, Extension::Log(_));
+            let is_log = matches!(extension, Continuation::Log(_));
             let mut gaps = Box::pin(self.apply(selected, extension)).await?;
             if is_log && !gaps.is_empty() {
                 let earlier = Box::pin(self.replace_log(selected, &mut gaps)).await?;
@@ -110,7 +110,7 @@ impl LogRestore<'_> {
         &self,
         selected: &mut SelectedDatabase,
         unknown: &mut UnknownObjects,
-    ) -> Result<Extension, Fault> {
+    ) -> Result<Continuation, Fault> {
         if self.is_upper_bound() {
             let covered = self.find_covered(selected).await?;
             return self.choose_last(selected, covered).await;
@@ -123,13 +123,13 @@ impl LogRestore<'_> {
             let ended_at = selected.newest()?.catalog.ended_at;
             selected.state.is_after_idle_time =
                 covered.is_none() && self.as_of.time() > Some(ended_at);
-            return Ok(covered.map_or(Extension::None, |it| Extension::Log(Box::new(it))));
+            return Ok(covered.map_or(Continuation::None, |it| Continuation::Log(Box::new(it))));
         }
         let earlier = self.choose_earlier(selected, covered, &mut gaps).await?;
         if earlier.is_none() {
             unknown.append(gaps);
         }
-        Ok(earlier.unwrap_or(Extension::None))
+        Ok(earlier.unwrap_or(Continuation::None))
     }
 
     /// Chooses a state that does not depend on a log whose changes have revealed `gaps`.
@@ -137,7 +137,7 @@ impl LogRestore<'_> {
         &self,
         selected: &mut SelectedDatabase,
         gaps: &mut UnknownObjects,
-    ) -> Result<Option<Extension>, Fault> {
+    ) -> Result<Option<Continuation>, Fault> {
         if self.is_upper_bound() {
             return self.choose_last(selected, None).await.map(Some);
         }
@@ -148,13 +148,13 @@ impl LogRestore<'_> {
     async fn apply(
         &self,
         selected: &mut SelectedDatabase,
-        extension: Extension,
+        extension: Continuation,
     ) -> Result<UnknownObjects, Fault> {
         let mut gaps = UnknownObjects::default();
         match extension {
-            Extension::None => {}
-            Extension::Log(log) => Box::pin(self.apply_log(selected, *log, &mut gaps)).await?,
-            Extension::Point(point) => {
+            Continuation::None => {}
+            Continuation::Log(log) => Box::pin(self.apply_log(selected, *log, &mut gaps)).await?,
+            Continuation::Point(point) => {
                 Box::pin(self.apply_point(selected, *point, &mut gaps)).await?;
             }
         }
