@@ -41,12 +41,12 @@ mod verify;
 
 use holdfast_client::{Zone, v1};
 use holdfast_collection::{Reference, Scheme};
+use holdfast_postgres_local::server_address::ProcessEnvironment;
 use holdfast_types::{AsOf, Fault, SourceKind, TableName};
 
 use crate::args::{Command, MemberAddress, RawAddress, TargetArgs};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::server_address::ProcessEnvironment;
 use crate::table_name::{split_name, table_in};
 
 /// Runs a command to completion.

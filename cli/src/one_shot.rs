@@ -5,6 +5,9 @@ use holdfast_client::v1;
 use holdfast_postgres::schema::system_catalog::databases;
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::session::{Purpose, Session, is_password_missing};
+use holdfast_postgres_local::server_address::{
+    MAINTENANCE, ProcessEnvironment, ServerAddress, resolve,
+};
 use holdfast_types::{ErrorCode, Fault, MemberName};
 
 use crate::args::{MemberAddress, OneShotArgs, RawAddress};
@@ -13,7 +16,6 @@ use crate::exit::Exit;
 use crate::local_cluster::{KEY_FILE, LocalCluster, LocalOptions, StateDirectory};
 use crate::password;
 use crate::roles;
-use crate::server_address::{MAINTENANCE, ProcessEnvironment, ServerAddress, resolve};
 use crate::server_identity::{LOCAL_SOURCE, source_name};
 
 /// The number of task slots in addition to the streams. It keeps all streams busy while one task is

@@ -7,6 +7,7 @@ mod service;
 mod variables;
 
 use holdfast_collection::{Reference, Scheme};
+use holdfast_postgres_local::server_address::ServerAddress;
 use holdfast_types::{ErrorCode, Fault};
 use rustix::fs::{Access, access};
 use serde_json::json;
@@ -18,7 +19,6 @@ pub(crate) use self::variables::Variables;
 use crate::args::{DEFAULT_COORDINATOR, ProtectArgs};
 use crate::context::Context;
 use crate::local_cluster::{KEY_FILE, state_home};
-use crate::server_address::ServerAddress;
 use crate::{roles, typed_line};
 
 const CONFIG: &str = "holdfast.toml";

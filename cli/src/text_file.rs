@@ -1,7 +1,7 @@
 //! Reads small, hand-written text files with passwords, passphrases or addresses. They are UTF-8,
 //! with or without a byte-order mark, and may have any system's line endings.
 
-use holdfast_env::{Env, decode_shared_text, decode_text, read_at_most, without_mark};
+use holdfast_env::{Env, decode_text, read_at_most, with_line_feeds, without_mark};
 use holdfast_types::{ErrorCode, Fault};
 use std::io::{self, BufRead, Read, stdin};
 use std::sync::Arc;
@@ -65,13 +65,6 @@ pub(crate) async fn read_uri(env: &Env, file: &str) -> Result<String, Fault> {
     }
 }
 
-/// Reads a service or password file, which PostgreSQL's own clients also read.
-pub(crate) fn read_shared(file: &str) -> io::Result<String> {
-    let text = decode_shared_text("it", read_at_most(file, MAX_TEXT_FILE_BYTES)?);
-    text.map(with_line_feeds)
-        .map_err(|fault| io::Error::new(io::ErrorKind::InvalidData, fault))
-}
-
 /// Reads a whole file, or for `-` the first line of standard input.
 async fn read_bytes(env: &Env, file: &str, what: &str) -> Result<Vec<u8>, Fault> {
     if file != "-" {
@@ -98,16 +91,6 @@ async fn read_small_file(env: &Env, file: &str) -> Result<Vec<u8>, Fault> {
         )))
     } else {
         Ok(bytes)
-    }
-}
-
-/// Converts a file whose lines end in carriage returns alone. In any other file, a lone one may be
-/// part of a secret.
-fn with_line_feeds(text: String) -> String {
-    if text.contains('\n') || !text.contains('\r') {
-        text
-    } else {
-        text.replace('\r', "\n")
     }
 }
 

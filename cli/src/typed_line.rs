@@ -2,9 +2,8 @@
 
 use holdfast_collection::CollectionUri;
 use holdfast_postgres::server::dsn::connection_string;
+use holdfast_postgres_local::server_address::is_server_address;
 use std::io::{Write, stderr};
-
-use crate::server_address::is_server_address;
 
 /// The displayed program name, regardless of how the program was invoked.
 const PROGRAM: &str = "holdfast";

@@ -33,7 +33,7 @@ pub use peer::{Identity, PeerIdentity, PlaintextPolicy, is_loopback, is_loopback
 pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet, read_at_most};
 #[cfg(feature = "redb")]
 pub use redb_backend::RedbFile;
-pub use text_file::{decode_shared_text, decode_text, without_mark};
+pub use text_file::{decode_shared_text, decode_text, with_line_feeds, without_mark};
 
 use std::sync::Arc;
 

@@ -50,6 +50,17 @@ fn not_utf_8(name: &str, more: &str) -> Fault {
     Fault::invalid(what).hint("save it as UTF-8")
 }
 
+/// Converts a file whose lines end in carriage returns alone. In any other file, a lone one may be
+/// part of a secret.
+#[must_use]
+pub fn with_line_feeds(text: String) -> String {
+    if text.contains('\n') || !text.contains('\r') {
+        text
+    } else {
+        text.replace('\r', "\n")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

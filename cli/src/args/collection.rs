@@ -1,12 +1,11 @@
 //! Collections on the command line: the URI of a store, or the path of a directory.
 
 use holdfast_collection::CollectionUri;
+use holdfast_postgres_local::server_address::is_server_address;
 use holdfast_types::Fault;
 use std::env;
 use std::fmt;
 use std::path::Path;
-
-use crate::server_address::is_server_address;
 
 /// The hint that lists the accepted forms of a collection.
 const FORMS: &str = "write a directory, /backups/shop or ./shop, or a URI, file:///backups/shop or s3://BUCKET/PATH";

@@ -2,10 +2,11 @@
 
 use holdfast_client::v1;
 use holdfast_postgres::server::dsn::connection_string;
+use holdfast_postgres_local::server_address::{
+    Environment, ServerAddress, ServerList, is_server_address, resolve,
+};
 use holdfast_types::{Fault, Locality, MemberName, Secret};
 use std::fmt;
-
-use crate::server_address::{Environment, ServerAddress, ServerList, is_server_address, resolve};
 
 /// The member name used for a source that consists of one server.
 pub const ONLY_MEMBER: &str = "server";
@@ -190,8 +191,8 @@ fn mvcc(address: &str) -> Result<ServerAddress, Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server_address::TestEnvironment;
     use holdfast_postgres::server::dsn::Dsn;
+    use holdfast_postgres_local::server_address::TestEnvironment;
     use holdfast_types::ErrorCode;
 
     fn member(text: &str) -> Result<MemberAddress, Fault> {

@@ -5,6 +5,7 @@ mod restore_line;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres::log::hold::PREFIX;
+use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress, is_server_address};
 use holdfast_types::{ErrorCode, Fault, JobState};
 
 use self::following::FollowEnd;
@@ -20,7 +21,6 @@ use crate::follow::{follow_to_end, report_stored};
 use crate::keys;
 use crate::local_cluster::LocalCluster;
 use crate::one_shot::{OneShot, OpenServer, read_server};
-use crate::server_address::{MAINTENANCE, ServerAddress, is_server_address};
 use crate::typed_line;
 use crate::views::StoredView;
 

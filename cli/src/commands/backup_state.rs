@@ -2,6 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres::export::{Contents, ScratchDatabase};
+use holdfast_postgres_local::PrivateServer;
 use holdfast_source::Notes;
 use holdfast_types::{Fault, JobOption};
 use parking_lot::Mutex;
@@ -13,10 +14,11 @@ use super::{print_resolved_time, wire_target, wire_text};
 use crate::args::{RestoreTime, StateArgs, TableChoice, TargetArgs};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::export::{PrivateServer, RemoteExport};
+use crate::export::RemoteExport;
 use crate::one_shot::{OpenServer, read_server};
 use crate::output::StepDisplay;
 use crate::roles::{interrupted, terminated};
+use crate::temporary::TemporaryDirectory;
 
 /// One database of a backup at one time.
 pub(super) struct BackupState<'a> {
@@ -188,6 +190,7 @@ impl BackupState<'_> {
         let context = self.context;
         let export = &self.export;
         let contents = self.until_stopped(Contents::fetch(export)).await?;
+        let mut directory = None;
         let mut private = None;
         let connecting = async {
             let dsn = if let Some(server) = &self.arguments.server {
@@ -198,6 +201,7 @@ impl BackupState<'_> {
                     &context.env,
                     &contents,
                     self.arguments.pg_tools.as_deref(),
+                    directory.insert(TemporaryDirectory::create()?).path(),
                 );
                 private.insert(starting.await?).dsn.clone()
             };

@@ -5,6 +5,7 @@ mod destination;
 mod later_log;
 
 use holdfast_client::{ControlApi, Zone, v1};
+use holdfast_postgres_local::server_address::{ServerAddress, is_server_address};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,7 +25,6 @@ use crate::follow::{follow_to_end, report};
 use crate::keys;
 use crate::local_cluster::{LocalCluster, LocalOptions, StateDirectory};
 use crate::one_shot::{OneShot, read_server};
-use crate::server_address::{ServerAddress, is_server_address};
 use crate::server_identity::LOCAL_SOURCE;
 use crate::typed_line::without_secrets;
 use crate::views::DryRunView;

@@ -1,6 +1,7 @@
 //! `holdfast schedule`.
 
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, schedule_to_run, v1};
+use holdfast_postgres_local::server_address::is_server_address;
 use holdfast_source::MemberCheck;
 use holdfast_types::Fault;
 use std::time::Duration;
@@ -13,7 +14,6 @@ use crate::args::{
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::keys;
-use crate::server_address::is_server_address;
 use crate::views::{ControlledScheduleView, ScheduleView, SchedulesView};
 
 /// How long the command waits for the members, after it has created a schedule.

@@ -2,6 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres::server::dsn::Dsn;
+use holdfast_postgres_local::server_address::SettingOrigin;
 use holdfast_types::Fault;
 use serde::Serialize;
 
@@ -9,7 +10,6 @@ use super::{kind_of, only, read_members};
 use crate::args::{LimitArgs, MemberAddress, SourceArgs, SourceCommand};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::server_address::SettingOrigin;
 use crate::server_identity::is_here;
 use crate::views::{CheckView, SourceView, SourcesView};
 

@@ -2,6 +2,7 @@
 
 use holdfast_client::changes::{count_conflicts, count_rows, pin_to_plan, plan_undo};
 use holdfast_client::{ControlApi, v1};
+use holdfast_postgres_local::server_address::MAINTENANCE;
 use holdfast_types::Fault;
 use holdfast_types::undo::OnConflict;
 use std::io::{Write, stdout};
@@ -11,7 +12,6 @@ use crate::args::UndoArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::follow_to_end;
-use crate::server_address::MAINTENANCE;
 use crate::server_identity::LOCAL_SOURCE;
 use crate::views::undo_plan_text;
 

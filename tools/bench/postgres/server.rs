@@ -1,12 +1,12 @@
 //! The measured server, and the benchmark's databases on it.
 
+use holdfast_postgres_local::server_address::ServerAddress;
 use holdfast_types::Fault;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use super::processor;
 use super::program::Program;
-use holdfast_cli::server_address::ServerAddress;
 
 /// The name prefix of the benchmark's databases.
 const PREFIX: &str = "holdfast_bench";
@@ -127,7 +127,7 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_cli::server_address::{ProcessEnvironment, ServerList, resolve};
+    use holdfast_postgres_local::server_address::{ProcessEnvironment, ServerList, resolve};
     use holdfast_types::Secret;
 
     #[test]

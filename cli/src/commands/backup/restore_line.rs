@@ -1,10 +1,10 @@
 //! Builds the command line that restores a backup.
 
 use holdfast_client::{ControlApi, v1};
+use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 
 use super::typed_collection;
 use crate::args::{BackupArgs, StoreUris};
-use crate::server_address::{MAINTENANCE, ServerAddress};
 use crate::typed_line::{self, without_secrets};
 
 /// The suffix that distinguishes a restored database from the original.
@@ -97,8 +97,8 @@ impl RestoreLine {
 mod tests {
     use super::*;
     use crate::args::{Cli, Command};
-    use crate::server_address::{ServerList, TestEnvironment, resolve};
     use clap::Parser;
+    use holdfast_postgres_local::server_address::{ServerList, TestEnvironment, resolve};
 
     fn line(typed: &str, into: &str) -> String {
         let typed = shlex::split(typed).expect("a line of a shell");

@@ -2,6 +2,7 @@
 
 use holdfast_client::setup::{Alarms, ExistingBackups, Protection, test_store};
 use holdfast_client::{ControlApi, Cron};
+use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_types::{Age, Fault, SourceName};
 
 use super::passphrase::KeyChoice;
@@ -12,7 +13,6 @@ use crate::context::Context;
 use crate::keys::find_writer;
 use crate::one_shot::{OpenServer, read_server};
 use crate::own_cluster::OwnCluster;
-use crate::server_address::{MAINTENANCE, ServerAddress};
 
 pub(super) struct Plan<'a> {
     pub(super) arguments: &'a ProtectArgs,

@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use holdfast_client::{ControlApi, v1};
+use holdfast_postgres_local::server_address::MAINTENANCE;
 use holdfast_types::{Fault, Globals};
 use std::collections::BTreeSet;
 use std::io::{BufRead, Write, stderr, stdin};
@@ -11,7 +12,6 @@ use super::{LATEST, RestoreInvocation};
 use crate::commands::typed_collection;
 use crate::context::Context;
 use crate::output::printable_lines;
-use crate::server_address::MAINTENANCE;
 use crate::typed_line;
 
 /// The maximum number of older chains to inspect. Databases may have been backed up into one

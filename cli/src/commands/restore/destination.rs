@@ -1,12 +1,12 @@
 //! The database named in the destination address of a restore.
 
 use holdfast_postgres::restore::Target;
+use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_types::{ErrorCode, Fault};
 
 use super::RestoreInvocation;
 use crate::context::Context;
 use crate::one_shot::OpenServer;
-use crate::server_address::{MAINTENANCE, ServerAddress};
 
 /// Databases that exist only to connect to. Naming one implies nothing about what is restored.
 const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The allowed direct dependencies of each crate, outside tests. `*` allows everything, and nothing
 /// may depend on such a crate.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
     ("types", &[]),
     ("ledger", &["types"]),
     ("format", &["types"]),
@@ -22,6 +22,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
     ("keys", &["env", "format", "http", "types"]),
     ("mvcc", &["env", "proto", "source", "types"]),
     ("postgres", &["env", "source", "types"]),
+    ("postgres-local", &["env", "postgres", "types"]),
     ("test-ports", &[]),
     ("postgres-testing", &["test-ports"]),
     ("env-testing", &["env"]),
@@ -75,6 +76,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
             "node",
             "notify",
             "postgres",
+            "postgres-local",
             "proto",
             "source",
             "sql",

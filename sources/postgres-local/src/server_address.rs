@@ -6,10 +6,9 @@ mod environment;
 mod password_file;
 mod server_list;
 mod service_file;
+mod shared_file;
 
-#[cfg(test)]
-pub(crate) use environment::TestEnvironment;
-pub use environment::{Environment, ProcessEnvironment};
+pub use environment::{Environment, ProcessEnvironment, TestEnvironment};
 pub use server_list::ServerList;
 
 use holdfast_postgres::server::dsn::Dsn;

@@ -57,14 +57,12 @@ pub(super) fn default_host(port: &str) -> &'static str {
 }
 
 /// An environment that a test defines.
-#[cfg(test)]
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct TestEnvironment<'a> {
+pub struct TestEnvironment<'a> {
     pub variables: &'a [(&'a str, &'a str)],
     pub user: Option<&'a str>,
 }
 
-#[cfg(test)]
 impl Environment for TestEnvironment<'_> {
     fn variable(&self, name: &str) -> Option<String> {
         let mut variables = self.variables.iter();

@@ -6,7 +6,7 @@ use holdfast_types::Fault;
 use std::io::ErrorKind;
 
 use super::environment::Environment;
-use crate::text_file::read_shared;
+use super::shared_file::read_shared;
 
 /// The system directories used by distribution packages and by PostgreSQL itself, unless
 /// `PGSYSCONFDIR` names another.

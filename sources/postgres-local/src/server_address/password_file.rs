@@ -4,7 +4,7 @@ use holdfast_types::Secret;
 use std::os::unix::fs::PermissionsExt;
 
 use super::environment::Environment;
-use crate::text_file::read_shared;
+use super::shared_file::read_shared;
 
 /// The path and contents of a password file.
 #[derive(Debug)]

@@ -18,8 +18,6 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
 
-use crate::temporary::TemporaryDirectory;
-
 const ROLE: &str = "holdfast";
 /// Runs its arguments until its input ends. Its output closes when they end.
 const SUPERVISOR: &str = r#"
@@ -56,10 +54,9 @@ const OTHER_SERVER: &str = "or name a server for a scratch database: --server po
 
 /// A running server that only this machine reaches, and only with a random password.
 #[derive(Debug)]
-pub(crate) struct PrivateServer {
-    pub(crate) dsn: Dsn,
+pub struct PrivateServer {
+    pub dsn: Dsn,
     supervisor: Child,
-    _directory: TemporaryDirectory,
 }
 
 /// The directory and the account of a server.
@@ -71,10 +68,12 @@ struct ServerDirectory {
 
 impl PrivateServer {
     /// Starts a server that can hold `contents`. `tools` is searched first for its programs.
-    pub(crate) async fn start(
+    /// `directory` must be empty, and is removed when the server stops.
+    pub async fn start(
         env: &Env,
         contents: &Contents,
         tools: Option<&str>,
+        directory: &Path,
     ) -> Result<Self, Fault> {
         let major = contents.server_major();
         let initdb = find_postgres_program(env, "initdb", major, tools).await.ok_or_else(|| {
@@ -84,14 +83,13 @@ impl PrivateServer {
         let mut random = [0; 16];
         env.entropy.fill(&mut random);
         let password = format!("{:032x}", u128::from_be_bytes(random));
-        let directory = TemporaryDirectory::create()?;
         let mut settings = SETTINGS.to_vec();
         if contents.has_extension("timescaledb") {
             settings.extend(TIMESCALE_SETTINGS);
         }
         let starting = async {
             let initdb = fs::canonicalize(initdb)?;
-            let home = ServerDirectory::create(directory.path()).await?;
+            let home = ServerDirectory::create(directory).await?;
             home.initialise(&initdb, &password).await?;
             home.serve(&initdb.with_file_name("postgres"), &settings)
                 .await
@@ -103,15 +101,11 @@ impl PrivateServer {
         let mut dsn: Dsn =
             format!("postgres://{ROLE}@127.0.0.1:{port}/postgres?sslmode=disable").parse()?;
         dsn.password = Some(Secret::new(password));
-        Ok(Self {
-            dsn,
-            supervisor,
-            _directory: directory,
-        })
+        Ok(Self { dsn, supervisor })
     }
 
     /// Stops the server, and removes its files.
-    pub(crate) async fn stop(mut self) {
+    pub async fn stop(mut self) {
         // Waiting closes its input.
         let _ = self.supervisor.wait().await;
     }
