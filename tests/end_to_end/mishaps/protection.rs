@@ -156,20 +156,6 @@ async fn the_settings_of_a_database_keep_its_encoding() {
 }
 
 #[tokio::test]
-async fn a_rename_that_takes_its_lock_during_a_round_succeeds() {
-    let scene = Scene::new(ORDERS);
-    let address = format!("postgres://postgres@127.0.0.1:{}/shop", scene.server.port());
-    let _follower = follow(&scene, &address);
-    scene.wait_for_log().await;
-    // Between two rounds, the follower has a lock on the database.
-    let await_round =
-        "DO $$ BEGIN WHILE EXISTS (SELECT FROM pg_locks WHERE classid = 'pg_database'::regclass)
-        LOOP PERFORM pg_sleep(0.001); END LOOP; END $$";
-    let rename = format!("{await_round}; ALTER DATABASE shop RENAME TO store");
-    scene.server.psql("postgres", &rename);
-}
-
-#[tokio::test]
 async fn a_whole_server_has_its_templates_and_names_its_closed_databases() {
     let scene = Scene::new(&format!(
         "{ORDERS}; CREATE ROLE tuner; GRANT SET ON PARAMETER log_statement TO tuner"

@@ -73,8 +73,8 @@ async fn a_follower_keeps_the_timeout_of_the_server_and_gives_way_to_a_copy() {
     assert!(scene.now() < frozen_at.plus(holdfast_types::Millis(60_000)));
 }
 
-#[tokio::test]
-async fn a_followed_database_can_be_dropped_in_the_middle_of_a_round() {
+/// Runs a statement that needs the followed database for itself, in the middle of a round.
+async fn interrupt_round(statement: &str) -> Scene {
     let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
     let _follower = scene.follow().await;
     // The round cannot end while this catalog is locked. The session leaves once the statement waits.
@@ -90,8 +90,23 @@ async fn a_followed_database_can_be_dropped_in_the_middle_of_a_round() {
         while scene.server.psql("postgres", waiting) == "0" {
             assert!(!holding.is_finished(), "no round began");
         }
-        scene.server.psql("postgres", "DROP DATABASE shop");
+        scene.server.psql("postgres", statement);
     });
+    scene
+}
+
+#[tokio::test]
+async fn a_followed_database_can_be_renamed_in_the_middle_of_a_round() {
+    let scene = interrupt_round("ALTER DATABASE shop RENAME TO store").await;
+    assert_eq!(
+        scene.server.psql("store", "SELECT count(*) FROM orders"),
+        "0"
+    );
+}
+
+#[tokio::test]
+async fn a_followed_database_can_be_dropped_in_the_middle_of_a_round() {
+    let scene = interrupt_round("DROP DATABASE shop").await;
     let slots = "SELECT count(*) FROM pg_replication_slots";
     assert_eq!(scene.server.psql("postgres", slots), "0");
 }
