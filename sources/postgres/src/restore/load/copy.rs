@@ -18,7 +18,7 @@ use crate::state::RowBlock;
 use bytes::Bytes;
 use futures::{SinkExt, Stream, StreamExt, TryStreamExt};
 use holdfast_types::{ErrorCode, Fault};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The size of one message, in bytes. It is large enough that framing is negligible, and small
 /// enough that the server parses one while the next is in transit. It also stays below the server's
@@ -219,6 +219,9 @@ pub(crate) async fn copy(
     let rows = rows.map(|block| target.values.convert(block?));
     if detours.iter().any(|it| *it != Detour::None)
         || target.condition.as_ref().is_some_and(is_foreign)
+        || !find_binary_rejecters(session, &[target], context)
+            .await?
+            .is_empty()
     {
         run(
             session,
@@ -243,6 +246,27 @@ pub(crate) async fn copy(
         return Ok(count);
     }
     copy_into(session, &table, target, rows, context).await
+}
+
+/// Returns the indexes of the targets that have a generated column without a binary form. A binary
+/// `COPY` wants the input function of every column, even of one that it does not fill.
+pub(super) async fn find_binary_rejecters(
+    session: &Session,
+    targets: &[&LoadTarget],
+    context: &str,
+) -> Result<BTreeSet<usize>, Fault> {
+    let names = targets
+        .iter()
+        .map(|it| literal(&qualified(&it.schema, &it.table)));
+    let sql = format!(
+        "SELECT n.place - 1 FROM pg_catalog.unnest(ARRAY[{}]::pg_catalog.text[]) WITH ORDINALITY AS n (name, place) \
+         WHERE (SELECT pg_catalog.bool_or(t.typreceive::pg_catalog.oid = 0) \
+           FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
+           WHERE a.attrelid = pg_catalog.to_regclass(n.name) AND a.attgenerated <> '')",
+        Vec::from_iter(names).join(", ")
+    );
+    let rows = query_rows(session, context, &sql).await?;
+    rows.iter().map(|row| row.number(0)).collect()
 }
 
 impl LoadTarget {

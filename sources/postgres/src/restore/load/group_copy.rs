@@ -1,12 +1,12 @@
 //! Loads the rows of several tables in one transaction with one mark.
 
 use bytes::Bytes;
-use futures::SinkExt;
 use futures::future::try_join_all;
+use futures::{SinkExt, stream};
 use holdfast_types::Fault;
 use tokio_postgres::Statement;
 
-use super::copy::{LoadOutcome, LoadTarget, without_values};
+use super::copy::{self, LoadOutcome, LoadTarget, find_binary_rejecters, without_values};
 use crate::restore::destination::marks::Marks;
 use crate::restore::destination::search_paths::set_path;
 use crate::server::copy::CopyWriter;
@@ -39,7 +39,7 @@ pub(crate) async fn load_together(
     }
     let context = "cannot load small tables";
     let loaded = async {
-        let rows = copy(session, tables).await?;
+        let rows = copy_all(session, tables, context).await?;
         let notes = notes.iter();
         let notes: String = notes
             .map(|(part, note)| marks.note_statement(part, note))
@@ -57,9 +57,38 @@ pub(crate) async fn load_together(
     }
 }
 
-async fn copy(session: &Session, tables: &[TableRows]) -> Result<u64, Fault> {
-    let filled = tables.iter().filter(|table| !table.blocks.is_empty());
-    let mut filled: Vec<&TableRows> = filled.collect();
+async fn copy_all(session: &Session, tables: &[TableRows], context: &str) -> Result<u64, Fault> {
+    let targets = Vec::from_iter(tables.iter().map(|table| &table.target));
+    let rejecters = find_binary_rejecters(session, &targets, context).await?;
+    let mut direct = Vec::new();
+    let mut others = Vec::new();
+    for (index, table) in tables.iter().enumerate() {
+        if rejecters.contains(&index) {
+            others.push(table);
+        } else if !table.blocks.is_empty() {
+            direct.push(table);
+        }
+    }
+    let mut count = copy_directly(session, direct, context).await?;
+    for table in others {
+        run(session, context, "SET LOCAL client_encoding = 'UTF8'").await?;
+        let blocks: Vec<Result<RowBlock, Fault>> = table.blocks.iter().cloned().map(Ok).collect();
+        count += Box::pin(copy::copy(
+            session,
+            &table.target,
+            stream::iter(blocks),
+            context,
+        ))
+        .await?;
+    }
+    Ok(count)
+}
+
+async fn copy_directly(
+    session: &Session,
+    mut filled: Vec<&TableRows>,
+    context: &str,
+) -> Result<u64, Fault> {
     // The functions of columns and checks run under their table's search path. Tables without one
     // go first, under the session's path.
     filled.sort_by_key(|table| table.target.search_path.clone());
@@ -68,7 +97,6 @@ async fn copy(session: &Session, tables: &[TableRows]) -> Result<u64, Fault> {
     };
     // Until the rows end, the server also reads statements in the rows' encoding.
     let encoding = literal(&first.target.encoding);
-    let context = "cannot load small tables";
     let set = format!("SET LOCAL client_encoding = {encoding}");
     run(session, context, &set).await?;
     // Pipeline the prepares, to avoid a round trip for each.
