@@ -36,7 +36,7 @@ impl Session {
     /// Begins a transaction that holds the lock. Returns `false`, outside a transaction, if a statement
     /// wants the database.
     pub(crate) async fn try_lock_database(&self) -> Result<bool, Fault> {
-        // A cancelled statement gives up its slot after the locks of its own subtransaction.
+        // The savepoint keeps the lock if a statement is cancelled, which frees its slot only later.
         let sql = format!(
             "{LOCK_DATABASE}; SET LOCAL lock_timeout = {}; SAVEPOINT locked",
             LOCK_TIMEOUT.as_millis()
