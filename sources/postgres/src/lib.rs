@@ -4,18 +4,16 @@
 //! No snapshot is held for long. Page ranges are read under different snapshots, and the changes
 //! since the hold was placed make them exact (fuzzy base, exact finish).
 //!
-//! Each part of the crate uses only those before it: [`server`]; [`schema`], [`log`] and
-//! [`layer`]; `state`; [`restore`]; [`history`] and [`export`]; [`backup`].
+//! Each part is a crate, and uses only those before it: [`server`]; [`schema`], [`log`] and
+//! [`layer`]; `state`; [`restore`]; [`history`] and [`export`]; [`backup`]. This crate joins them.
 
 #![warn(missing_debug_implementations)]
 
-pub mod backup;
-pub mod export;
 pub mod factory;
-pub mod history;
-pub mod layer;
-pub mod log;
-pub mod restore;
-pub mod schema;
-pub mod server;
-mod state;
+
+pub use {
+    holdfast_postgres_backup as backup, holdfast_postgres_export as export,
+    holdfast_postgres_history as history, holdfast_postgres_layer as layer,
+    holdfast_postgres_log as log, holdfast_postgres_restore as restore,
+    holdfast_postgres_schema as schema, holdfast_postgres_server as server,
+};

@@ -10,7 +10,6 @@ mod licences;
 mod machine_paths;
 mod markers;
 mod names;
-mod postgres_parts;
 mod roles;
 mod tests_named;
 mod unsafe_code;
@@ -97,7 +96,7 @@ impl fmt::Display for Finding {
 
 type Rule = fn(&Tree) -> Result<Vec<Finding>>;
 
-const RULES: [(&str, Rule); 13] = [
+const RULES: [(&str, Rule); 12] = [
     ("crates", crates::check),
     ("dependencies", dependencies::check),
     ("documents", documents::check),
@@ -106,7 +105,6 @@ const RULES: [(&str, Rule); 13] = [
     ("machine-paths", machine_paths::check),
     ("markers", markers::check),
     ("names", names::check),
-    ("postgres-parts", postgres_parts::check),
     ("roles", roles::check),
     ("tests-named", tests_named::check),
     ("unsafe-code", unsafe_code::check),

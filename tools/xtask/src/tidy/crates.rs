@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The allowed direct dependencies of each crate, outside tests. `*` allows everything, and nothing
 /// may depend on such a crate.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
     ("types", &[]),
     ("ledger", &["types"]),
     ("format", &["types"]),
@@ -21,7 +21,6 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
     ("collection", &["env", "format", "http", "types"]),
     ("keys", &["env", "format", "http", "types"]),
     ("mvcc", &["env", "proto", "source", "types"]),
-    ("postgres", &["env", "source", "types"]),
     ("postgres-local", &["env", "postgres", "types"]),
     ("test-ports", &[]),
     ("postgres-testing", &["test-ports"]),
@@ -94,6 +93,22 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
     ("notify", &["env", "http", "types"]),
 ];
 
+/// The parts of the PostgreSQL source, and last the crate that joins them. Each may depend on those
+/// before it, and on [`BELOW_POSTGRES`].
+const POSTGRES: [&str; 10] = [
+    "postgres-server",
+    "postgres-schema",
+    "postgres-log",
+    "postgres-layer",
+    "postgres-state",
+    "postgres-restore",
+    "postgres-history",
+    "postgres-export",
+    "postgres-backup",
+    "postgres",
+];
+const BELOW_POSTGRES: [&str; 3] = ["env", "source", "types"];
+
 /// Dependencies that are forbidden even indirectly.
 const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 8] = [
     ("worker", &["ledger", "raft", "coordinator"]),
@@ -103,7 +118,7 @@ const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 8] = [
     ("metrics", &["coordinator", "raft", "ledger"]),
     ("console", &["coordinator", "raft", "ledger"]),
     ("client", &["coordinator", "raft", "ledger"]),
-    ("coordinator", &["worker", "mvcc", "postgres"]),
+    ("coordinator", &["worker", "mvcc", "postgres-server"]),
     ("collection", &["ledger", "raft", "proto"]),
 ];
 
@@ -181,7 +196,10 @@ fn resolved_edges(tree: &Tree) -> Edges {
 }
 
 fn check_edges(edges: &Edges) -> Vec<Finding> {
-    let may: BTreeMap<_, _> = ALLOWED_DEPENDENCIES.into_iter().collect();
+    let mut may = BTreeMap::from(ALLOWED_DEPENDENCIES.map(|(name, on)| (name, on.to_vec())));
+    for (place, part) in POSTGRES.into_iter().enumerate() {
+        may.insert(part, [&BELOW_POSTGRES, &POSTGRES[..place]].concat());
+    }
     let mut findings = Vec::new();
     for (from, targets) in edges {
         let Some(allowed) = may.get(from.as_str()) else {

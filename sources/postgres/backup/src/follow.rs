@@ -1,0 +1,496 @@
+//! Follows the change log of one database.
+//!
+//! Each round picks an end position, reads the changes up to it, and then describes the database.
+//! Definitions are not in the change log. If the description equals a layer's, nothing was altered
+//! between that layer and the round's end, so the log is all that happened.
+
+mod alerts;
+mod feed;
+pub(crate) mod followed_server;
+mod kept_tables;
+mod last_changes;
+mod observer;
+mod partition_watch;
+pub(crate) mod seats;
+mod stream_guard;
+pub(crate) mod summaries;
+mod unreadable_tables;
+mod visibility;
+pub(crate) mod waiting_backup;
+mod window_writer;
+
+use async_trait::async_trait;
+use holdfast_postgres_layer::catalog::{DatabaseCatalog, split_relation_id, to_json};
+use holdfast_postgres_layer::description::Description;
+use holdfast_postgres_layer::gaps::{BaseState, GapReport};
+use holdfast_postgres_log::changes::wait_until_flushed;
+use holdfast_postgres_log::hold;
+use holdfast_postgres_log::snapshot::{clock, log_end};
+use holdfast_postgres_server::layout::{Oid, WalPosition};
+use holdfast_postgres_server::plugin::Plugin;
+use holdfast_postgres_server::session::{Purpose, Session};
+use holdfast_postgres_server::throttle::Connections;
+use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow, PointMaker};
+use holdfast_types::{CompletePoint, Fault, RelationId, Target, Timestamp};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::PostgresMember;
+use crate::point::DatabasePoints;
+use feed::Feed;
+use followed_server::FollowedServer;
+use kept_tables::KeptTables;
+use observer::Observer;
+use seats::Seat;
+use summaries::Summaries;
+use unreadable_tables::UnreadableTables;
+use visibility::{OpenWriters, wait_for_logged};
+use window_writer::RoundSummary;
+
+/// The number of times that one round reads the log at most. It reads again after it finds a table
+/// gone, because that table's last changes may follow the end that it chose before.
+const MAX_READS: u32 = 3;
+
+/// How often a seated follower looks whether a shutdown waits for it, and renews its lock.
+const PROBE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The tables of [`Description::unusable`], which a follower shares with its maker of points.
+pub(crate) type UnusableTables = Arc<Mutex<BTreeMap<Oid, WalPosition>>>;
+
+/// Follows one database over a control session and a feed. See [`seats`] for how long it keeps them.
+struct Follower {
+    request: LoggedFollow,
+    server: FollowedServer,
+    base: BaseState,
+    /// `None` for a visitor.
+    seated: Option<Seated>,
+    /// When a round last had something to store.
+    busy_at: Duration,
+    /// When a seated follower last looked for a shutdown.
+    probed_at: Duration,
+    /// How far a visitor may advance the slot in its next round.
+    confirmed: Option<WalPosition>,
+    feed: Feed,
+    observer: Observer,
+    kept: KeptTables,
+    summaries: Summaries,
+    writers: OpenWriters,
+    /// The end of the previous round.
+    position: WalPosition,
+    /// The gaps, until the description or the base changes.
+    gaps: Option<GapReport>,
+    unreadable: UnreadableTables,
+    /// Whether a table may have lost its replica identity, and still be published.
+    must_unpublish: bool,
+    unusable: UnusableTables,
+    /// See [`LogRound::spoilt_until`].
+    spoilt_until: Option<Timestamp>,
+}
+
+/// What a follower with a seat keeps between its rounds.
+struct Seated {
+    session: Session,
+    seat: Seat,
+}
+
+/// See [`holdfast_source::LoggedSource::timeline`].
+pub(crate) async fn timeline(
+    member: &PostgresMember,
+    database: RelationId,
+    layer_reader: &dyn LayerReader,
+) -> Result<u32, Fault> {
+    let base = BaseState::read(&member.env, database, layer_reader).await?;
+    Ok(base.catalog.timeline)
+}
+
+/// See [`holdfast_source::LoggedSource::follow`].
+pub(crate) async fn start(
+    member: &PostgresMember,
+    request: &LoggedFollow,
+    layer_reader: &dyn LayerReader,
+) -> Result<Box<dyn LogFollower>, Fault> {
+    let base = BaseState::read(&member.env, request.database, layer_reader).await?;
+    let database = split_relation_id(request.database).0;
+    let names = member.hold_names(request.hold, database)?;
+    let position = WalPosition(request.start);
+    let unusable = Box::pin(read_unusable(&base.catalog, layer_reader)).await;
+    let _visit = member.seats.visit().await?;
+    let session = member.control(&base.catalog.facts.name).await?;
+    let server = FollowedServer::of(member, &session, &base.catalog).await?;
+    let seat = member.seats.take(Connections::read(&session).await?);
+    server.set_seated(seat.is_some());
+    let feed = Box::pin(Feed::open(
+        &server,
+        &session,
+        &base.catalog,
+        names.clone(),
+        position,
+    ))
+    .await?;
+    Ok(Box::new(Follower {
+        observer: Observer::new(&base.catalog, names, request.job_options.globals),
+        kept: KeptTables::default(),
+        summaries: Summaries::new(&base.catalog, position),
+        request: request.clone(),
+        server,
+        base,
+        seated: seat.map(|seat| Seated { session, seat }),
+        busy_at: member.env.clock.monotonic(),
+        probed_at: member.env.clock.monotonic(),
+        confirmed: None,
+        feed,
+        writers: OpenWriters::default(),
+        position,
+        gaps: None,
+        unreadable: UnreadableTables::default(),
+        must_unpublish: false,
+        unusable: Arc::new(Mutex::new(unusable)),
+        spoilt_until: None,
+    }))
+}
+
+/// Reads what an earlier follower has found unusable since the newest layer.
+async fn read_unusable(
+    base: &DatabaseCatalog,
+    layer_reader: &dyn LayerReader,
+) -> BTreeMap<Oid, WalPosition> {
+    let reading = async {
+        let database = base.relation_id(Oid(0));
+        let Some(log) = layer_reader
+            .whole_log()
+            .filter(|_| base.plugin() == Plugin::TestDecoding)
+        else {
+            return Ok(BTreeMap::new());
+        };
+        let Some(last) = log
+            .segments(database, base.timeline, base.end.0)
+            .await?
+            .pop()
+        else {
+            return Ok(BTreeMap::new());
+        };
+        let (description, _) = log.description(database, last).await?;
+        Ok(Description::decode(&description)?.unusable)
+    };
+    // A restore finds such a change itself. An unreachable store must not stop the follower.
+    reading.await.unwrap_or_else(|fault: Fault| {
+        tracing::warn!(%fault, "cannot read the last segment's description");
+        BTreeMap::new()
+    })
+}
+
+/// Takes the tables that lost their replica identity out of the publication, because the application
+/// cannot update them there. Returns `false` if one is locked.
+async fn unpublish_unidentified(session: &Session, base: &DatabaseCatalog) -> Result<bool, Fault> {
+    let Some(state) = base.hold.as_ref().filter(|hold| hold.publication.is_some()) else {
+        return Ok(true);
+    };
+    let unpublishing = hold::unpublish_unidentified(session, &state.names.publication);
+    match session.waiting_briefly(unpublishing).await? {
+        Err(fault) if fault.is_retryable() => return Ok(false),
+        Err(fault) => tracing::warn!(%fault, "cannot unpublish a table without a replica identity"),
+        Ok(_) => {}
+    }
+    Ok(true)
+}
+
+/// How far a read of the log got.
+struct ReadEnd {
+    /// The server's time before the end was chosen.
+    now: Timestamp,
+    is_behind: bool,
+    /// The position before which all commits are visible.
+    visible_before: WalPosition,
+}
+
+impl Follower {
+    /// Reads the log to its current end, or for one step. Waits until those commits are visible.
+    async fn read_log(
+        &mut self,
+        session: &Session,
+        sink: &mut dyn LogSink,
+        read: &mut RoundSummary,
+    ) -> Result<ReadEnd, Fault> {
+        // Read the clock first, so that every commit acknowledged by then precedes the end.
+        let now = clock(session).await?;
+        let server_end = log_end(session).await?.max(self.position);
+        let open = hold::writers(session).await?.into_iter();
+        let open: BTreeSet<u32> = open.map(|writer| writer.xid).collect();
+        self.writers.update(server_end, &open);
+        // Unflushed log can be lost in a crash, and other records then take its positions.
+        wait_until_flushed(session, server_end).await?;
+
+        if let Some(decoder) = self
+            .feed
+            .decoder
+            .as_mut()
+            .filter(|_| server_end > self.position)
+        {
+            let base = &self.base.catalog;
+            Box::pin(self.kept.update(session, &self.request, base, decoder)).await?;
+        }
+        let reading = (self.feed).read(session, self.position..server_end, &open, sink, read);
+        let end = Box::pin(reading).await?;
+        self.position = end;
+        let decoder = self.feed.decoder.as_mut();
+        let unusable = decoder
+            .map(|it| std::mem::take(&mut it.unusable))
+            .unwrap_or_default();
+        let mut is_new = false;
+        for table in unusable {
+            let earlier = self.unusable.lock().insert(table, end);
+            is_new |= earlier.is_none_or(|it| it <= self.base.catalog.end);
+        }
+        if is_new {
+            self.spoilt_until = Some(clock(session).await?);
+        }
+        self.observer.set_unusable(&self.unusable.lock());
+        let waiting = Box::pin(wait_for_logged(session, open, &read.open_committed));
+        let remaining = self.feed.keep_alive_during(waiting).await??;
+        Ok(ReadEnd {
+            now,
+            is_behind: end < server_end,
+            visible_before: self.writers.visible_before(&remaining),
+        })
+    }
+
+    /// Reads the log, and describes the database.
+    async fn run_round(
+        &mut self,
+        session: &Session,
+        sink: &mut dyn LogSink,
+    ) -> Result<LogRound, Fault> {
+        let mut read = RoundSummary::default();
+        let mut reads = 0;
+        read.alerts.rule = self.request.job_options.alert_rows;
+        let read_end = loop {
+            let read_end = Box::pin(self.read_log(session, sink, &mut read)).await?;
+            let describing = Box::pin(self.observer.describe(session));
+            let has_lost_table = self.feed.keep_alive_during(describing).await??;
+            reads += 1;
+            if !has_lost_table || read_end.is_behind || reads == MAX_READS {
+                break read_end;
+            }
+        };
+        let changes = &mut self.feed.last_changes;
+        let base = &self.base.catalog;
+        let ending = (self.observer).end_round(session, base, &read_end, &changes.times);
+        let observation = Box::pin(ending).await?;
+        let relations = &self.observer.description().schema.relations;
+        changes.end_round(|table| relations.contains_key(&table));
+
+        self.must_unpublish |= observation.has_new_description;
+        if self.must_unpublish {
+            self.must_unpublish = !Box::pin(unpublish_unidentified(session, base)).await?;
+        }
+        let known = self
+            .gaps
+            .take()
+            .filter(|_| !observation.has_new_description);
+        let gaps = match known {
+            Some(gaps) => gaps,
+            None => {
+                let mut gaps =
+                    GapReport::of(&self.base, self.observer.description(), &self.request)?;
+                if self.request.target == Target::Source {
+                    let closed = self.observer.closed_databases();
+                    gaps.add_closed_databases(&self.base, self.observer.description(), closed)?;
+                }
+                let adding = self
+                    .unreadable
+                    .add_to(&mut gaps, session, &self.request.target, base);
+                self.feed.keep_alive_during(Box::pin(adding)).await??;
+                gaps
+            }
+        };
+        let until = if read_end.is_behind {
+            // An earlier time ends before one of these commits.
+            Timestamp::from_micros(read.latest.as_micros().saturating_sub(1))
+        } else {
+            read_end.now
+        };
+        let mut summary = read.changes;
+        let mut details = observation.details;
+        let mut times = (read_end.now, read_end.now);
+        if observation.has_new_description {
+            times.1 = clock(session).await?;
+        }
+        let schema = observation
+            .has_new_description
+            .then_some(&self.observer.description().schema);
+        self.summaries.add_stand_ins(&mut summary, schema, times);
+        summary.stand_ins.iter().for_each(|it| read.alerts.add(it));
+        details.rollup = self
+            .summaries
+            .roll_up(summary.clone(), self.position, until);
+        let is_quiet = read.transactions == 0
+            && observation.is_unchanged
+            && summary.stand_ins.is_empty()
+            && details.rollup.is_none()
+            && !waiting_backup::is_awaited(session).await?;
+        details.summary = Some(summary);
+        let round = LogRound {
+            end: self.position.0,
+            until,
+            is_behind: read_end.is_behind,
+            is_quiet,
+            is_costly: !self.server.is_seated(),
+            description: observation.description,
+            details: to_json(&details)?,
+            gaps: gaps.objects.clone(),
+            dropped: self.observer.dropped(),
+            spoilt_until: self.spoilt_until,
+            needs_layer: gaps.needs_layer,
+            lacks_database: gaps.lacks_database,
+            large_changes: Box::pin(read.alerts.judge(session, until)).await?,
+        };
+        self.gaps = Some(gaps);
+        Ok(round)
+    }
+
+    /// Connects to the slot anew, in the way that the follower's seat allows.
+    async fn reopen_feed(&mut self, session: &Session) -> Result<(), Fault> {
+        let member = &self.server.member;
+        let base = &self.base.catalog;
+        let names = member.hold_names(self.request.hold, base.database)?;
+        self.feed = Box::pin(Feed::open(
+            &self.server,
+            session,
+            base,
+            names,
+            self.position,
+        ))
+        .await?;
+        self.kept.forget_digest();
+        Ok(())
+    }
+
+    /// Runs a round, and then keeps the seat unless it is needed elsewhere.
+    async fn run_seated(
+        &mut self,
+        seated: Seated,
+        sink: &mut dyn LogSink,
+    ) -> Result<LogRound, Fault> {
+        let round = Box::pin(self.run_round(&seated.session, sink)).await?;
+        let member = &self.server.member;
+        let now = member.env.clock.monotonic();
+        if self.is_busy(&round) {
+            self.busy_at = now;
+        }
+        if member
+            .seats
+            .must_leave(Connections::read(&seated.session).await?, self.busy_at, now)
+        {
+            self.server.set_seated(false);
+            self.reopen_feed(&seated.session).await?;
+            drop(seated.seat);
+        } else {
+            self.seated = Some(seated);
+        }
+        Ok(round)
+    }
+
+    /// Connects for one round. A busy database stays if there is a seat.
+    async fn visit(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
+        let member = self.server.member.clone();
+        let _visit = member.seats.visit().await?;
+        let session = self.server.connect(Purpose::Control).await?;
+        let connections = Connections::read(&session).await?;
+        connections.check_available(0)?;
+        self.observer.forget_session();
+        if let Some(upto) = self.confirmed.take() {
+            match self.feed.confirm(&session, upto).await {
+                // A backup may be reading the slot.
+                Err(fault) if fault.is_retryable() => self.confirmed = Some(upto),
+                confirmed => confirmed?,
+            }
+        }
+        let round = Box::pin(self.run_round(&session, sink)).await?;
+        if !self.is_busy(&round) {
+            return Ok(round);
+        }
+        self.busy_at = member.env.clock.monotonic();
+        match member.seats.take(connections) {
+            Some(seat) => {
+                self.server.set_seated(true);
+                self.reopen_feed(&session).await?;
+                self.seated = Some(Seated { session, seat });
+            }
+            None => member.seats.ask(self.busy_at),
+        }
+        Ok(round)
+    }
+
+    /// Whether the database deserves a seat. Partitions can only be watched over a standing connection.
+    fn is_busy(&self, round: &LogRound) -> bool {
+        !round.is_quiet || !self.observer.description().schema.partitions.is_empty()
+    }
+}
+
+#[async_trait]
+impl LogFollower for Follower {
+    async fn rebase(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
+        let env = self.base.env.clone();
+        let base = BaseState::read(&env, self.request.database, layer_reader).await?;
+        if base.catalog.timeline != self.base.catalog.timeline {
+            let message = "the chain continues on a promoted standby";
+            return Err(Fault::unavailable(message));
+        }
+        let has_lag = (base.catalog.relations.iter()).any(|entry| entry.standing.lag.is_some());
+        self.base = base;
+        if let Some(seated) = self.seated.take_if(|_| has_lag) {
+            // A new WAL sender has no old names in its caches.
+            self.reopen_feed(&seated.session).await?;
+            self.seated = Some(seated);
+        }
+        self.kept.forget_digest();
+        self.gaps = None;
+        Ok(())
+    }
+
+    fn point_maker(&self, previous: Option<CompletePoint>) -> Option<Box<dyn PointMaker>> {
+        let server = self.server.clone();
+        let request = self.request.clone();
+        let changes = Arc::clone(&self.summaries.of_points);
+        Some(Box::new(DatabasePoints::new(
+            server,
+            request,
+            previous,
+            changes,
+            Arc::clone(&self.unusable),
+        )))
+    }
+
+    async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
+        match self.seated.take() {
+            Some(seated) => Box::pin(self.run_seated(seated, sink)).await,
+            None => Box::pin(self.visit(sink)).await,
+        }
+    }
+
+    async fn rest(&mut self, duration: Duration) -> Result<(), Fault> {
+        let Some(seated) = &self.seated else {
+            return Ok(());
+        };
+        let now = self.server.member.env.clock.monotonic();
+        if now >= self.probed_at + PROBE_INTERVAL {
+            self.probed_at = now;
+            let probing = Box::pin(self.server.check_running());
+            self.feed.keep_alive_during(probing).await??;
+            self.feed.renew_lock(&seated.session).await?;
+        }
+        self.feed.rest(&seated.session, duration).await
+    }
+
+    async fn confirm(&mut self, end: u64) -> Result<(), Fault> {
+        match &self.seated {
+            Some(seated) => self.feed.confirm(&seated.session, WalPosition(end)).await,
+            None => {
+                self.confirmed = Some(WalPosition(end));
+                Ok(())
+            }
+        }
+    }
+}

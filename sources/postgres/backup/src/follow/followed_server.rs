@@ -1,0 +1,106 @@
+//! The server that a follower and its maker of points connect to.
+
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::{Purpose, Session, sql_state};
+use holdfast_types::Fault;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio_postgres::error::SqlState;
+
+use crate::PostgresMember;
+use crate::late_ddl::check_names;
+
+/// Selects what tells a server from any other behind the same address, and a database from an earlier
+/// one of its name.
+const IDENTITY: &str = "SELECT extract(epoch FROM pg_catalog.pg_postmaster_start_time())::text, oid
+    FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
+
+/// A new session also waits behind a statement that needs the database, and that waits for the follower.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// One database of a server, from its start until it stops.
+#[derive(Debug, Clone)]
+pub(crate) struct FollowedServer {
+    pub(crate) member: PostgresMember,
+    /// The address of the database.
+    pub(crate) dsn: Dsn,
+    pub(crate) timeline: u32,
+    database: Oid,
+    started_at: String,
+    is_seated: Arc<AtomicBool>,
+}
+
+impl FollowedServer {
+    /// Takes the server of a session, which must be the primary, in the chain's database.
+    pub(super) async fn of(
+        member: &PostgresMember,
+        session: &Session,
+        base: &DatabaseCatalog,
+    ) -> Result<Self, Fault> {
+        if session.info().in_recovery {
+            let message = "the address leads to a standby, and the log is kept on the primary";
+            return Err(Fault::unavailable(message));
+        }
+        Ok(Self {
+            member: member.clone(),
+            dsn: member.dsn.with_database(&base.facts.name),
+            timeline: base.timeline,
+            database: base.database,
+            started_at: read_start_time(session, base.database).await?,
+            is_seated: Arc::default(),
+        })
+    }
+
+    /// Whether the follower may keep its connections.
+    pub(crate) fn is_seated(&self) -> bool {
+        self.is_seated.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_seated(&self, is_seated: bool) {
+        self.is_seated.store(is_seated, Ordering::Relaxed);
+    }
+
+    pub(crate) async fn connect(&self, purpose: Purpose) -> Result<Session, Fault> {
+        let session = Session::connect(&self.member.env, &self.dsn, purpose).await?;
+        if read_start_time(&session, self.database).await? == self.started_at {
+            return Ok(session);
+        }
+        Err(Fault::unavailable(
+            "the address leads to another server than the one that is followed",
+        ))
+    }
+
+    /// Fails if the server shuts down. A smart shutdown waits for all sessions to end, and tells
+    /// only new ones.
+    pub(super) async fn check_running(&self) -> Result<(), Fault> {
+        let connecting = Session::connect(&self.member.env, &self.dsn, Purpose::Control);
+        match tokio::time::timeout(PROBE_TIMEOUT, connecting).await {
+            Ok(Err(fault)) if sql_state(&fault) == Some(SqlState::CANNOT_CONNECT_NOW.code()) => {
+                Err(fault)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that no object was renamed since the snapshot of `then`.
+    pub(crate) async fn check_names(&self, then: &Session) -> Result<(), Fault> {
+        let now = (self.member.pooled(&self.dsn.database, Purpose::Control)).await?;
+        check_names(then, &now).await?;
+        self.member.idle.give_back(now);
+        Ok(())
+    }
+}
+
+/// Returns the time at which the session's server was started, if the session is in `database`.
+async fn read_start_time(session: &Session, database: Oid) -> Result<String, Fault> {
+    let row = session.query_one(IDENTITY, &[]).await?;
+    if Oid(row.get(1)) != database {
+        return Err(Fault::not_found(
+            "the database was dropped, and another one has its name",
+        ));
+    }
+    Ok(row.get(0))
+}

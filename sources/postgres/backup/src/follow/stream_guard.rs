@@ -1,0 +1,94 @@
+//! Holds the [lock on the database](holdfast_postgres_server::database_lock) for a stream.
+//!
+//! A WAL sender keeps its slot in use, and cannot hold a lock. So another session does. It ends the
+//! stream as soon as a statement wants the database, whatever the follower is doing.
+
+use holdfast_postgres_log::changes::wait_until_free;
+use holdfast_postgres_server::database_lock::{CHECK_INTERVAL, yield_database};
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
+
+/// Ends the WAL sender of a follower. It spares a backup that reads the slot, because backups use
+/// SQL.
+const END_STREAM: &str = "SELECT pg_catalog.pg_terminate_backend(r.pid)
+FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid
+WHERE s.slot_name::pg_catalog.text = $1";
+
+/// Tells the slot's WAL sender to end, if it has one.
+pub(super) async fn end_stream(session: &Session, slot: &str) -> Result<(), Fault> {
+    session.query(END_STREAM, &[&slot]).await.map(drop)
+}
+
+/// Holds the lock until it is dropped, or a statement wants the database.
+pub(super) struct StreamGuard {
+    session: Arc<Mutex<Session>>,
+    slot: String,
+    watcher: JoinHandle<Result<(), Fault>>,
+}
+
+impl StreamGuard {
+    /// Takes the lock in a session that does nothing else.
+    pub(super) async fn start(session: Session, slot: &str) -> Result<Self, Fault> {
+        if !session.try_lock_database().await? {
+            return Err(yield_database());
+        }
+        let session = Arc::new(Mutex::new(session));
+        Ok(Self {
+            watcher: tokio::spawn(watch(Arc::clone(&session), slot.to_owned())),
+            session,
+            slot: slot.to_owned(),
+        })
+    }
+
+    /// Fails if the lock is no longer held. The guard is unusable afterwards.
+    pub(super) async fn check(&mut self) -> Result<(), Fault> {
+        if !self.watcher.is_finished() {
+            return Ok(());
+        }
+        match (&mut self.watcher).await {
+            Ok(Ok(())) => Err(yield_database()),
+            Ok(Err(fault)) => Err(fault),
+            Err(error) => Err(Fault::internal(format!("watching the database: {error}"))),
+        }
+    }
+
+    /// Moves the lock to a new transaction, because monitoring takes an old one for a fault. `control`
+    /// holds it in between.
+    pub(super) async fn renew(&self, control: &Session) -> Result<(), Fault> {
+        let session = self.session.lock().await;
+        if control.try_lock_database().await? {
+            session.execute("ROLLBACK").await?;
+            if session.try_lock_database().await? {
+                return control.execute("ROLLBACK").await;
+            }
+        }
+        free_slot(control, &self.slot).await?;
+        Err(yield_database())
+    }
+}
+
+impl Drop for StreamGuard {
+    fn drop(&mut self) {
+        self.watcher.abort();
+    }
+}
+
+/// Waits until a statement wants the database, and then lets it pass.
+async fn watch(session: Arc<Mutex<Session>>, slot: String) -> Result<(), Fault> {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let session = session.lock().await;
+        if session.is_database_wanted().await? {
+            free_slot(&session, &slot).await?;
+            return session.execute("ROLLBACK").await;
+        }
+    }
+}
+
+async fn free_slot(session: &Session, slot: &str) -> Result<(), Fault> {
+    end_stream(session, slot).await?;
+    wait_until_free(session, slot).await
+}

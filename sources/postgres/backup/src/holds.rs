@@ -1,0 +1,149 @@
+//! Advances and releases holds after a backup.
+
+use futures::{StreamExt, stream};
+use holdfast_postgres_layer::catalog::end_after;
+use holdfast_postgres_log::hold;
+use holdfast_postgres_schema::system_catalog::{Database, databases};
+use holdfast_postgres_server::layout::WalPosition;
+use holdfast_postgres_server::session::{Purpose, Session, is_permanent_read_error};
+use holdfast_source::LoggedBackup;
+use holdfast_types::{ErrorCode, Fault, HoldId, Position};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeSet;
+
+use crate::{PostgresMember, any_database};
+
+const IS_WAL_SENDER: &str = "SELECT FROM pg_catalog.pg_stat_replication WHERE pid = $1";
+
+/// The number of databases that are processed concurrently.
+const CONCURRENT_RELEASES: usize = 3;
+
+/// The holds for which this process placed nothing on the server, because the backup did not need
+/// one.
+#[derive(Debug, Default)]
+pub(crate) struct UnplacedHolds(Mutex<BTreeSet<HoldId>>);
+
+impl UnplacedHolds {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<HoldId>> {
+        self.0.lock()
+    }
+
+    pub(crate) fn add(&self, hold: HoldId) {
+        self.lock().insert(hold);
+    }
+
+    pub(crate) fn remove(&self, hold: HoldId) -> bool {
+        self.lock().remove(&hold)
+    }
+}
+
+/// Returns the position that the slot must not have passed, for a window that begins at `start`.
+/// With a collected log there is none, and reading the window detects any gap.
+pub(crate) fn needed_from(backup: &LoggedBackup, start: WalPosition) -> WalPosition {
+    match backup.log {
+        Some(_) => WalPosition(u64::MAX),
+        None => start,
+    }
+}
+
+/// See [`holdfast_source::LoggedSource::advance_hold`].
+pub(crate) async fn advance(
+    member: &PostgresMember,
+    hold: HoldId,
+    to: Position,
+) -> Result<(), Fault> {
+    let upto = end_after(to)?;
+    let session = any_database(member).await?;
+    let mut outcome = Ok(());
+    for database in databases(&session).await? {
+        let names = member.hold_names(hold, database.oid)?;
+        // A slot is visible from every database, but can only be advanced from its own.
+        let Some(slot) = hold::state(&session, &names.slot).await? else {
+            continue;
+        };
+        // A follower that streams from the slot advances it itself, and nobody else can.
+        if let Some(pid) = slot.active_pid
+            && !session.query(IS_WAL_SENDER, &[&pid]).await?.is_empty()
+        {
+            continue;
+        }
+        let moving = async {
+            let own = session
+                .unless_database_wanted(member.control(&database.name))
+                .await?;
+            hold::advance(&own, &names.slot, upto).await
+        };
+        // One inaccessible database must not stop the other slots from advancing. The next layer
+        // starts that database afresh, or drops its slot.
+        match moving.await {
+            Ok(_) => {}
+            Err(fault) if is_permanent_read_error(&fault) || !fault.is_retryable() => {
+                tracing::warn!(database = %database.name, %fault, "cannot advance a replication slot");
+            }
+            Err(fault) => outcome = outcome.and(Err(fault.context(&database.name))),
+        }
+    }
+    outcome
+}
+
+/// See [`holdfast_source::LoggedSource::release`].
+pub(crate) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(), Fault> {
+    let is_unplaced = member.unplaced.remove(hold);
+    // An idle session may be with a former primary, which only matters if there is a slot.
+    let idle = if is_unplaced {
+        (member.idle.take(&member.dsn.database, Purpose::Control)).await
+    } else {
+        None
+    };
+    let session = match idle {
+        Some(session) => session,
+        None => any_database(member).await?,
+    };
+    if session.info().in_recovery {
+        // Holds are never placed on a standby.
+        return Ok(());
+    }
+    if is_unplaced && !hold::has_slots(&session, &member.hold_tag(hold)).await? {
+        // An earlier process created none either.
+        return Ok(());
+    }
+    let present = databases(&session).await?;
+    let mut releases = Vec::new();
+    for database in &present {
+        let is_entered = database.allows_connections && database.may_connect;
+        releases.push(release_one(member, &session, hold, database, is_entered));
+    }
+    // One inaccessible database must not stop the other slots from being released.
+    let released: Vec<_> = stream::iter(releases)
+        .buffered(CONCURRENT_RELEASES)
+        .collect()
+        .await;
+    released.into_iter().collect()
+}
+
+async fn release_one(
+    member: &PostgresMember,
+    session: &Session,
+    hold: HoldId,
+    database: &Database,
+    is_entered: bool,
+) -> Result<(), Fault> {
+    let names = member.hold_names(hold, database.oid)?;
+    if !is_entered {
+        // The slot can be dropped from any database, and only the slot uses server resources.
+        return hold::drop_slot(session, &names.slot).await;
+    }
+    let released = match session
+        .unless_database_wanted(member.control(&database.name))
+        .await
+    {
+        Ok(session) => hold::release(&session, &names).await,
+        // The database was dropped with all its contents, or its files are damaged. Only its slot
+        // still uses server resources.
+        Err(fault) if fault.code == ErrorCode::NotFound || is_permanent_read_error(&fault) => {
+            hold::drop_slot(session, &names.slot).await
+        }
+        Err(fault) => Err(fault),
+    };
+    released.map_err(|fault| fault.context(&database.name))
+}

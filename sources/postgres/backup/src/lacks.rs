@@ -1,0 +1,102 @@
+//! Reduces a preflight report to the few statements and settings that are missing.
+
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::layout::{Handling, WholeReason};
+use holdfast_types::check::{CheckFinding, CheckLevel, Lack, Need};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use crate::preflight::{FOR_ALL_TABLES, Finding, Report, Severity};
+
+/// The number of lacks that are listed for a member.
+const MAX_LACKS: usize = 100;
+
+/// Lists each remedy once. `tool` is the finding about pg_dump.
+pub(crate) fn list(report: &Report, tool: CheckFinding, may_create_databases: bool) -> Vec<Lack> {
+    let mut lacks = Vec::from_iter(report.findings.iter().filter_map(|it| read(it, None)));
+    if tool.level == CheckLevel::Blocks {
+        lacks.push(Lack {
+            need: Need::Backup,
+            database: None,
+            what: tool.what,
+            remedy: tool.remedy,
+        });
+    }
+    if !may_create_databases {
+        lacks.push(Lack {
+            need: Need::RestoreTest,
+            database: None,
+            what: format!(
+                "role {}: it may not create databases, as restores and their tests do",
+                report.role
+            ),
+            remedy: Some(format!("ALTER ROLE {} CREATEDB;", quote(&report.role))),
+        });
+    }
+    let mut scanned = Vec::new();
+    for database in &report.databases {
+        let findings = database
+            .findings
+            .iter()
+            .chain(database.relations.iter().flat_map(|it| &it.findings));
+        lacks.extend(findings.filter_map(|it| read(it, Some(&database.name))));
+        let is_scanned = |handling| matches!(handling, Handling::Whole(reason) if ![WholeReason::SnapshotMode, WholeReason::ExtensionConfiguration].contains(&reason));
+        scanned.extend(
+            database
+                .relations
+                .iter()
+                .filter(|it| is_scanned(it.layout.handling))
+                .map(|it| (&database.name, it)),
+        );
+    }
+    scanned.sort_by_key(|(_, relation)| Reverse(relation.bytes));
+    lacks.extend(scanned.into_iter().map(|(database, relation)| {
+        Lack {
+            need: Need::FollowedTable,
+            database: Some(database.clone()),
+            what: format!(
+                "{}: {}, {} MiB",
+                relation.layout.display_name(),
+                relation.layout.handling,
+                relation.bytes >> 20
+            ),
+            remedy: relation
+                .findings
+                .iter()
+                .rev()
+                .find_map(|it| it.remedy.clone()),
+        }
+    }));
+    let mut seen = BTreeSet::new();
+    lacks.retain(|it| {
+        it.need == Need::FollowedTable
+            || seen.insert((
+                it.database.clone(),
+                it.remedy.clone().unwrap_or(it.what.clone()),
+            ))
+    });
+    lacks.sort_by_key(|it| it.need);
+    lacks.truncate(MAX_LACKS);
+    lacks
+}
+
+fn read(finding: &Finding, database: Option<&str>) -> Option<Lack> {
+    let need = match finding.severity {
+        Severity::Blocks => Need::Backup,
+        Severity::NoLog => Need::Log,
+        Severity::Note | Severity::Warning => return None,
+    };
+    let for_all = |remedy: &String| {
+        remedy
+            .rsplit(FOR_ALL_TABLES)
+            .next()
+            .unwrap_or(remedy)
+            .to_owned()
+    };
+    Some(Lack {
+        need,
+        database: database.map(str::to_owned),
+        what: format!("{}: {}", finding.about, finding.message),
+        remedy: finding.remedy.as_ref().map(for_all),
+    })
+}

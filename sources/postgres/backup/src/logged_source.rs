@@ -1,0 +1,158 @@
+//! The `LoggedSource` implementation for a PostgreSQL server.
+
+use async_trait::async_trait;
+use holdfast_postgres_layer::definitions;
+use holdfast_source::{
+    HoldStatus, LayerReader, LayerWriter, LoadProgress, LogFollower, LoggedBackup,
+    LoggedCompaction, LoggedFollow, LoggedRelation, LoggedRestore, LoggedSource, MemberCheck,
+    ObjectDefinition, SettledDatabase,
+};
+use holdfast_types::check::ScheduleScope;
+use holdfast_types::{
+    Fault, HoldId, JobId, KeyRange, Position, Relation, RelationId, RowSum, TableName, Target,
+};
+
+use crate::wal_watch::watched;
+use crate::{
+    PostgresMember, any_database, begin, check, compaction, follow, hold_status, holds,
+    missing_names, read, settle, taken_names,
+};
+
+#[async_trait]
+impl LoggedSource for PostgresMember {
+    async fn check(&self) -> Result<MemberCheck, Fault> {
+        check::check(self, None).await
+    }
+
+    async fn check_schedule(&self, scope: &ScheduleScope) -> Result<MemberCheck, Fault> {
+        check::check(self, Some(scope)).await
+    }
+
+    async fn missing(&self, target: &Target) -> Result<Vec<TableName>, Fault> {
+        missing_names::missing(self, target).await
+    }
+
+    async fn taken_endings(
+        &self,
+        tables: &[TableName],
+        endings: &[String],
+    ) -> Result<Vec<String>, Fault> {
+        taken_names::taken_endings(self, tables, endings).await
+    }
+
+    async fn begin(&self, backup: &LoggedBackup) -> Result<Vec<LoggedRelation>, Fault> {
+        begin::begin(self, backup).await
+    }
+
+    async fn read(
+        &self,
+        backup: &LoggedBackup,
+        relation: &Relation,
+        range: KeyRange,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<(), Fault> {
+        read::read(self, backup, relation, range, layer_writer).await
+    }
+
+    async fn settle(
+        &self,
+        backup: &LoggedBackup,
+        relation: &Relation,
+        planned: &[Relation],
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<SettledDatabase, Fault> {
+        settle::settle(self, backup, relation, planned, layer_writer).await
+    }
+
+    async fn compact(
+        &self,
+        compaction: &LoggedCompaction,
+        database: &Relation,
+        layer_reader: &dyn LayerReader,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<SettledDatabase, Fault> {
+        compaction::compact(self, compaction, database, layer_reader, layer_writer).await
+    }
+
+    async fn timeline(
+        &self,
+        database: RelationId,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<u32, Fault> {
+        follow::timeline(self, database, layer_reader).await
+    }
+
+    async fn follow(
+        &self,
+        request: &LoggedFollow,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Box<dyn LogFollower>, Fault> {
+        follow::start(self, request, layer_reader).await
+    }
+
+    async fn advance_hold(&self, hold: HoldId, to: Position) -> Result<(), Fault> {
+        holds::advance(self, hold, to).await
+    }
+
+    async fn look_after_hold(&self, hold: HoldId) -> Result<Vec<HoldStatus>, Fault> {
+        hold_status::look_after(self, hold).await
+    }
+
+    async fn look_at_holds(&self) -> Result<Vec<HoldStatus>, Fault> {
+        let session = any_database(self).await?;
+        hold_status::all(self, &session).await
+    }
+
+    async fn release(&self, hold: HoldId) -> Result<(), Fault> {
+        holds::release(self, hold).await
+    }
+
+    async fn check_restore(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<MemberCheck, Fault> {
+        self.restorer.check(restore, layer_reader).await
+    }
+
+    async fn definitions(
+        &self,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Vec<ObjectDefinition>, Fault> {
+        definitions::definitions(layer_reader).await
+    }
+
+    async fn begin_restore(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Vec<LoggedRelation>, Fault> {
+        let beginning = self.restorer.begin(restore, layer_reader);
+        watched(self, restore, Box::pin(beginning)).await
+    }
+
+    async fn load(
+        &self,
+        restore: &LoggedRestore,
+        relation: &Relation,
+        range: KeyRange,
+        layer_reader: &dyn LayerReader,
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        let loading = (self.restorer).load(restore, relation, range, layer_reader, progress);
+        watched(self, restore, Box::pin(loading)).await
+    }
+
+    async fn finish_restore(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowSum, Fault> {
+        let finishing = self.restorer.finish(restore, layer_reader);
+        watched(self, restore, Box::pin(finishing)).await
+    }
+
+    async fn discard_restore(&self, job: JobId) -> Result<(), Fault> {
+        self.restorer.discard(job).await
+    }
+}

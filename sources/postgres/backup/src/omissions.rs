@@ -1,0 +1,578 @@
+//! The objects that a backup omits although its target covers them: excluded databases and tables,
+//! and those that the role cannot read.
+
+use holdfast_postgres_layer::omissions::Omissions;
+use holdfast_postgres_schema::coverage::with_partitions;
+use holdfast_postgres_schema::definition_marks::ObjectKey;
+use holdfast_postgres_schema::sequences::{SequenceFacts, SequenceValue};
+use holdfast_postgres_schema::system_catalog::Database;
+use holdfast_postgres_schema::{DumpExclusions, PG_CLASS};
+use holdfast_postgres_server::identifier::{qualified, quote};
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::Session;
+use holdfast_source::{LoggedBackup, Notes};
+use holdfast_types::{
+    ErrorCode, ExclusionPatterns, Exclusions, Fault, TableName, Target, TargetIndex,
+};
+
+use std::collections::BTreeSet;
+use tokio_postgres::Row;
+
+use crate::PostgresMember;
+use crate::preflight::{Finding, Report, Severity, relation};
+use crate::unreadable_objects::{UnreadRelation, finding};
+
+/// The objects that are currently omitted from one database.
+#[derive(Debug, Default)]
+pub(crate) struct OmittedObjects {
+    pub(crate) left_out: Omissions,
+    relations: BTreeSet<Oid>,
+    /// The omitted relations that match an exclusion.
+    excluded: BTreeSet<Oid>,
+    /// The schema and name of each omitted relation.
+    names: Vec<(String, String)>,
+    /// The excluded schemas.
+    schemas: Vec<String>,
+    /// The findings about relations that cannot be read.
+    findings: Vec<Finding>,
+}
+
+/// A relation that may be left out.
+struct OmissionCandidate {
+    oid: Oid,
+    schema: String,
+    name: String,
+    /// Whether the relation is excluded. Otherwise it is unreadable.
+    is_excluded: bool,
+    findings: Vec<Finding>,
+}
+
+/// Selects the relations that pg_dump would lock but the role cannot fully read. If `$1` is true,
+/// selects all relations that can be excluded. Extension tables are skipped, because their
+/// extension creates them. In a database without an encoding, it also selects the tables with
+/// columns whose names are not ASCII.
+const CANDIDATES: &str = "
+WITH relation AS (
+    SELECT c.oid, n.nspname::text AS schema, c.relname::text AS name, c.relkind IN ('r', 'p') AS is_read,
+           coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true) AS may_use,
+           coalesce(pg_catalog.has_table_privilege(c.oid, 'SELECT'), true) AS may_select,
+           c.relkind = 'r' AND coalesce(pg_catalog.row_security_active(c.oid), false) AS is_hidden,
+           CASE WHEN pg_catalog.getdatabaseencoding() = 'SQL_ASCII' THEN ARRAY(
+               SELECT pg_catalog.convert_to(a.attname, 'SQL_ASCII') FROM pg_catalog.pg_attribute a
+               WHERE a.attrelid = c.oid AND a.attname ~ '[^[:ascii:]]') ELSE '{}' END AS foreign_columns
+    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.relkind IN ('r', 'p', 'f', 'm', 'v', 'S') AND c.relpersistence <> 't'
+      AND n.nspname !~ '^(pg_|holdfast_restore_)' AND n.nspname <> 'information_schema'
+      AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d JOIN pg_catalog.pg_extension x ON x.oid = d.refobjid
+                      WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid AND d.deptype = 'e'
+                        AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND NOT coalesce(c.oid = ANY (x.extconfig), false))
+)
+SELECT oid, schema, name, may_use, may_select, is_hidden, is_read, foreign_columns FROM relation
+WHERE $1 OR is_read AND (NOT may_use OR NOT may_select OR is_hidden OR foreign_columns <> '{}') ORDER BY oid";
+
+/// Selects all partitions and inheritance descendants of the given tables, each with its root
+/// table.
+const DESCENDANTS_QUERY: &str = "
+WITH RECURSIVE heir(oid, root) AS (
+    SELECT i.inhrelid, i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhparent = ANY ($1)
+    UNION
+    SELECT i.inhrelid, h.root FROM heir h JOIN pg_catalog.pg_inherits i ON i.inhparent = h.oid
+)
+SELECT c.oid, n.nspname::text, c.relname::text, h.root::pg_catalog.regclass::text, h.root, c.relispartition
+FROM heir h JOIN pg_catalog.pg_class c ON c.oid = h.oid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+WHERE c.relkind IN ('r', 'p', 'f') ORDER BY c.oid";
+
+/// Selects the objects that depend on the given tables without being part of them: foreign keys,
+/// views, functions, and columns of their row types. For a view's rule, it returns the view.
+const DEPENDENTS: &str = "
+SELECT DISTINCT CASE WHEN v.oid IS NULL THEN d.classid ELSE 'pg_catalog.pg_class'::pg_catalog.regclass::oid END, coalesce(v.oid, d.objid)
+FROM pg_catalog.pg_depend d
+LEFT JOIN pg_catalog.pg_rewrite r ON d.classid = 'pg_catalog.pg_rewrite'::pg_catalog.regclass AND r.oid = d.objid
+LEFT JOIN pg_catalog.pg_class v ON v.oid = r.ev_class AND v.relkind IN ('v', 'm')
+WHERE d.deptype = 'n' AND (
+    d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.refobjid = ANY ($1)
+    OR d.refclassid = 'pg_catalog.pg_type'::pg_catalog.regclass AND d.refobjid IN (
+        SELECT t.oid FROM pg_catalog.pg_type t WHERE t.typrelid = ANY ($1)
+        UNION ALL SELECT t.typarray FROM pg_catalog.pg_type t WHERE t.typrelid = ANY ($1)))
+ORDER BY 1, 2";
+
+impl OmittedObjects {
+    /// Determines the objects of the session's database that a backup omits.
+    pub(crate) async fn of_backup(
+        session: &Session,
+        backup: &LoggedBackup,
+        database: &str,
+    ) -> Result<Self, Fault> {
+        Self::find(
+            session,
+            &backup.target,
+            &backup.job_options.exclude,
+            database,
+        )
+        .await
+    }
+
+    pub(crate) async fn find(
+        session: &Session,
+        target: &Target,
+        exclude: &Exclusions,
+        database: &str,
+    ) -> Result<Self, Fault> {
+        let patterns = exclude.read()?;
+        let has_patterns = !patterns.schemas.is_empty() || !patterns.tables.is_empty();
+        let mut omitted = Self {
+            left_out: Omissions {
+                exclude: exclude.clone(),
+                ..Omissions::default()
+            },
+            ..Self::default()
+        };
+        let has_encoding = session.info().server_encoding != "SQL_ASCII";
+        if session.info().superuser && has_encoding && !has_patterns {
+            return Ok(omitted);
+        }
+        let target = with_partitions(session, target, database).await?;
+        let target = TargetIndex::of(&target);
+        for candidate in candidates(session, database, &patterns, has_patterns).await? {
+            let table = format!("{}.{}", candidate.schema, candidate.name);
+            if !candidate.findings.is_empty() && covers(&target, database, &table) {
+                omitted.findings.extend(candidate.findings);
+                omitted.left_out.unread_ids.push((candidate.oid, table));
+            }
+            omitted.relations.insert(candidate.oid);
+            if candidate.is_excluded {
+                omitted.excluded.insert(candidate.oid);
+            }
+            omitted.names.push((candidate.schema, candidate.name));
+        }
+        omitted.add_descendants(session, &target, database).await?;
+        omitted.schemas = excluded_schemas(session, database, &patterns).await?;
+        omitted.complete(session).await?;
+        Ok(omitted)
+    }
+
+    /// Also omits relations that turned out to be unreadable, each with a reason and a remedy.
+    /// Their findings replace the earlier ones.
+    pub(crate) async fn add(
+        &mut self,
+        session: &Session,
+        target: &Target,
+        database: &str,
+        unread: Vec<UnreadRelation>,
+    ) -> Result<(), Fault> {
+        self.findings.clear();
+        for UnreadRelation {
+            layout,
+            fault,
+            page,
+        } in unread
+        {
+            self.relations.insert(layout.oid);
+            let name = layout.display_name();
+            self.left_out.unread_ids.push((layout.oid, name));
+            (self.left_out.bad_pages).extend(page.map(|page| (layout.oid, page)));
+            self.findings.push(finding(database, &layout, fault));
+            self.names.push((layout.schema, layout.name));
+        }
+        let target = with_partitions(session, target, database).await?;
+        let target = TargetIndex::of(&target);
+        self.add_descendants(session, &target, database).await?;
+        self.complete(session).await
+    }
+
+    /// Finds the dependents of the omitted relations, and records why the requested ones are
+    /// omitted.
+    async fn complete(&mut self, session: &Session) -> Result<(), Fault> {
+        let left: Vec<u32> = self.relations.iter().map(|oid| oid.0).collect();
+        if !left.is_empty() {
+            let rows = session.query(DEPENDENTS, &[&left]).await?;
+            let dependents = rows.iter().map(|row| (Oid(row.get(0)), Oid(row.get(1))));
+            self.left_out.dependents = dependents.collect();
+        }
+        let unread = self.findings.iter();
+        let unread = unread.map(|finding| (finding.about.clone(), finding.message.clone()));
+        self.left_out.unread.extend(unread);
+        Ok(())
+    }
+
+    /// Also omits the descendants of omitted tables, because a table cannot be created without its
+    /// parent.
+    async fn add_descendants(
+        &mut self,
+        session: &Session,
+        target: &TargetIndex<'_>,
+        database: &str,
+    ) -> Result<(), Fault> {
+        let parents: Vec<u32> = self.relations.iter().map(|oid| oid.0).collect();
+        if parents.is_empty() {
+            return Ok(());
+        }
+        for row in session.query(DESCENDANTS_QUERY, &[&parents]).await? {
+            let oid = Oid(row.get(0));
+            if !self.relations.insert(oid) {
+                continue;
+            }
+            let (schema, name): (String, String) = (row.get(1), row.get(2));
+            let table = format!("{schema}.{name}");
+            // A partitioned table is excluded together with its partitions.
+            let is_meant = self.excluded.contains(&Oid(row.get(4))) && row.get(5);
+            if !is_meant && covers(target, database, &table) {
+                let root: String = row.get(3);
+                let what = format!("it inherits from {root}, which is left out");
+                let finding = Finding::new(Severity::Blocks, table.clone(), what);
+                self.findings.push(finding);
+                self.left_out.unread_ids.push((oid, table));
+            }
+            self.names.push((schema, name));
+        }
+        Ok(())
+    }
+
+    /// Returns the findings about the covered relations that cannot be read.
+    pub(crate) fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    pub(crate) fn has(&self, relation: Oid) -> bool {
+        self.relations.contains(&relation)
+    }
+
+    /// Whether a sequence is backed up: by its own name, or for one of the covered `tables`.
+    pub(crate) fn covers_sequence(
+        &self,
+        target: &TargetIndex<'_>,
+        database: &str,
+        tables: &BTreeSet<String>,
+        sequence: &SequenceFacts,
+    ) -> bool {
+        covers(target, database, &sequence.display_name()) && !self.has(sequence.oid())
+            || sequence.serves(|table| tables.contains(table))
+    }
+
+    /// Returns the keys of the relations that match an exclusion.
+    pub(crate) fn excluded_keys(&self) -> BTreeSet<ObjectKey> {
+        let key = |oid: &Oid| ObjectKey::new(PG_CLASS, *oid);
+        self.excluded.iter().map(key).collect()
+    }
+
+    /// Returns the exclusions for pg_dump. Tables in excluded schemas are not listed separately.
+    pub(crate) fn dump_exclusions(&self) -> DumpExclusions {
+        let schemas: BTreeSet<&String> = self.schemas.iter().collect();
+        let single = self.names.iter();
+        let single = single.filter(|(schema, _)| !schemas.contains(schema));
+        DumpExclusions {
+            schemas: self.schemas.clone(),
+            tables: single.cloned().collect(),
+        }
+    }
+
+    /// Reports each unreadable relation as a problem.
+    ///
+    /// # Errors
+    /// The first problem, if the job is strict.
+    pub(crate) fn report(&self, notes: &Notes, database: &str) -> Result<(), Fault> {
+        for finding in &self.findings {
+            let about = finding.about.escape_debug();
+            let what = format!(
+                "database {database}: {about} is not in the backup: {}",
+                finding.message
+            );
+            notes.problem(what, finding.remedy.as_deref())?;
+        }
+        Ok(())
+    }
+}
+
+fn covers(target: &TargetIndex<'_>, database: &str, table: &str) -> bool {
+    target.covers(&TableName {
+        database: database.to_owned(),
+        table: table.to_owned(),
+    })
+}
+
+/// Reports each unreadable sequence as a problem.
+///
+/// # Errors
+/// The first problem, if the job is strict.
+pub(crate) fn report_unknown_sequences(
+    notes: &Notes,
+    database: &str,
+    role: &str,
+    sequences: &[SequenceValue],
+) -> Result<(), Fault> {
+    for sequence in sequences.iter().filter(|sequence| sequence.is_unknown) {
+        let schema = &sequence.schema;
+        let name = &sequence.name;
+        let about = format!("{schema}.{name}");
+        let why = sequence.why_unknown.as_deref();
+        let what = format!(
+            "database {database}: the value of sequence {} is not in the backup: {}",
+            about.escape_debug(),
+            why.unwrap_or("the role may not read it")
+        );
+        let sequence = qualified(schema, name);
+        let remedy = match why {
+            None => format!("GRANT SELECT ON SEQUENCE {sequence} TO {};", quote(role)),
+            Some(_) => format!(
+                "find the last value that {sequence} gave out, and create it again from there"
+            ),
+        };
+        notes.problem(what, Some(&remedy))?;
+    }
+    Ok(())
+}
+
+async fn candidates(
+    session: &Session,
+    database: &str,
+    patterns: &ExclusionPatterns,
+    has_patterns: bool,
+) -> Result<Vec<OmissionCandidate>, Fault> {
+    let role = &session.info().user;
+    let rows = session.query(CANDIDATES, &[&has_patterns]).await?;
+    let candidates = rows.iter().filter_map(|row| {
+        let (schema, name): (String, String) = (row.get(1), row.get(2));
+        let is_excluded = patterns.has_table(database, &schema, &name);
+        let mut findings = Vec::new();
+        if row.get(6) && !is_excluded {
+            findings = relation::missing(
+                "TABLE",
+                schema.as_str(),
+                name.as_str(),
+                row.get(3),
+                row.get(4),
+                role,
+            );
+            if findings.is_empty() && row.get(5) {
+                findings.push(relation::hidden(&schema, &name, role));
+            }
+            let columns: Vec<&[u8]> = row.get(7);
+            findings.extend(refuse_column_names(&schema, &name, &columns));
+        }
+        (is_excluded || !findings.is_empty()).then(|| OmissionCandidate {
+            oid: Oid(row.get(0)),
+            schema,
+            name,
+            is_excluded,
+            findings,
+        })
+    });
+    Ok(candidates.collect())
+}
+
+/// Returns the finding for a table with a column whose name no statement can contain.
+fn refuse_column_names(schema: &str, table: &str, columns: &[&[u8]]) -> Option<Finding> {
+    let column = columns.iter().find(|name| str::from_utf8(name).is_err())?;
+    let what = format!(
+        "the name of its column {} is not valid UTF-8",
+        column.escape_ascii()
+    );
+    let mut finding = Finding::new(Severity::Blocks, format!("{schema}.{table}"), what);
+    finding.remedy = Some("rename the column".to_owned());
+    Some(finding)
+}
+
+async fn excluded_schemas(
+    session: &Session,
+    database: &str,
+    patterns: &ExclusionPatterns,
+) -> Result<Vec<String>, Fault> {
+    if patterns.schemas.is_empty() {
+        return Ok(Vec::new());
+    }
+    let sql = "SELECT n.nspname::text FROM pg_catalog.pg_namespace n WHERE n.nspname !~ '^pg_' ORDER BY 1";
+    let rows = session.query(sql, &[]).await?;
+    let schemas = rows.iter().map(|row| row.get::<_, String>(0));
+    Ok(schemas
+        .filter(|schema| patterns.has_schema(database, schema))
+        .collect())
+}
+
+/// Returns the findings that block a backup.
+pub(crate) fn blocking(findings: &[Finding]) -> impl Iterator<Item = &Finding> {
+    let blocks = |finding: &&Finding| finding.severity == Severity::Blocks;
+    findings.iter().filter(blocks)
+}
+
+/// Fails if there are any findings.
+///
+/// # Errors
+/// `FailedPrecondition`, with the first finding, its remedy, and the number of further findings.
+pub(crate) fn refuse<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> Result<(), Fault> {
+    let Some(first) = findings.next() else {
+        return Ok(());
+    };
+    let more = match findings.count() {
+        0 => String::new(),
+        1 => ", and 1 more finding".to_owned(),
+        more => format!(", and {more} more findings"),
+    };
+    let message = format!("{}: {}{more}", first.about, first.message);
+    let fault = Fault::precondition(message);
+    Err(match &first.remedy {
+        Some(remedy) => fault.hint(remedy.clone()),
+        None => fault,
+    })
+}
+
+/// Splits the databases into those that can be backed up and those that cannot. Each of the latter
+/// is a problem, or an error if no other database remains or the job is strict.
+pub(crate) fn keep_readable(
+    backup: &LoggedBackup,
+    chosen: Vec<Database>,
+    report: &Report,
+) -> Result<(Vec<Database>, Vec<Database>), Fault> {
+    let obstacle = |database: &Database| report.obstacle(&database.name);
+    // The provider denies all access to these databases. That cannot be fixed, and they hold no
+    // user data.
+    let is_everybodys = |database: &Database| {
+        let is_meant = backup.target != Target::Source;
+        is_meant || !database.is_providers || obstacle(database).is_none()
+    };
+    let (chosen, foreign): (Vec<_>, Vec<_>) = chosen.into_iter().partition(is_everybodys);
+    for database in foreign {
+        let name = database.name.escape_debug();
+        let notes = &backup.notes;
+        notes.add(format!(
+            "database {name} belongs to the hosting provider, and is not in the backup"
+        ));
+    }
+    let is_readable = |database: &Database| obstacle(database).is_none();
+    // Other members may still have something to back up.
+    let may_be_nothing = backup.partial && backup.target == Target::Source;
+    let is_nothing = !may_be_nothing && !chosen.iter().any(is_readable);
+    if is_nothing || backup.notes.is_strict() {
+        refuse(chosen.iter().filter_map(obstacle))?;
+    }
+    refuse_tables(backup, report)?;
+    for database in &chosen {
+        if let Some(Finding {
+            message, remedy, ..
+        }) = obstacle(database)
+        {
+            let name = database.name.escape_debug();
+            let what = format!("database {name} is not in the backup: {message}");
+            backup.notes.problem(what, remedy.as_deref())?;
+        }
+    }
+    Ok(chosen.into_iter().partition(is_readable))
+}
+
+/// Fails if the target lists tables and none is readable. A strict job fails if any table is
+/// unreadable.
+fn refuse_tables(backup: &LoggedBackup, report: &Report) -> Result<(), Fault> {
+    let exclude = backup.job_options.exclude.read()?;
+    let relations = report.databases.iter().flat_map(|database| {
+        let relations = database.covered(&backup.target);
+        relations.map(move |relation| (&database.name, relation))
+    });
+    let requested = relations.filter(|(database, relation)| {
+        let layout = &relation.layout;
+        !exclude.has_table(database, &layout.schema, &layout.name)
+    });
+    let (unread, read): (Vec<_>, Vec<_>) =
+        requested.partition(|(_, relation)| blocking(&relation.findings).next().is_some());
+    let is_nothing = matches!(backup.target, Target::Tables(_)) && read.is_empty();
+    if is_nothing || backup.notes.is_strict() {
+        refuse(
+            unread
+                .iter()
+                .flat_map(|(_, relation)| blocking(&relation.findings)),
+        )
+    } else {
+        Ok(())
+    }
+}
+
+/// Whether an error is permanent and affects only one database, so that the others can still be
+/// backed up.
+pub(crate) fn affects_only_one_database(fault: &Fault) -> bool {
+    matches!(
+        fault.code,
+        ErrorCode::FailedPrecondition
+            | ErrorCode::NotFound
+            | ErrorCode::Unsupported
+            | ErrorCode::Corrupted
+    )
+}
+
+/// Records failed databases as problems, so that the backup continues without them.
+///
+/// # Errors
+/// The first failure, if no other database remains or the job is strict.
+pub(crate) fn skip_failed_databases(
+    backup: &LoggedBackup,
+    failures: Vec<(&str, Fault)>,
+    is_more: bool,
+) -> Result<(), Fault> {
+    for (database, fault) in failures {
+        let name = database.escape_debug();
+        if !is_more {
+            return Err(fault.context(name));
+        }
+        let what = format!("database {name} is not in the backup: {}", fault.message);
+        backup.notes.problem(what, fault.hint.as_deref())?;
+    }
+    Ok(())
+}
+
+/// Returns a backup's exclusion patterns: the chain's if it has a parent, otherwise its own.
+pub(crate) fn exclusions<'a>(
+    backup: &LoggedBackup,
+    mut parents: impl Iterator<Item = &'a Omissions>,
+) -> Exclusions {
+    let own = &backup.job_options.exclude;
+    let Some(parent) = parents.next() else {
+        return own.clone();
+    };
+    if !own.is_empty() && *own != parent.exclude {
+        backup.notes.add(format!(
+            "the chain excludes {}, and so does this incremental: the new exclusions apply from the next full backup",
+            parent.exclude
+        ));
+    }
+    parent.exclude.clone()
+}
+
+/// Notes exclusion patterns that match nothing, because they may be misspelt.
+pub(crate) async fn note_unused_exclusions(
+    member: &PostgresMember,
+    backup: &LoggedBackup,
+    present: &[Database],
+    chosen: &[Database],
+) -> Result<(), Fault> {
+    let exclude = &backup.job_options.exclude;
+    let patterns = exclude.read()?;
+    let mut names: Vec<[String; 3]> = Vec::new();
+    if !patterns.schemas.is_empty() || !patterns.tables.is_empty() {
+        for database in chosen {
+            let session = member.control(&database.name).await?;
+            let rows = session.query(CANDIDATES, &[&true]).await?;
+            let name = |row: &Row| [database.name.clone(), row.get(1), row.get(2)];
+            names.extend(rows.iter().map(name));
+        }
+    }
+    let tell = |what: &str, text: &str| {
+        let text = text.escape_debug();
+        let notes = &backup.notes;
+        notes.add(format!("{text} excludes nothing: there is no such {what}"));
+    };
+    for (text, pattern) in exclude.databases.iter().zip(&patterns.databases) {
+        if !present.iter().any(|it| pattern.matches(&[&it.name])) {
+            tell("database", text);
+        }
+    }
+    for (text, pattern) in exclude.schemas.iter().zip(&patterns.schemas) {
+        let mut schemas = names.iter().map(|[database, schema, _]| [database, schema]);
+        if !schemas.any(|name| pattern.matches(&name.map(String::as_str))) {
+            tell("schema with tables", text);
+        }
+    }
+    for (text, pattern) in exclude.tables.iter().zip(&patterns.tables) {
+        let is_match = |name: &[String; 3]| pattern.matches(&name.each_ref().map(String::as_str));
+        if !names.iter().any(is_match) {
+            tell("table", text);
+        }
+    }
+    Ok(())
+}

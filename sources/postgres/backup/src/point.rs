@@ -1,0 +1,421 @@
+//! Makes complete points: under one snapshot, it stores all of a database that the log lacks.
+//!
+//! # Invariants
+//! * The end of the WAL is read after the snapshot, so every commit that it sees precedes that end.
+//! * The snapshot sees all of the layer that the point continues.
+//! * A point holds one table's lock at a time, waits only briefly for any, and is given up if the
+//!   application waits for it.
+//!
+//! # Crash consistency
+//! The snapshot may see commits that are not flushed yet. A server crash ends the follower, and so
+//! this maker, before a segment names such a point.
+
+mod base;
+mod bundles;
+mod definitions;
+mod large_objects;
+mod meter;
+mod sample;
+mod scan;
+mod table_reads;
+mod unlogged_changes;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use holdfast_postgres_layer::catalog::{from_json, to_json};
+use holdfast_postgres_layer::point::{PG_LARGEOBJECT, PointContents, PointDetails, VERSION};
+use holdfast_postgres_log::snapshot::{clock, import, log_end};
+use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_schema::globals::Globals;
+use holdfast_postgres_schema::{definition_marks, sequences};
+use holdfast_postgres_server::session::{
+    Purpose, Session, is_lock_timeout, is_permanent_read_error,
+};
+use holdfast_postgres_server::throttle::check_spare_connections;
+use holdfast_source::{
+    LayerReader, LoggedFollow, POINT_LAYER, PointAttempt, PointMaker, PointSink,
+};
+use holdfast_types::{CompletePoint, Fault, Globals as Scope, Target};
+use std::collections::BTreeMap;
+
+use self::base::PointBase;
+use self::definitions::{Definitions, DumpedSchema};
+use self::large_objects::LargeObjectList;
+use self::meter::{Meter, StoredObject};
+use self::sample::Sampler;
+use self::scan::Scanner;
+use self::unlogged_changes::UnloggedChanges;
+use crate::follow::UnusableTables;
+use crate::follow::followed_server::FollowedServer;
+use crate::follow::summaries::PointChanges;
+use crate::unreadable_objects::UnreadRelation;
+use crate::yielding::{Lookout, Work, WorkSessions};
+
+/// Releases the locks of a point, and keeps its snapshot.
+const UNLOCK: &str = "ROLLBACK TO SAVEPOINT point";
+
+/// The number of characters of the user's application name that a point's sessions keep.
+const NAME_CHARS: usize = 20;
+
+/// Makes the complete points of one database, and remembers what it has stored.
+pub(crate) struct DatabasePoints {
+    server: FollowedServer,
+    request: LoggedFollow,
+    /// The newest point of an earlier follower, until its copies are taken over.
+    inherited: Option<CompletePoint>,
+    base: Option<PointBase>,
+    control: Option<Session>,
+    /// The settings and rights of the session that read the definitions.
+    login_digest: i64,
+    /// The session for rows, if the database's encoding is not that of the control session.
+    data: Option<Session>,
+    definitions: Option<Definitions>,
+    schema: Option<DumpedSchema>,
+    scanner: Scanner,
+    large_objects: LargeObjectList,
+    sampler: Sampler,
+    globals: StoredObject,
+    catalog: StoredObject,
+    contents: StoredObject,
+    /// The previous point, if the last attempt made it.
+    previous: Option<(PointDetails, PointContents)>,
+    unlogged: UnloggedChanges,
+    changes: PointChanges,
+    unusable: UnusableTables,
+}
+
+impl DatabasePoints {
+    pub(crate) fn new(
+        mut server: FollowedServer,
+        request: LoggedFollow,
+        inherited: Option<CompletePoint>,
+        changes: PointChanges,
+        unusable: UnusableTables,
+    ) -> Self {
+        let own = server
+            .dsn
+            .application_name
+            .chars()
+            .filter(char::is_ascii_graphic);
+        server.dsn.application_name = format!("{}-point", String::from_iter(own.take(NAME_CHARS)));
+        Self {
+            server,
+            request,
+            inherited,
+            base: None,
+            control: None,
+            login_digest: 0,
+            data: None,
+            definitions: None,
+            schema: None,
+            scanner: Scanner::default(),
+            large_objects: LargeObjectList::default(),
+            sampler: Sampler::default(),
+            globals: StoredObject::default(),
+            catalog: StoredObject::default(),
+            contents: StoredObject::default(),
+            previous: None,
+            unlogged: UnloggedChanges::default(),
+            changes,
+            unusable,
+        }
+    }
+
+    /// Reads the chain's newest layer if it is new, and an earlier follower's copies.
+    async fn read_collection(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
+        if !(self.base.as_ref()).is_some_and(|base| base.is_newest_of(layer_reader)) {
+            let reading = PointBase::read(&self.server, self.request.database, layer_reader);
+            self.base = Some(reading.await?);
+            (self.definitions, self.previous) = (None, None);
+        }
+        if let Some(point) = &self.inherited {
+            let reading = async {
+                let details = PointDetails::decode(&point.details)?;
+                from_json(&layer_reader.blob(POINT_LAYER, &details.contents).await?)
+            };
+            match reading.await {
+                Ok(contents) => self.scanner = Scanner::resume(contents),
+                Err(fault) if fault.is_retryable() => return Err(fault),
+                Err(fault) => tracing::warn!(%fault, "cannot continue the last complete point"),
+            }
+            self.inherited = None;
+        }
+        Ok(())
+    }
+
+    async fn make_with_session(&mut self, meter: &mut Meter<'_>) -> Result<CompletePoint, Fault> {
+        let control = match self.control.take() {
+            Some(session) if session.is_up_to_date().await? => session,
+            outdated => {
+                drop(outdated);
+                let session = self.server.connect(Purpose::Control).await?;
+                check_spare_connections(&session).await?;
+                session
+            }
+        };
+        let login_digest = control.info().login_digest;
+        if std::mem::replace(&mut self.login_digest, login_digest) != login_digest {
+            (self.definitions, self.previous) = (None, None);
+        }
+        let member = self.server.member.clone();
+        let work = Work {
+            database: &control.info().database,
+            sessions: WorkSessions::Named(&control.info().application_name),
+            is_cheap: true,
+        };
+        let making = self.make_point(&control, meter);
+        let made = Lookout::new(&member).watch(work, making).await;
+        if made.as_ref().is_err_and(is_lock_timeout) {
+            meter.refund(control.brief_wait());
+        }
+        if made.is_ok() || !control.is_spoilt() && control.execute("ROLLBACK").await.is_ok() {
+            self.control = Some(control);
+        }
+        made
+    }
+
+    async fn make_point(
+        &mut self,
+        control: &Session,
+        meter: &mut Meter<'_>,
+    ) -> Result<CompletePoint, Fault> {
+        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+        control.execute(begin).await?;
+        let snapshot: Visibility = definition_marks::snapshot(control).await?.parse()?;
+        let time = clock(control).await?;
+        let end = log_end(control).await?;
+        let exported = "SELECT pg_catalog.pg_export_snapshot()";
+        let exported: String = control.query_one(exported, &[]).await?.get(0);
+        prepare(control).await?;
+
+        // The follower discards a point whose time is before it shares a new one of these.
+        let base = self.base.as_mut().ok_or_else(out_of_order)?;
+        if base.give_up(&self.unusable.lock()) {
+            self.definitions = None;
+            self.previous = None;
+        }
+        // Nothing but sequences can differ under an equal snapshot.
+        let same = (self.previous.take()).filter(|(details, _)| details.snapshot == snapshot);
+        if same.is_none() {
+            self.update_definitions(control, &snapshot, meter).await?;
+        }
+        let definitions = self.definitions.as_ref().ok_or_else(out_of_order)?;
+        let values = sequences::read_briefly(control, &definitions.sequences, UNLOCK).await?;
+        let (mut details, mut contents) = match same {
+            Some(same) => control.execute("COMMIT").await.map(|()| same)?,
+            None => Box::pin(self.store_changes(control, snapshot, &exported, meter)).await?,
+        };
+        contents.sequences = values;
+        details.contents = self.contents.store(to_json(&contents)?, meter).await?;
+        let point = CompletePoint {
+            time,
+            end: end.0,
+            details: to_json(&details)?,
+        };
+        let catalog = &self.definitions.as_ref().ok_or_else(out_of_order)?.catalog;
+        self.changes
+            .lock()
+            .extend(self.unlogged.find(time, catalog, &contents));
+        self.previous = Some((details, contents));
+        Ok(point)
+    }
+
+    /// Reads the definitions again if a system catalog was written.
+    async fn update_definitions(
+        &mut self,
+        control: &Session,
+        snapshot: &Visibility,
+        meter: &mut Meter<'_>,
+    ) -> Result<(), Fault> {
+        let base = self.base.as_mut().ok_or_else(out_of_order)?;
+        base.check_continues(snapshot)?;
+        let began = meter.cost();
+        let digest = definitions::digest(control).await?;
+        if (self.definitions.as_ref()).is_none_or(|known| known.digest != digest) {
+            self.definitions = None;
+            let reading = Definitions::read(control, &self.request, base, digest);
+            let definitions = Box::pin(reading).await?;
+            control.execute(UNLOCK).await?;
+            self.server.check_names(control).await?;
+            self.definitions = Some(definitions);
+        }
+        meter.note(began, "the schema", "it is large, or changes often");
+        Ok(())
+    }
+
+    /// Stores all that has changed, except sequences, and ends the transaction.
+    async fn store_changes(
+        &mut self,
+        control: &Session,
+        snapshot: Visibility,
+        exported: &str,
+        meter: &mut Meter<'_>,
+    ) -> Result<(PointDetails, PointContents), Fault> {
+        let catalog = Box::pin(self.store_catalog(control, exported, meter)).await?;
+        let definitions = self.definitions.as_ref().ok_or_else(out_of_order)?;
+        let mut contents = PointContents {
+            page_bytes: control.info().page_bytes,
+            ..PointContents::default()
+        };
+        if !matches!(self.request.target, Target::Tables(_)) {
+            let listing = self.large_objects.store(control, definitions, meter);
+            contents.large_objects = listing.await?;
+        }
+
+        let data = self.switch_to_data_session(control, exported).await?;
+        let rows = data.as_ref().unwrap_or(control);
+        let has_large_objects = contents.large_objects.count > 0;
+        Box::pin(self.scan_tables(rows, &snapshot, has_large_objects, meter)).await?;
+        let definitions = self.definitions.as_ref().ok_or_else(out_of_order)?;
+        let sums = self.sampler.sum_next(rows, &definitions.sampled).await?;
+        rows.execute("COMMIT").await?;
+        definitions.types.check(control).await?;
+        self.data = data;
+
+        self.scanner.store(&mut contents, meter).await?;
+        let details = PointDetails {
+            version: VERSION,
+            snapshot,
+            base_end: definitions.catalog.start,
+            catalog,
+            contents: String::new(),
+            sums,
+            doubted: self.base.as_ref().ok_or_else(out_of_order)?.doubted.clone(),
+        };
+        Ok((details, contents))
+    }
+
+    /// Stores the globals, the schema and the catalog that names them. Returns the catalog's name.
+    async fn store_catalog(
+        &mut self,
+        control: &Session,
+        exported: &str,
+        meter: &mut Meter<'_>,
+    ) -> Result<String, Fault> {
+        let definitions = self.definitions.as_mut().ok_or_else(out_of_order)?;
+        let schema = match self
+            .schema
+            .as_ref()
+            .filter(|schema| schema.fits(definitions))
+        {
+            Some(schema) => schema,
+            None => {
+                let dumping =
+                    DumpedSchema::dump(&self.server, control, exported, definitions, meter);
+                self.schema.insert(Box::pin(dumping).await?)
+            }
+        };
+        let globals = match self.request.job_options.globals {
+            Scope::Without => Globals::default(),
+            Scope::AsTarget | Scope::Only => Globals::capture(control).await?,
+        };
+        let globals = self.globals.store(to_json(&globals)?, meter).await?;
+        let catalog: Bytes = definitions.encode_catalog(&schema.object, &globals)?;
+        self.catalog.store(catalog, meter).await
+    }
+
+    /// Moves the snapshot to a data session, unless the control session reads rows unconverted.
+    async fn switch_to_data_session(
+        &mut self,
+        control: &Session,
+        exported: &str,
+    ) -> Result<Option<Session>, Fault> {
+        if control.info().client_encoding == control.info().server_encoding {
+            return Ok(None);
+        }
+        let data = match self.data.take() {
+            Some(session) => session,
+            None => self.server.connect(Purpose::Data).await?,
+        };
+        import(&data, exported).await?;
+        prepare(&data).await?;
+        control.execute("COMMIT").await?;
+        Ok(Some(data))
+    }
+
+    /// Brings the copies of the scanned tables to the snapshot. If one cannot be read, this point
+    /// fails, and the next ones omit it.
+    async fn scan_tables(
+        &mut self,
+        session: &Session,
+        snapshot: &Visibility,
+        has_large_objects: bool,
+        meter: &mut Meter<'_>,
+    ) -> Result<(), Fault> {
+        let definitions = self.definitions.as_ref().ok_or_else(out_of_order)?;
+        let pages = (definitions.large_object_pages.iter()).filter(|_| has_large_objects);
+        let tables = definitions.scanned.iter().chain(pages);
+        let tables = BTreeMap::from_iter(tables.map(|table| (table.layout.oid, table)));
+        self.scanner.keep_only(|oid| tables.contains_key(&oid));
+        for (oid, table) in &tables {
+            let began = meter.cost();
+            let member = &self.server.member;
+            let scanning = self.scanner.scan(member, session, table, snapshot, meter);
+            let Err(fault) = scanning.await else {
+                meter.note(began, &table.layout.display_name(), &table.advice);
+                continue;
+            };
+            if is_permanent_read_error(&fault) && *oid != PG_LARGEOBJECT {
+                let base = self.base.as_mut().ok_or_else(out_of_order)?;
+                base.unreadable.push(UnreadRelation {
+                    layout: table.layout.clone(),
+                    fault: fault.clone(),
+                    page: None,
+                });
+                self.definitions = None;
+            }
+            return Err(fault);
+        }
+        // Such values may be the current names of objects.
+        if tables.values().any(|table| table.layout.has_text_columns()) {
+            self.server.check_names(session).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Limits the waits of a point's transaction, and sets the savepoint of [`UNLOCK`]. The second
+/// timeout ends the transaction of a frozen worker.
+async fn prepare(session: &Session) -> Result<(), Fault> {
+    let sql = format!(
+        "{} SET LOCAL idle_in_transaction_session_timeout = '15s'; SAVEPOINT point",
+        session.wait_briefly()
+    );
+    session.execute(&sql).await
+}
+
+fn out_of_order() -> Fault {
+    Fault::internal("the steps of a complete point are out of order")
+}
+
+#[async_trait]
+impl PointMaker for DatabasePoints {
+    async fn make(
+        &mut self,
+        layer_reader: &dyn LayerReader,
+        sink: &mut dyn PointSink,
+    ) -> PointAttempt {
+        let preparing = async {
+            self.read_collection(layer_reader).await?;
+            if self.server.is_seated() {
+                return Ok(None);
+            }
+            self.server.member.seats.visit_for_point().await.map(Some)
+        };
+        let visit = preparing.await;
+        let mut meter = Meter::start(&self.server.member.env, sink);
+        let point = match &visit {
+            Ok(_) => self.make_with_session(&mut meter).await,
+            Err(fault) => Err(fault.clone()),
+        };
+        if !self.server.is_seated() {
+            self.disconnect();
+        }
+        meter.finish(point)
+    }
+
+    fn disconnect(&mut self) {
+        self.control = None;
+        self.data = None;
+    }
+}

@@ -1,0 +1,276 @@
+//! Checks a database: access, the privilege to publish, large objects and relations.
+
+use holdfast_env::Env;
+use holdfast_postgres_log::hold::{PREFIX, try_publishing};
+use holdfast_postgres_schema::large_objects::can_read_pages;
+use holdfast_postgres_schema::system_catalog::Database;
+use holdfast_postgres_schema::{sequences, system_catalog};
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::layout::Layout;
+use holdfast_postgres_server::lock_capacity::LockCapacity;
+use holdfast_postgres_server::plugin::Plugin;
+use holdfast_postgres_server::provider::Provider;
+use holdfast_postgres_server::session::{Purpose, Session, sql_state};
+use holdfast_types::{Fault, TableName, Target, TargetIndex};
+use std::collections::BTreeSet;
+
+use super::report::{DatabaseReport, Finding, Owner, Severity, about_database};
+use super::{Request, plugin, relation};
+
+pub(super) async fn check_database(
+    env: &Env,
+    dsn: &Dsn,
+    database: &Database,
+    request: &Request,
+    reuse: &(dyn Fn(Session) + Sync),
+) -> Result<DatabaseReport, Fault> {
+    let mut report = DatabaseReport {
+        name: database.name.clone(),
+        plugin: Plugin::TestDecoding,
+        findings: Vec::new(),
+        relations: Vec::new(),
+        foreign_owners: Vec::new(),
+    };
+    let about = about_database(&database.name);
+    if let Some(closure) = database.find_closure(&dsn.user) {
+        let finding = Finding::new(Severity::Blocks, about, closure.reason);
+        report.findings.push(finding.with_remedy(closure.remedy));
+        return Ok(report);
+    }
+    if database.encoding == "SQL_ASCII" {
+        report.findings.push(Finding::new(
+            Severity::Note,
+            about.clone(),
+            "its encoding is SQL_ASCII: text is backed up byte for byte",
+        ));
+    }
+    let dsn = dsn.with_database(&database.name);
+    match inside(env, &dsn, database, request, &mut report).await {
+        Ok(session) => reuse(session),
+        // This SQLSTATE is the only sign of catalog names that are not UTF-8, before they are read.
+        Err(fault) if sql_state(&fault) == Some("22021") => report.findings.push(
+            Finding::new(
+                Severity::Blocks,
+                about,
+                "a name in its catalogs is not valid UTF-8",
+            )
+            .with_remedy("rename the object"),
+        ),
+        Err(fault) if fault.is_retryable() => return Err(fault),
+        Err(fault) => report.findings.push(Finding::new(
+            Severity::Blocks,
+            about,
+            format!("it cannot be looked at: {}", fault.message),
+        )),
+    }
+    Ok(report)
+}
+
+async fn inside(
+    env: &Env,
+    dsn: &Dsn,
+    database: &Database,
+    request: &Request,
+    report: &mut DatabaseReport,
+) -> Result<Session, Fault> {
+    let session = Session::connect(env, dsn, Purpose::Control).await?;
+    match request.continued.get(&database.oid) {
+        Some(plugin) => report.plugin = *plugin,
+        None => {
+            let choosing = plugin::choose(&session, request, database.may_create);
+            let (plugin, finding) = choosing.await?;
+            report.plugin = plugin;
+            report.findings.extend(finding);
+        }
+    }
+    let is_published = report.plugin == Plugin::Pgoutput;
+    if is_published && !database.may_create {
+        let name = quote(&database.name);
+        let role = quote(&dsn.user);
+        let what = "the role may not create a publication in it";
+        let finding = Finding::new(Severity::NoLog, about_database(&database.name), what);
+        report
+            .findings
+            .push(finding.with_remedy(format!("GRANT CREATE ON DATABASE {name} TO {role};")));
+    }
+    session
+        .execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        .await?;
+    let row = session
+        .query_one(
+            "SELECT count(*), count(*) FILTER (WHERE NOT pg_catalog.pg_has_role(m.lomowner, 'USAGE'))
+             FROM pg_catalog.pg_largeobject_metadata m",
+            &[],
+        )
+        .await?;
+    let (objects, foreign): (i64, i64) = (row.get(0), row.get(1));
+    if objects > 0 {
+        report.findings.push(Finding::new(
+            Severity::Note,
+            "large objects",
+            format!(
+                "{objects} are read under one snapshot by every backup: logical decoding does not report their changes"
+            ),
+        ));
+    }
+    if foreign > 0 && !can_read_pages(&session).await? {
+        report.findings.push(
+            Finding::new(
+                Severity::Warning,
+                "large objects",
+                format!("{foreign} belong to other roles, and may not be readable"),
+            )
+            .with_remedy(format!("GRANT pg_read_all_data TO {};", quote(&dsn.user))),
+        );
+    }
+    report.findings.extend(publications(&session).await?);
+    let locks = locks(&session, &report.name, request.has_exclusions).await?;
+    report.findings.extend(locks);
+    let is_new = !request.continued.contains_key(&database.oid);
+    let is_copied = |layout: &Layout| is_new || !layout.is_tracked();
+    for facts in system_catalog::read_measuring(&session, report.plugin, is_copied).await? {
+        report
+            .relations
+            .push(relation::check_relation(&session, report.plugin, facts));
+    }
+    sequences(&session, &request.target, report).await?;
+    if request.finds_owners {
+        report.foreign_owners = find_foreign_owners(&session).await?;
+    }
+    session.execute("COMMIT").await?;
+    if is_new && is_published && database.may_create && !session.info().in_recovery {
+        report
+            .findings
+            .extend(event_triggers(&session, &database.name).await?);
+    }
+    Ok(session)
+}
+
+/// Returns the owners of the database and its objects whose rights the role lacks.
+async fn find_foreign_owners(session: &Session) -> Result<Vec<Owner>, Fault> {
+    const OWNERS: &str = "WITH object(catalog, oid, owner) AS (
+            SELECT tableoid, oid, relowner FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'S', 'f') AND relpersistence <> 't'
+            UNION ALL SELECT tableoid, oid, nspowner FROM pg_catalog.pg_namespace WHERE nspname !~ '^pg_'
+            UNION ALL SELECT tableoid, oid, proowner FROM pg_catalog.pg_proc
+            UNION ALL SELECT tableoid, oid, typowner FROM pg_catalog.pg_type WHERE typtype IN ('d', 'e', 'r'))
+        SELECT r.rolname::text, r.rolsuper FROM pg_catalog.pg_roles r
+        WHERE NOT pg_catalog.pg_has_role(r.oid, 'USAGE') AND r.rolname !~ '^pg_' AND r.oid IN (
+            SELECT datdba FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()
+            UNION SELECT x.extowner FROM pg_catalog.pg_extension x JOIN pg_catalog.pg_available_extension_versions v
+                ON (v.name, v.version) = (x.extname, x.extversion) WHERE $1 AND v.superuser AND NOT v.trusted
+            UNION SELECT o.owner FROM object o WHERE o.oid >= 16384 AND NOT EXISTS (
+                SELECT FROM pg_catalog.pg_depend d WHERE d.classid = o.catalog AND d.objid = o.oid AND d.deptype = 'e'))
+        ORDER BY 1";
+    // A provider lets other roles create the extensions that need a superuser.
+    let counts_extensions = Provider::find(session).await? == Provider::Own;
+    let rows = session.query(OWNERS, &[&counts_extensions]).await?;
+    let owners = rows.iter().map(|row| Owner {
+        name: row.get(0),
+        is_superuser: row.get(1),
+    });
+    Ok(owners.collect())
+}
+
+/// Checks that no event trigger prevents a publication.
+async fn event_triggers(session: &Session, database: &str) -> Result<Option<Finding>, Fault> {
+    Ok(try_publishing(session).await?.map(|fault| {
+        let what = format!("an event trigger rejects publications: {}", fault.message);
+        Finding::new(Severity::NoLog, about_database(database), what).with_remedy(
+            "make the trigger's function return at once if tg_tag LIKE '% PUBLICATION'",
+        )
+    }))
+}
+
+/// Reports Holdfast's publications, and those that no slot reads.
+async fn publications(session: &Session) -> Result<Vec<Finding>, Fault> {
+    if session.info().in_recovery {
+        // The slots are on the primary.
+        return Ok(Vec::new());
+    }
+    let rows = session
+        .query(
+            "SELECT p.pubname::text,
+                    EXISTS (SELECT FROM pg_catalog.pg_replication_slots s WHERE s.slot_name::text = p.pubname || '_' || d.oid)
+             FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_database d ON d.datname = pg_catalog.current_database()
+             WHERE pg_catalog.starts_with(p.pubname::text, $1) ORDER BY 1",&[&PREFIX],
+        )
+        .await?;
+    let findings = rows.iter().map(|row| {
+        let name: String = row.get(0);
+        if row.get(1) {
+            let what = format!("a chain reads it: {}", plugin::RISK);
+            return Finding::new(Severity::Note, format!("publication {name}"), what);
+        }
+        let what = "it is orphaned: the replication slot that used it is gone";
+        Finding::new(Severity::Note, format!("publication {name}"), what)
+            .with_remedy(format!("DROP PUBLICATION {};", quote(&name)))
+    });
+    Ok(findings.collect())
+}
+
+/// Checks that the server can hold the locks of `pg_dump`, which locks every table until it ends.
+/// With exclusions it needs fewer, so a shortage is only a warning.
+async fn locks(
+    session: &Session,
+    database: &str,
+    has_exclusions: bool,
+) -> Result<Option<Finding>, Fault> {
+    const TABLES: &str = "SELECT count(*) FROM pg_catalog.pg_class c
+        WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384";
+    let tables: i64 = session.query_one(TABLES, &[]).await?.get(0);
+    let capacity = LockCapacity::read(session).await?;
+    if tables <= capacity.locks {
+        return Ok(None);
+    }
+    let (severity, about) = if tables / 2 > capacity.locks && !has_exclusions {
+        (Severity::Blocks, about_database(database))
+    } else {
+        (Severity::Warning, "locks".to_owned())
+    };
+    let finding = Finding::new(
+        severity,
+        about,
+        format!(
+            "pg_dump locks all {tables} tables at once, but the server guarantees only {} locks",
+            capacity.locks
+        ),
+    );
+    Ok(Some(finding.with_remedy(capacity.raising_remedy(tables))))
+}
+
+/// Reports the unreadable sequences that are covered themselves or serve a covered table.
+async fn sequences(
+    session: &Session,
+    target: &Target,
+    report: &mut DatabaseReport,
+) -> Result<(), Fault> {
+    let covered = report.covered(target);
+    let tables: BTreeSet<String> = covered.map(|it| it.layout.display_name()).collect();
+    let target = TargetIndex::of(target);
+    for facts in sequences::list(session).await? {
+        let own = TableName {
+            database: report.name.clone(),
+            table: facts.display_name(),
+        };
+        if !target.covers(&own) && !facts.serves(|table| tables.contains(table)) {
+            continue;
+        }
+        let (schema, name) = facts.name();
+        let role = &session.info().user;
+        report.findings.extend(relation::missing(
+            "SEQUENCE",
+            schema,
+            name,
+            facts.schema,
+            facts.select,
+            role,
+        ));
+        if facts.is_elsewhere {
+            let what = "it is unlogged, so only the primary has its value: it restarts when restored from a backup of a standby";
+            let finding = Finding::new(Severity::Warning, facts.display_name(), what);
+            report.findings.push(finding);
+        }
+    }
+    Ok(())
+}

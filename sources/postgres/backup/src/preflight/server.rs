@@ -1,0 +1,356 @@
+//! Checks the server: version, WAL level, privileges and capacity.
+
+use holdfast_env::Env;
+use holdfast_postgres_log::hold::PREFIX;
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::identifier::literal;
+use holdfast_postgres_server::provider::{Provider, Takes};
+use holdfast_postgres_server::replication::{ReplicationSession, SystemIdentity};
+use holdfast_postgres_server::session::{CLIENTS, NEWEST, Session};
+use holdfast_types::Fault;
+use tokio_postgres::Row;
+
+use super::Request;
+use super::report::{Finding, Severity};
+
+/// The age in seconds at which a writing transaction is reported, because a hold must wait for it.
+const LONG_SECONDS: f64 = 300.0;
+
+/// A running backup easily exceeds a slot WAL limit below this, in MB.
+const SMALL_KEEP_MB: i64 = 1024;
+
+/// Selects the server's settings and usage.
+const FACTS: &str = "
+WITH settings AS MATERIALIZED (SELECT name, setting FROM pg_catalog.pg_settings)
+SELECT pg_catalog.current_setting('wal_level'),
+       r.rolreplication OR r.rolsuper OR coalesce((SELECT pg_catalog.pg_has_role(m.oid, 'USAGE') FROM pg_catalog.pg_roles m
+                                                   WHERE m.rolname = 'rds_replication'), false),
+       pg_catalog.current_setting('max_replication_slots')::int8, (SELECT count(*) FROM pg_catalog.pg_replication_slots),
+       pg_catalog.current_setting('max_wal_senders')::int8,
+       (SELECT count(*) FROM pg_catalog.pg_stat_replication),
+       (SELECT setting::int8 FROM settings WHERE name = 'max_slot_wal_keep_size'),
+       coalesce((SELECT setting::int8 FROM settings WHERE name = 'idle_replication_slot_timeout'), 0),
+       coalesce((SELECT setting::int8 FROM settings WHERE name = 'old_snapshot_threshold'), -1),
+       pg_catalog.current_setting('effective_wal_level', true) IS NOT NULL
+FROM pg_catalog.pg_roles r WHERE r.rolname = current_user";
+
+/// Checks the server. `databases` is the number of slots that a backup needs.
+pub(super) async fn check_server(
+    session: &Session,
+    databases: usize,
+) -> Result<Vec<Finding>, Fault> {
+    let provider = Provider::find(session).await?;
+    let row = session.query_one(FACTS, &[]).await?;
+    let mut findings = Vec::new();
+    let info = session.info();
+    if info.major() > NEWEST {
+        findings.push(Finding::new(
+            Severity::Warning,
+            "version",
+            format!(
+                "PostgreSQL {} is newer than the latest version that Holdfast was tested with \
+                 ({NEWEST})",
+                info.major()
+            ),
+        ));
+    }
+    if info.in_recovery {
+        findings.push(
+            Finding::new(
+                Severity::NoLog,
+                "server",
+                "it is a standby, and chains are kept only on a primary",
+            )
+            .with_remedy("register the primary for incrementals and history"),
+        );
+    }
+    log_level(&row, provider, &mut findings);
+    replication_right(&row, provider, &info.user, &mut findings);
+    room(&row, provider, databases, &mut findings);
+    limits(&row, provider, &mut findings);
+    findings.extend(transactions(session).await?);
+    match idle_slots(session).await {
+        // Aurora refuses the WAL functions unless its `wal_level` is logical.
+        Err(fault) if !fault.is_retryable() => {}
+        found => findings.extend(found?),
+    }
+    findings.extend(slot_hazards(session).await?);
+    Ok(findings)
+}
+
+/// Tries a replication connection unless `findings` already prevent log mode, because poolers and
+/// proxies may block it. Returns the server's identity if it works, and adds a finding if not.
+pub(super) async fn try_replication(
+    env: &Env,
+    dsn: &Dsn,
+    findings: &mut Vec<Finding>,
+) -> Option<SystemIdentity> {
+    if findings
+        .iter()
+        .any(|finding| finding.severity >= Severity::NoLog)
+    {
+        return None;
+    }
+    let identifying = async {
+        let mut session = ReplicationSession::connect(env, dsn).await?;
+        session.identify().await
+    };
+    match identifying.await {
+        Ok(identity) => Some(identity),
+        Err(fault) => {
+            let remedy = "connect to the server directly: a pooler or proxy might not forward the replication protocol";
+            let finding = Finding::new(Severity::NoLog, "replication connection", fault.message);
+            findings.push(finding.with_remedy(remedy));
+            None
+        }
+    }
+}
+
+fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
+    let level: &str = row.get(0);
+    // Version 19 and later raise the level automatically while a logical slot exists.
+    let raised_by_itself: bool = row.get(9);
+    if level != "logical" && !(level == "replica" && raised_by_itself) {
+        let message = format!("it is {level}, so logical decoding is not available");
+        findings.push(
+            Finding::new(Severity::NoLog, "wal_level", message).with_remedy(provider.logical_log()),
+        );
+    }
+}
+
+fn replication_right(row: &Row, provider: Provider, role: &str, findings: &mut Vec<Finding>) {
+    if !row.get::<_, bool>(1) {
+        let about = format!("role {role}");
+        let message = "it may not create replication slots";
+        findings.push(
+            Finding::new(Severity::NoLog, about, message)
+                .with_remedy(provider.replication_right(role)),
+        );
+    }
+}
+
+fn room(row: &Row, provider: Provider, databases: usize, findings: &mut Vec<Finding>) {
+    // Each database needs one slot, and the final snapshot briefly needs another.
+    let needed = i64::try_from(databases)
+        .unwrap_or(i64::MAX)
+        .saturating_add(1);
+    let (slots, used): (i64, i64) = (row.get(2), row.get(3));
+    if slots - used < needed {
+        let message =
+            format!("{used} of {slots} slots are in use, and the backup needs {needed} more");
+        findings.push(
+            Finding::new(Severity::NoLog, "max_replication_slots", message)
+                .with_remedy(provider.raise("max_replication_slots", used + needed)),
+        );
+    }
+    let (senders, used): (i64, i64) = (row.get(4), row.get(5));
+    if senders - used < 1 {
+        let message =
+            format!("{used} of {senders} WAL senders are in use, and creating a slot needs one");
+        findings.push(
+            Finding::new(Severity::NoLog, "max_wal_senders", message)
+                .with_remedy(provider.raise("max_wal_senders", used + 2)),
+        );
+    }
+}
+
+/// Checks that the role has enough free connections.
+pub(super) async fn connections(
+    session: &Session,
+    request: &Request,
+) -> Result<Option<Finding>, Fault> {
+    let sql = format!(
+        "SELECT pg_catalog.current_setting('max_connections')::int8
+                  - CASE WHEN r.rolsuper THEN 0 ELSE pg_catalog.current_setting('superuser_reserved_connections')::int8 END
+                  - coalesce(pg_catalog.current_setting('reserved_connections', true)::int8, 0)
+                  - {CLIENTS},
+                r.rolconnlimit::int8,
+                (SELECT count(*) FROM pg_catalog.pg_stat_get_activity(NULL) a WHERE a.usesysid = r.oid AND a.backend_type = 'client backend')
+         FROM pg_catalog.pg_roles r WHERE r.rolname = current_user"
+    );
+    let row = session.query_one(&sql, &[]).await?;
+    let needed = i64::try_from(request.connections).unwrap_or(i64::MAX);
+    let (free, limit, own): (i64, i64, i64) = (row.get(0), row.get(1), row.get(2));
+    let free = match limit {
+        0.. => free.min(limit - own),
+        _ => free,
+    };
+    let message = format!(
+        "{} are free for this role, but a backup uses up to {needed}: it will wait for the application to release some",
+        free.max(0)
+    );
+    Ok((free < needed).then(|| Finding::new(Severity::Warning, "connections", message)))
+}
+
+/// Returns the remedy that gives slots a limit which they rarely reach.
+pub(crate) fn limit_slots(provider: Provider) -> String {
+    // The forms of providers take a number of MB, without a unit.
+    let value = if provider == Provider::Own {
+        "16GB"
+    } else {
+        "16384"
+    };
+    provider.set("max_slot_wal_keep_size", value, Takes::Reload)
+}
+
+fn limits(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
+    let keep: i64 = row.get(6);
+    match keep {
+        0..SMALL_KEEP_MB => findings.push(
+            Finding::new(
+                Severity::Warning,
+                "max_slot_wal_keep_size",
+                format!("the server invalidates a slot that is {keep} MB behind, so a chain can break easily"),
+            )
+            .with_remedy(limit_slots(provider)),
+        ),
+        i64::MIN..0 => findings.push(Finding::new(
+            Severity::Note,
+            "max_slot_wal_keep_size",
+            "the server does not limit the WAL that a slot retains: only Holdfast's own budget keeps a stuck slot from filling the disk",
+        )),
+        SMALL_KEEP_MB.. => {}
+    }
+    let idle: i64 = row.get(7);
+    if idle > 0 {
+        findings.push(
+            Finding::new(
+                Severity::Warning,
+                "idle_replication_slot_timeout",
+                format!("the server invalidates a slot that is idle for {idle} (in the setting's unit): backups must run more often than that"),
+            )
+            .with_remedy(provider.set("idle_replication_slot_timeout", "0", Takes::Reload)),
+        );
+    }
+    let threshold: i64 = row.get(8);
+    if threshold >= 0 {
+        findings.push(
+            Finding::new(
+                Severity::Warning,
+                "old_snapshot_threshold",
+                "long reads can fail with \"snapshot too old\"",
+            )
+            .with_remedy(provider.raise("old_snapshot_threshold", -1)),
+        );
+    }
+}
+
+/// Reports the transactions that a hold would wait for.
+async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
+    let prepared = session
+        .query(
+            "SELECT p.gid, p.database::text, pg_catalog.date_trunc('second', p.prepared)::text
+             FROM pg_catalog.pg_prepared_xacts p ORDER BY p.prepared",
+            &[],
+        )
+        .await?;
+    let mut findings: Vec<Finding> = prepared
+        .iter()
+        .map(|row| {
+            let (gid, database, since): (String, String, String) = (row.get(0), row.get(1), row.get(2));
+            let message = format!(
+                "prepared at {since} in database {database}: a hold waits for it to end, and until then vacuum cannot clean up"
+            );
+            let about = format!("prepared transaction {gid}");
+            Finding::new(Severity::Warning, about, message)
+                .with_remedy(format!("COMMIT PREPARED {0}; -- or: ROLLBACK PREPARED {0};", literal(&gid)))
+        })
+        .collect();
+    let writers = session
+        .query(
+            "SELECT a.pid, coalesce(a.usename::text, '?'), pg_catalog.date_trunc('second', a.xact_start)::text
+             FROM pg_catalog.pg_stat_activity a WHERE a.backend_xid IS NOT NULL
+               AND a.xact_start < pg_catalog.clock_timestamp() - pg_catalog.make_interval(secs => $1) ORDER BY a.xact_start",
+            &[&LONG_SECONDS],
+        )
+        .await?;
+    findings.extend(writers.iter().map(|row| {
+        let (pid, role, since): (i32, String, String) = (row.get(0), row.get(1), row.get(2));
+        let message = format!(
+            "it belongs to role {role} and has been writing since {since}: a hold waits for it to \
+             end"
+        );
+        Finding::new(
+            Severity::Warning,
+            format!("transaction of process {pid}"),
+            message,
+        )
+        .with_remedy(format!("SELECT pg_terminate_backend({pid});"))
+    }));
+    Ok(findings)
+}
+
+/// Reports what drops Holdfast's slots, or stumbles over them.
+async fn slot_hazards(session: &Session) -> Result<Vec<Finding>, Fault> {
+    const HAZARDS: &str = "SELECT
+        EXISTS (SELECT FROM pg_catalog.pg_stat_get_activity(NULL) a WHERE a.application_name LIKE 'Patroni%'),
+        ARRAY(SELECT s.slot_name::text FROM pg_catalog.pg_replication_slots s
+              WHERE pg_catalog.starts_with(s.slot_name::text, $1) AND NOT s.temporary
+                AND pg_catalog.to_jsonb(s) ->> 'synced' IS DISTINCT FROM 'true' ORDER BY 1)";
+    /// The first version whose logical slots `pg_upgrade` tries to carry over.
+    const UPGRADES_SLOTS: u32 = 17;
+    let row = session.query_one(HAZARDS, &[&PREFIX]).await?;
+    let (has_patroni, slots): (bool, Vec<String>) = (row.get(0), row.get(1));
+    let mut findings = Vec::new();
+    if has_patroni {
+        let what = "it drops the replication slots that it does not know, which ends a chain";
+        let remedy = "patronictl edit-config: add `ignore_slots: [{type: logical}]`";
+        findings.push(Finding::new(Severity::Note, "Patroni", what).with_remedy(remedy));
+    }
+    if session.info().in_recovery {
+        findings.extend(slots.iter().map(|slot| {
+            let what = "it was left on this former primary, and retains WAL until it is dropped";
+            Finding::new(Severity::Warning, format!("replication slot {slot}"), what).with_remedy(
+                format!("SELECT pg_drop_replication_slot({});", literal(slot)),
+            )
+        }));
+    } else if !slots.is_empty() && session.info().major() >= UPGRADES_SLOTS {
+        let what = "it stops at Holdfast's replication slots";
+        let remedy = "before an upgrade, end the chains with `holdfast hold remove`; afterwards, take a full backup";
+        findings.push(Finding::new(Severity::Note, "pg_upgrade", what).with_remedy(remedy));
+    }
+    Ok(findings)
+}
+
+/// The retained WAL at which an inactive slot is reported, in bytes. Any slot can fill the server's
+/// disk, regardless of its creator.
+const LARGE_LOG_BYTES: i64 = 1 << 30;
+
+/// Reports inactive slots that retain a lot of WAL.
+async fn idle_slots(session: &Session) -> Result<Vec<Finding>, Fault> {
+    let rows = session
+        .query(
+            "SELECT slot, kept FROM (
+                 SELECT s.slot_name::text AS slot, pg_catalog.pg_wal_lsn_diff(
+                     CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn()
+                          ELSE pg_catalog.pg_current_wal_lsn() END, s.restart_lsn)::int8 AS kept
+                 FROM pg_catalog.pg_replication_slots s WHERE NOT s.active) i
+             WHERE kept >= $1 ORDER BY slot",
+            &[&LARGE_LOG_BYTES],
+        )
+        .await?;
+    Ok(rows
+        .iter()
+        .map(|row| {
+            let (slot, kept): (String, i64) = (row.get(0), row.get(1));
+            let message = format!(
+                "it is inactive, and retains {} MiB of WAL",
+                kept >> 20
+            );
+            let drop = format!("SELECT pg_drop_replication_slot({});", literal(&slot));
+            let remedy = if slot.starts_with(PREFIX) {
+format!(
+                    "do not drop it while `holdfast hold list` shows its number on the cluster that created it; otherwise: {drop}"
+                )
+} else {
+format!("find out who reads it; only if nobody does: {drop}")
+};
+            Finding::new(
+                Severity::Warning,
+                format!("replication slot {slot}"),
+                message,
+            )
+            .with_remedy(remedy)
+        })
+        .collect())
+}

@@ -1,0 +1,458 @@
+//! Settles a backup, one database at a time. It takes the final snapshot, reads the changes up to
+//! it, and reads everything that only this snapshot provides.
+//!
+//! If the final snapshot is lost, or an operation removes rows from it, settling is repeated under
+//! a newer one. No catalog file refers to the objects of an earlier attempt.
+
+mod attempt;
+mod changes;
+mod checks;
+mod collected_log;
+mod comparison;
+mod doubts;
+mod evidence;
+mod final_snapshot;
+pub mod fixup;
+mod hidden_objects;
+mod next_full;
+mod objects;
+mod publishing;
+mod range_reads;
+mod scan;
+mod scan_merge;
+mod schema;
+mod slot_log;
+mod small_tables;
+mod turns;
+mod unreadable;
+mod whole_tables;
+mod window;
+
+use holdfast_postgres_layer::catalog::{
+    Content, DatabaseCatalog, HoldState, RelationEntry, RelationStamp, table_name,
+};
+use holdfast_postgres_layer::omissions::Omissions;
+use holdfast_postgres_log::hold;
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
+use holdfast_postgres_log::snapshot::{HeldSnapshot, log_end};
+use holdfast_postgres_schema::coverage::covered_relations;
+use holdfast_postgres_schema::system_catalog::RelationFacts;
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::layout::{Handling, Layout, Oid, WalPosition, WholeReason};
+use holdfast_postgres_server::plugin::Plugin;
+use holdfast_postgres_server::session::{Purpose, Session, is_permanent_read_error};
+use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
+use holdfast_types::{ErrorCode, Fault, Relation, TargetIndex};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use crate::omissions::OmittedObjects;
+use crate::plan::{DatabasePlan, LogPlan, database_plan};
+use crate::unreadable_objects::UnreadRelation;
+use crate::yielding::{Lookout, Work, WorkSessions};
+use crate::{PostgresMember, any_database, unreadable_objects};
+
+use attempt::settle_once;
+use changes::{ChangeCollector, WindowChanges};
+use collected_log::Reach;
+use comparison::{Difference, ParentChain};
+use doubts::NameVersions;
+use final_snapshot::DatabaseSnapshot;
+use tokio::sync::OnceCell;
+
+use small_tables::SmallRelation;
+use window::WindowStart;
+
+/// The number of final snapshots to try before backing off, because the application keeps
+/// truncating or dropping tables.
+const ATTEMPTS: u32 = 4;
+
+/// The pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The inputs and the state of settling one database.
+struct SettleContext<'a> {
+    member: &'a PostgresMember,
+    backup: &'a LoggedBackup,
+    plan: &'a DatabasePlan,
+    dsn: Dsn,
+    window: WindowStart,
+    scratch: ScratchDir,
+    /// A session for occasional queries, outside any transaction.
+    session: Session,
+    /// The reason that the hold was dropped, if it was.
+    given_up: OnceLock<Fault>,
+    /// The small relations that were truncated, rewritten or renamed after an earlier attempt's
+    /// snapshot.
+    changing: Mutex<BTreeMap<Oid, SmallRelation>>,
+    /// The relations that cannot be read under the current snapshot.
+    unread: Mutex<BTreeMap<Oid, UnreadRelation>>,
+    /// The approximate page at which reading each relation failed before. Reading starts there.
+    bad_pages: Mutex<BTreeMap<Oid, u32>>,
+    /// See [`DatabaseCatalog::lacks`].
+    lacks: Mutex<BTreeSet<String>>,
+    /// Whether a statement has waited for a final snapshot. Nothing optional is read after that.
+    is_awaited: AtomicBool,
+    /// Whether the chain was compared with the full that ends it.
+    has_met_next_full: AtomicBool,
+    /// The earlier layers, once a comparison has needed them.
+    chain: OnceCell<ParentChain>,
+    /// The relations that an attempt has found to need a copy.
+    must_copy: Mutex<BTreeSet<Oid>>,
+    /// The relations in which the chain has differed from the server.
+    differences: Mutex<BTreeMap<Oid, Difference>>,
+}
+
+/// See [`holdfast_source::LoggedSource::settle`].
+pub(crate) async fn settle(
+    member: &PostgresMember,
+    backup: &LoggedBackup,
+    relation: &Relation,
+    planned: &[Relation],
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<SettledDatabase, Fault> {
+    let plan = database_plan(relation)?;
+    if let Some(why) = &plan.unreadable {
+        let session = any_database(member).await?;
+        return unreadable::record(&session, &plan, Some(why.clone()), layer_writer).await;
+    }
+    let mut own = backup.clone();
+    own.job_options.exclude.clone_from(&plan.exclude);
+    let backup = &own;
+    let window = WindowStart::of(backup, &plan, planned)?;
+    let _permit = member.throttle.settling().await?;
+    let settling = settle_database(member, backup, &plan, window, layer_writer);
+    let settled = match Box::pin(settling).await {
+        Err(fault) if unreadable_objects::is_of_database(backup, &fault) => {
+            unreadable::leave_out(member, backup, &plan, fault, layer_writer).await
+        }
+        other => other,
+    };
+    settled.map_err(|fault| fault.context(&plan.name))
+}
+
+async fn settle_database(
+    member: &PostgresMember,
+    backup: &LoggedBackup,
+    plan: &DatabasePlan,
+    window: WindowStart,
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<SettledDatabase, Fault> {
+    let session = if plan.is_exact {
+        member.pooled(&plan.name, Purpose::Control).await?
+    } else {
+        // This session checks the server, so it must be with the one that the address leads to now.
+        member.control(&plan.name).await?
+    };
+    let _turn = member.throttle.make_room_to_settle(&session).await?;
+    let settling = SettleContext {
+        member,
+        backup,
+        session,
+        dsn: member.dsn.with_database(&plan.name),
+        plan,
+        bad_pages: Mutex::new(window.bad_pages.clone()),
+        window,
+        scratch: member.scratch_dirs.take().await?,
+        given_up: OnceLock::new(),
+        changing: Mutex::default(),
+        unread: Mutex::default(),
+        lacks: Mutex::default(),
+        is_awaited: AtomicBool::new(false),
+        has_met_next_full: AtomicBool::new(false),
+        chain: OnceCell::new(),
+        must_copy: Mutex::default(),
+        differences: Mutex::default(),
+    };
+    settling.check().await?;
+    if let Some(log) = plan.log.as_ref().filter(|log| !log.continues)
+        && let Some(publication) = log.names.publication_for(log.plugin())
+    {
+        let bad_pages = hold::take_bad_pages(&settling.session, publication).await;
+        settling.bad_pages.lock().extend(bad_pages);
+    }
+    settling.publish().await?;
+    let lookout = Lookout::new(member);
+    let work = Work {
+        database: &plan.name,
+        sessions: WorkSessions::Named(&settling.session.info().application_name),
+        is_cheap: false,
+    };
+    let mut tries = 0;
+    let mut missed = None;
+    loop {
+        tries += 1;
+        let attempt = Box::pin(settle_once(&settling, layer_writer));
+        let fault = match lookout.watch(work, attempt).await {
+            Ok(None) => {
+                // Each such attempt leaves fewer relations to compare.
+                tries -= 1;
+                settling.unread().clear();
+                continue;
+            }
+            Ok(Some(settled)) => {
+                backup.steps.clear();
+                // The hold is released next, over a session in this database.
+                if plan.is_exact && plan.name == member.dsn.database {
+                    member.idle.give_back(settling.session);
+                }
+                return Ok(settled);
+            }
+            Err(fault) => fault,
+        };
+        if let Some(why) = settling.given_up.get() {
+            return Err(why.clone());
+        }
+        if Plugin::is_forbidden(&fault) {
+            return Err(Plugin::explain_refusal(fault));
+        }
+        settling.check_publication(&fault)?;
+        // A dropped object is not in any later snapshot. If the same object is missing again, the
+        // catalogs are damaged and retrying cannot help.
+        let misses = final_snapshot::misses_object(&fault).then(|| fault.message.clone());
+        if misses.is_some() && misses == missed {
+            return Err(Fault {
+                code: ErrorCode::FailedPrecondition,
+                ..fault
+            });
+        }
+        missed = misses;
+        // The hold was verified, so only this snapshot's data is gone.
+        let is_gone = matches!(fault.code, ErrorCode::HistoryGone | ErrorCode::NotFound);
+        // The server's functions use the current catalogs, so an object that was dropped after the
+        // snapshot looks like damage.
+        let looks_like_damage = is_permanent_read_error(&fault) && !backup.notes.is_strict();
+        let may_be_transient = is_gone || looks_like_damage && tries < ATTEMPTS;
+        if !may_be_transient {
+            return Err(fault);
+        }
+        if tries == ATTEMPTS {
+            return Err(Fault {
+                code: ErrorCode::Unavailable,
+                ..fault
+            });
+        }
+        backup.notes.add(format!(
+            "database {}: the final step was retried with a later snapshot: {fault}",
+            plan.name
+        ));
+        let unread = std::mem::take(&mut *settling.unread()).into_values();
+        let bad_pages = unread.filter_map(|it| Some((it.layout.oid, it.page?)));
+        settling.bad_pages.lock().extend(bad_pages);
+        tokio::time::sleep(PAUSE).await;
+        settling.check().await?;
+    }
+}
+
+impl SettleContext<'_> {
+    /// Returns the plugin. Without a log, it makes no difference.
+    fn plugin(&self) -> Plugin {
+        self.plan
+            .log
+            .as_ref()
+            .map_or(Plugin::TestDecoding, LogPlan::plugin)
+    }
+
+    /// Returns the names of the publication, if there is one, and of the slot, which is empty in
+    /// snapshot mode.
+    fn hold_names(&self) -> (Option<&str>, &str) {
+        match &self.plan.log {
+            Some(log) => (log.names.publication_for(log.plugin()), &log.names.slot),
+            None => (None, ""),
+        }
+    }
+
+    /// Records that the layer lacks some objects of a kind, so that it does not replace an older one.
+    fn note_lack(&self, kind: &str) {
+        self.lacks.lock().insert(kind.to_owned());
+    }
+
+    fn lock_changing(&self) -> MutexGuard<'_, BTreeMap<Oid, SmallRelation>> {
+        self.changing.lock()
+    }
+
+    /// Returns the relations that the backup covers.
+    fn covered(&self, relations: &[RelationFacts]) -> BTreeSet<Oid> {
+        covered_relations(
+            &self.backup.target,
+            self.plan.name.as_str(),
+            &self.window.by_number,
+            relations,
+        )
+    }
+
+    /// Determines the currently omitted objects.
+    async fn find_omitted(&self) -> Result<OmittedObjects, Fault> {
+        OmittedObjects::of_backup(&self.session, self.backup, &self.plan.name).await
+    }
+
+    /// Reads most of the window before the final snapshot is taken, so that the snapshot is held
+    /// only briefly.
+    async fn collect_changes_so_far(
+        &self,
+        log: &LogPlan,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<ChangeCollector, Fault> {
+        let history = self.backup.history && log.continues;
+        let mut gathered = ChangeCollector::new(
+            &self.scratch,
+            self.member.limits.fold_memory,
+            log.start,
+            history,
+            self.backup.steps.clone(),
+        )
+        .await?;
+        let now = log_end(&self.session).await?;
+        self.collect_changes(log, &mut gathered, now, Reach::Available, layer_writer)
+            .await?;
+        Ok(gathered)
+    }
+
+    async fn collect_changes(
+        &self,
+        log: &LogPlan,
+        gathered: &mut ChangeCollector,
+        upto: WalPosition,
+        reach: Reach,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<(), Fault> {
+        self.check_wal_budget().await?;
+        // The log is only needed for planned relations and for commit times.
+        if self.window.planned.is_empty() && !(self.backup.history && log.continues) {
+            return Ok(());
+        }
+        let layouts: Vec<_> = self
+            .window
+            .planned
+            .values()
+            .map(|planned| Arc::clone(&planned.layout))
+            .collect();
+        let collecting = async {
+            let Some(collected) = self.backup.log.as_deref() else {
+                return self
+                    .collect_from_slot(log, &layouts, gathered, upto, layer_writer)
+                    .await;
+            };
+            let logs = (log, collected);
+            let end = (upto, reach);
+            self.collect_from_log(logs, &layouts, gathered, end, layer_writer)
+                .await
+        };
+        match Box::pin(collecting).await {
+            Err(fault) if log.plugin().cannot_print(&fault) => {
+                self.backup.notes.add(format!(
+            "database {}: all tables are copied whole, because {} cannot print a changed row; {}: {}",
+                    self.plan.name,
+                    log.plugin().name(),
+                    log.plugin().advise_on_printing(),
+                    fault.message
+        ));
+                gathered
+                    .skip_to(&self.member.env, upto, layouts.iter().map(|it| it.oid))
+                    .await
+            }
+            collected => collected,
+        }
+    }
+
+    /// Builds the catalog before the full copies are made, so those have no objects yet. The caller
+    /// sets the end time.
+    fn draft_catalog(
+        &self,
+        held: &HeldSnapshot,
+        view: &DatabaseSnapshot,
+        schema: String,
+        changes: Option<&WindowChanges>,
+        before: &NameVersions,
+    ) -> DatabaseCatalog {
+        let log = self.plan.log.as_ref();
+        let target = TargetIndex::of(&self.backup.target);
+        let entry = |layout: &Arc<Layout>| {
+            let mut layout = Layout::clone(layout);
+            if !held.is_exact() && layout.handling == Handling::Keyed {
+                layout.handling = Handling::Whole(WholeReason::SnapshotMode);
+            }
+            let seen = view.stamps.relations.get(&layout.oid);
+            let is_kept = self.window.tracks(&layout)
+                && changes.is_some_and(|changes| !changes.replaced.contains(&layout.oid));
+            let truncated = changes.and_then(|changes| changes.folded.truncated().get(&layout.oid));
+            RelationEntry {
+                content: match (layout.handling.has_rows(), is_kept) {
+                    (false, _) => Content::Definition,
+                    (true, true) if log.is_some_and(|log| log.continues) => {
+                        changes.map_or(Content::Continued, |it| it.content_of(layout.oid))
+                    }
+                    (true, true) => Content::Base,
+                    (true, false) => Content::Whole {
+                        objects: Vec::new(),
+                    },
+                },
+                truncated: truncated.filter(|_| is_kept).map(|it| it.position),
+                standing: seen.map_or_else(RelationStamp::default, |seen| RelationStamp {
+                    lag: self.find_lag(layout.oid, &seen.standing, before, view.server_version),
+                    ..seen.standing.clone()
+                }),
+                equal: self.window.parent_table(layout.oid).and_then(|it| it.equal),
+                rows: None,
+                sum: None,
+                changes: None,
+                net_rows: changes
+                    .filter(|_| {
+                        is_kept && layout.is_tracked() && self.plugin() == Plugin::TestDecoding
+                    })
+                    .map(|changes| changes.rest.tally(layout.oid).net_rows),
+                is_only_a_partition: !self.window.by_number.contains(&layout.oid)
+                    && !target.covers(&table_name(&self.plan.name, &layout)),
+                layout,
+            }
+        };
+        DatabaseCatalog {
+            version: 0,
+            system_id: self.plan.system_id,
+            timeline: self.plan.timeline,
+            server_version: view.server_version,
+            database: self.plan.database,
+            facts: view.facts.clone(),
+            hold: log.map(|log| HoldState {
+                names: log.names.clone(),
+                publication: view.stamps.publication.or(log.publication),
+            }),
+            start: log.map_or(held.lsn(), |log| log.start),
+            end: held.lsn(),
+            ended_at: holdfast_types::Timestamp::default(),
+            continues: log.is_some_and(|log| log.continues),
+            history: changes.is_some_and(|changes| changes.rest.history.is_some()),
+            relations: view.relations.iter().map(entry).collect(),
+            rows: Vec::new(),
+            shared: Vec::new(),
+            versions: Vec::new(),
+            truncations: Vec::new(),
+            commit_times: Vec::new(),
+            transactions: Vec::new(),
+            unplanned: Vec::new(),
+            schema,
+            schema_digest: None,
+            globals: String::new(),
+            sequences: String::new(),
+            matviews: view.matviews.clone(),
+            large_objects: holdfast_postgres_layer::catalog::LargeObjectParts::default(),
+            partitions: view.partitions.clone(),
+            expressions: Some(view.expressions.clone()),
+            left_out: Omissions::default(),
+            definitions: None,
+            lacks: BTreeSet::new(),
+            allowance: 0,
+            mismatches: Vec::new(),
+            shapes: Some(view.shapes.clone()),
+        }
+    }
+
+    fn settled(&self, catalog: &DatabaseCatalog) -> SettledDatabase {
+        catalog.settled_as(&self.plan.name, |entry| {
+            self.window.known.contains(&entry.layout.oid)
+        })
+    }
+}

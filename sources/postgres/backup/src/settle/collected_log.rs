@@ -1,0 +1,131 @@
+//! Reads the changes of a window for a chain whose log is collected.
+//!
+//! The slot has released the changes that are in the collection, so they are read from there. A
+//! running follower is asked to store the rest. Without one, the rest is read from the slot. A
+//! follower may start at any moment and advance the slot, so each such read is checked afterwards.
+
+use super::slot_log::next_read;
+use holdfast_postgres_layer::catalog::relation_id;
+use holdfast_postgres_log::changes::{
+    ChangeStream, SlotMessages, WindowRequest, wait_until_flushed,
+};
+use holdfast_postgres_log::hold;
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_source::{LayerWriter, LogReader};
+use holdfast_types::{ErrorCode, Fault, Timestamp};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::SettleContext;
+use super::changes::ChangeCollector;
+use crate::follow::waiting_backup::ask_for_segments;
+use crate::plan::LogPlan;
+
+/// The interval between checks for new segments.
+const POLL: Duration = Duration::from_millis(250);
+
+/// The maximum wait for a follower that holds the slot and stores nothing. The server ends the
+/// connection of a silent follower sooner.
+const PATIENCE: Duration = Duration::from_secs(180);
+
+/// How far the changes are needed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    /// As far as possible without waiting for a follower.
+    Available,
+    /// Up to the given position.
+    Complete,
+}
+
+impl SettleContext<'_> {
+    /// Collects the changes up to `upto`.
+    pub(super) async fn collect_from_log(
+        &self,
+        (log, collected): (&LogPlan, &dyn LogReader),
+        layouts: &[Arc<Layout>],
+        gathered: &mut ChangeCollector,
+        (upto, reach): (WalPosition, Reach),
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<(), Fault> {
+        let env = &self.member.env;
+        let database = relation_id(self.plan.database, Oid(0));
+        if reach == Reach::Complete {
+            ask_for_segments(&self.session).await;
+        }
+        wait_until_flushed(&self.session, upto).await?;
+        let bytes = upto.since(gathered.upto());
+        self.backup.steps.begin("reading the log", 0, bytes);
+        // After a promotion, the collected log is the old primary's. It counts up to the fork.
+        let (timeline, limit) = match log.fork {
+            Some(fork) => (fork.timeline, fork.at.min(upto)),
+            None => (self.plan.timeline, upto),
+        };
+        let mut waited = Duration::ZERO;
+        while gathered.upto() < upto {
+            let start = gathered.upto();
+            // Read the slot first. Whatever it has released was in the collection before.
+            let slot = hold::state(&self.session, &log.names.slot).await?;
+            let segments = collected.segments(database, timeline, start.0).await?;
+            let end = segments.last().map_or(start, |last| WalPosition(last.end));
+            let window = start..end.min(limit);
+            if !window.is_empty() {
+                let changes = collected.changes(database, segments);
+                let mut stream = ChangeStream::of_segments(
+                    changes,
+                    window.clone(),
+                    Timestamp::MAX,
+                    layouts.to_vec(),
+                );
+                let taking = gathered.take_window(env, &mut stream, window, layer_writer);
+                taking.await.map_err(|fault| self.unusable_log(fault))?;
+                waited = Duration::ZERO;
+                continue;
+            }
+            let Some(slot) = slot.filter(|slot| slot.confirmed <= start) else {
+                let message =
+                    format!("neither it nor the replication slot has the changes from {start}");
+                return Err(self.unusable_log(Fault::not_found(message)));
+            };
+            if slot.active_pid.is_none() {
+                let request =
+                    WindowRequest::of(&log.names, log.plugin(), next_read(start, upto, bytes));
+                let session = self.member.data(&self.plan.name).await?;
+                match SlotMessages::open_checked(&session, &self.session, &request).await {
+                    Ok(Some(messages)) => {
+                        self.take_messages(messages, request, layouts, gathered, layer_writer)
+                            .await?;
+                        self.member.idle.give_back(session);
+                        continue;
+                    }
+                    // A follower has advanced the slot, or has taken it.
+                    Ok(None) => {}
+                    Err(fault) if fault.code == ErrorCode::Unavailable && waited < PATIENCE => {}
+                    Err(fault) => return Err(fault),
+                }
+            }
+            if reach == Reach::Available {
+                return Ok(());
+            }
+            if waited >= PATIENCE {
+                let message = format!("the follower has stored no changes for {PATIENCE:?}");
+                return Err(Fault::unavailable(message)
+                    .hint("pause its job, so that this backup reads the replication slot itself"));
+            }
+            tokio::time::sleep(POLL).await;
+            waited += POLL;
+        }
+        Ok(())
+    }
+
+    /// Ends the chain if an error means that the collected log is missing or damaged. The server no
+    /// longer has those changes, so neither a retry nor a layer without the database can help.
+    fn unusable_log(&self, fault: Fault) -> Fault {
+        if !matches!(fault.code, ErrorCode::NotFound | ErrorCode::Corrupted) {
+            return fault;
+        }
+        let message = format!("the collected log is incomplete: {}", fault.message);
+        let gone = Fault::new(ErrorCode::HistoryGone, message)
+            .hint("take a full backup: it starts a new chain");
+        self.given_up.get_or_init(|| gone).clone()
+    }
+}

@@ -1,0 +1,279 @@
+//! Decides for each planned table whether the log continues it.
+//!
+//! Doubt is the default. The log continues a table only if nothing that gives its lines their meaning
+//! was written in the window, or while one of the window's transactions was open. Otherwise the table
+//! itself is asked: by a [scan](super::scan) if its older rows still stand, and else by a copy.
+
+use holdfast_postgres_layer::catalog::{NameLag, RelationStamp};
+use holdfast_postgres_log::carry::can_carry;
+use holdfast_postgres_log::fold::NetChanges;
+use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_schema::{PG_CLASS, system_catalog};
+use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_types::{Fault, fail_point};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::SettleContext;
+use super::changes::WindowHistory;
+use super::final_snapshot::DatabaseSnapshot;
+use super::fixup::{SnapshotRelation, replaced};
+use super::window::PlannedRelation;
+use crate::plan::LogPlan;
+use crate::stamps::DatabaseStamps;
+
+/// For each major version, the first minor release whose decoding sees a rename after a transaction
+/// that was open during it.
+const FRESH_CACHES: [u32; 4] = [140_018, 150_013, 160_009, 170_005];
+
+/// How far the log is believed for a table that DDL has touched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trust {
+    /// No rule objects to its lines.
+    Whole,
+    /// It may have had no replica identity for a while. An update of a key then leaves the old row.
+    HidesKeys,
+    /// The lines under its name are its own, but their values may mean something else now.
+    OnlyKeys,
+    /// Its lines may be missing, or another table's.
+    Nothing,
+}
+
+/// A table whose keys and recent rows are read.
+#[derive(Debug, Clone)]
+pub(super) struct DoubtedTable {
+    pub(super) then: Arc<Layout>,
+    pub(super) now: Arc<Layout>,
+    pub(super) trust: Trust,
+    /// Whether an update of a key may be in the log without the old key.
+    pub(super) may_hide_keys: bool,
+}
+
+/// The planned tables that the log does not simply continue.
+#[derive(Debug, Default)]
+pub(super) struct Doubts {
+    /// Those that were dropped, or are copied in full.
+    pub(super) replaced: BTreeSet<Oid>,
+    pub(super) scanned: Vec<DoubtedTable>,
+    /// Those that it continues, and that are compared at once because DDL has touched them.
+    pub(super) touched: BTreeSet<Oid>,
+}
+
+impl SettleContext<'_> {
+    pub(super) async fn find_doubts(
+        &self,
+        log: &LogPlan,
+        folded: &NetChanges,
+        history: &WindowHistory,
+        view: &mut DatabaseSnapshot,
+    ) -> Result<Doubts, Fault> {
+        let unfit = self.find_unfit(folded, view);
+        let altered = self.find_altered(view);
+        let strays = list_stray_names(history, view);
+        let renamed = self.list_renamed(view);
+        let now = BTreeMap::from_iter(view.relations.iter().map(|it| (it.oid, it)));
+        let is_published = view.stamps.publication == log.publication;
+        let must_copy = self.must_copy.lock().clone();
+        let mut doubts = Doubts::default();
+        let mut candidates = Vec::new();
+        for (oid, then) in &self.window.planned {
+            let found = now.get(oid).zip(view.stamps.relations.get(oid));
+            let Some((now, seen)) = found.filter(|_| !must_copy.contains(oid)) else {
+                doubts.replaced.insert(*oid);
+                continue;
+            };
+            let stamp = &seen.standing;
+            let truncation = folded.truncated().get(oid);
+            let may_hide_keys = stamp.may_hide_key_updates(&then.standing)
+                && history.tally(*oid).has_plain_updates
+                && truncation.is_none_or(|it| it.xid != seen.file_node_xid);
+            let name = then.layout.name.as_str();
+            let has_stray_namesake = strays.contains(name);
+            let has_own_lines = is_published
+                && stamp.continues(&then.standing, &then.layout)
+                && (!has_stray_namesake || renamed.contains(name))
+                && !history.keyless.contains(oid);
+            let is_touched = altered.contains(oid) || truncation.is_some() || has_stray_namesake;
+            let trust = match (has_own_lines, unfit.contains(oid)) {
+                (true, false) if may_hide_keys => Trust::HidesKeys,
+                (true, false) if is_touched => Trust::Whole,
+                (true, false) => continue,
+                (true, true) if stamp.can_carry_from(&then.standing) => Trust::OnlyKeys,
+                _ => Trust::Nothing,
+            };
+            let table = DoubtedTable {
+                then: Arc::clone(&then.layout),
+                now: Arc::clone(now),
+                trust,
+                may_hide_keys,
+            };
+            if self.can_scan(then, now, stamp, view) {
+                candidates.push(table);
+            } else {
+                doubts.leave_unscanned(&table);
+            }
+        }
+        let oids = Vec::from_iter(candidates.iter().map(|it| it.now.oid));
+        let sizes = system_catalog::sizes(&self.session, &oids).await?;
+        for table in candidates {
+            // A locked table has no size.
+            match sizes.get(&table.now.oid) {
+                Some((_, bytes)) if *bytes <= self.member.limits.small_relation => {
+                    doubts.leave_unscanned(&table)
+                }
+                _ => doubts.scanned.push(table),
+            }
+        }
+        view.sizes.extend(sizes);
+        Ok(doubts)
+    }
+
+    /// Returns the names of the planned tables that may have had lines under another schema's name.
+    /// They explain stray lines, so their namesakes are only compared.
+    fn list_renamed(&self, view: &DatabaseSnapshot) -> BTreeSet<&str> {
+        let renamed = self.window.planned.iter().filter(|(oid, then)| {
+            let now = view.stamps.relations.get(oid);
+            now.is_none_or(|now| !now.standing.continues(&then.standing, &then.layout))
+        });
+        renamed.map(|(_, it)| it.layout.name.as_str()).collect()
+    }
+
+    /// Returns the planned tables whose file, columns, key or types were written.
+    fn find_unfit(&self, folded: &NetChanges, view: &DatabaseSnapshot) -> BTreeSet<Oid> {
+        let planned = self.window.planned.iter();
+        let layouts = planned
+            .clone()
+            .map(|(oid, it)| (*oid, Arc::clone(&it.layout)));
+        let in_snapshot = view.relations.iter().filter_map(|layout| {
+            let in_snapshot = SnapshotRelation {
+                layout: Arc::clone(layout),
+                file_node_xid: view.stamps.relations.get(&layout.oid)?.file_node_xid,
+            };
+            Some((layout.oid, in_snapshot))
+        });
+        let written = planned.filter(|(oid, then)| {
+            let now = view.stamps.relations.get(oid);
+            now.is_none_or(|now| !now.standing.has_definition_of(&then.standing))
+        });
+        let written = written.map(|(oid, _)| *oid).collect();
+        replaced(&layouts.collect(), &in_snapshot.collect(), folded, &written)
+    }
+
+    /// Returns the relations that any DDL has touched since the parent layer.
+    fn find_altered(&self, view: &DatabaseSnapshot) -> BTreeSet<Oid> {
+        let then = self
+            .window
+            .parent
+            .as_ref()
+            .and_then(|it| it.definitions.as_ref());
+        let both = view.definitions.as_ref().zip(then);
+        let changed = both.map(|(now, then)| now.changed_since(then));
+        let parts = changed.iter().flatten().filter_map(|key| key.parts());
+        parts
+            .filter(|(catalog, _)| *catalog == PG_CLASS)
+            .map(|(_, oid)| oid)
+            .collect()
+    }
+
+    /// Whether the rows that the parent layer saw still have their transaction ids, and the values
+    /// that the chain has of them.
+    fn can_scan(
+        &self,
+        then: &PlannedRelation,
+        now: &Layout,
+        stamp: &RelationStamp,
+        view: &DatabaseSnapshot,
+    ) -> bool {
+        let before = self
+            .window
+            .parent
+            .as_ref()
+            .and_then(|it| it.snapshot.as_ref());
+        let snapshot = view
+            .definitions
+            .as_ref()
+            .and_then(|it| it.snapshot.parse::<Visibility>().ok());
+        before
+            .zip(snapshot)
+            .is_some_and(|(before, now)| now.is_near(before.xmin))
+            && !then.standing.key.is_empty()
+            && stamp.has_types_of(&then.standing)
+            && can_carry(&then.layout, then.standing.last_generated, now)
+    }
+
+    /// Returns why the next window's lines may show old names of a table, whose stamp is `now`.
+    pub(super) fn find_lag(
+        &self,
+        table: Oid,
+        now: &RelationStamp,
+        before: &NameVersions,
+        version: u32,
+    ) -> Option<NameLag> {
+        if !before.has_all_of(now) {
+            return Some(NameLag::OpenTransaction);
+        }
+        let is_stale = FRESH_CACHES
+            .iter()
+            .any(|fresh| (fresh / 10_000 * 10_000..*fresh).contains(&version));
+        let then = self.window.planned.get(&table);
+        let is_settled = self.window.name_versions.has_all_of(now)
+            && then.is_none_or(|it| it.standing.lag != Some(NameLag::OpenTransaction));
+        // Decoding starts after a full backup.
+        let is_stale = is_stale && self.window.parent.is_some();
+        (is_stale && !is_settled).then_some(NameLag::StaleCache)
+    }
+}
+
+impl Doubts {
+    fn leave_unscanned(&mut self, table: &DoubtedTable) {
+        match table.trust {
+            Trust::Whole => self.touched.insert(table.now.oid),
+            _ => self.replaced.insert(table.now.oid),
+        };
+    }
+}
+
+/// Returns the names of the tables that had lines in a schema that does not exist. Such a line may be
+/// that of any table with this name.
+fn list_stray_names<'a>(history: &'a WindowHistory, view: &DatabaseSnapshot) -> BTreeSet<&'a str> {
+    let strays = history.unplanned.iter();
+    let strays = strays.filter(|it| it.oid == Oid(0) && !view.has_schema(&it.schema));
+    let strays = strays.filter(|_| !fail_point::is_active("trusts-names"));
+    strays.map(|it| it.name.as_str()).collect()
+}
+
+/// The versions of the schemas, labels and types that a database's tables had at one moment.
+#[derive(Debug, Default)]
+pub(super) struct NameVersions {
+    schemas: BTreeSet<u32>,
+    /// Both labels and types, by their OIDs.
+    parts: BTreeSet<(String, String)>,
+}
+
+impl NameVersions {
+    pub(super) fn of(stamps: &DatabaseStamps) -> Self {
+        let mut all = Self::default();
+        stamps
+            .relations
+            .values()
+            .for_each(|it| all.add(&it.standing));
+        all
+    }
+
+    pub(super) fn add(&mut self, stamp: &RelationStamp) {
+        self.schemas.extend(stamp.named.map(|it| it.schema_xid));
+        self.parts.extend(list_parts(stamp));
+    }
+
+    fn has_all_of(&self, stamp: &RelationStamp) -> bool {
+        stamp
+            .named
+            .is_none_or(|it| self.schemas.contains(&it.schema_xid))
+            && list_parts(stamp).all(|part| self.parts.contains(&part))
+    }
+}
+
+fn list_parts(stamp: &RelationStamp) -> impl Iterator<Item = (String, String)> {
+    let parts = stamp.labels.iter().chain(&stamp.types);
+    parts.map(|(oid, version)| (oid.clone(), version.clone()))
+}

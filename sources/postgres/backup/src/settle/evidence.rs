@@ -1,0 +1,232 @@
+//! Sums the server's own rows under the final snapshot, for a comparison with the chain.
+//!
+//! The worker hashes the rows, which costs the server less. No backup depends on this: a table that is
+//! locked, damaged or altered meanwhile keeps its turn.
+
+use bytes::Bytes;
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_layer::fingerprint::{RowForms, SumBuffers, TableSum};
+use holdfast_postgres_layer::name_list::list;
+use holdfast_postgres_layer::read_groups::{ReadGroup, groups, with_expressions};
+use holdfast_postgres_log::pages::{PageRange, copy_statement};
+use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
+use holdfast_postgres_schema::system_catalog;
+use holdfast_postgres_server::copy::rows_of;
+use holdfast_postgres_server::identifier::Spelling;
+use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_types::{ErrorCode, Fault};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::SettleContext;
+use super::final_snapshot::DatabaseSnapshot;
+use super::range_reads::{RangeSink, ReadPatience};
+use super::turns::{ComparableTable, choose_turn};
+use crate::late_ddl::{ColumnTypes, check_names};
+use crate::stamps;
+
+/// The sums of the tables that are compared.
+pub(super) type Evidence = BTreeMap<Oid, TableSum>;
+
+impl SettleContext<'_> {
+    /// Reads the tables whose turn it is, and those in `touched`. Records the rest of the allowance.
+    pub(super) async fn gather_evidence(
+        &self,
+        held: &mut HeldSnapshot,
+        view: &mut DatabaseSnapshot,
+        catalog: &mut DatabaseCatalog,
+        touched: &BTreeSet<Oid>,
+    ) -> Result<Evidence, Fault> {
+        let Some(parent) = &self.window.parent else {
+            return Ok(Evidence::new());
+        };
+        let continued =
+            Vec::from_iter(catalog.relations.iter().filter(|it| it.content.continues()));
+        let oids = Vec::from_iter(continued.iter().map(|it| it.layout.oid));
+        let sizes = system_catalog::sizes(&self.session, &oids).await?;
+        let is_requested = self.backup.job_options.compare;
+        // A locked table has no size.
+        let candidates = continued.iter().filter_map(|entry| {
+            let oid = entry.layout.oid;
+            Some(ComparableTable {
+                oid,
+                bytes: sizes.get(&oid)?.1,
+                equal: entry.equal,
+                is_urgent: is_requested || touched.contains(&oid),
+            })
+        });
+        // The next chain would not learn of a later difference. It compares for itself.
+        let has_turns = self.backup.job_options.next_full.is_none();
+        let turn = choose_turn(
+            candidates.filter(|it| has_turns || it.is_urgent).collect(),
+            parent.allowance,
+            catalog.ended_at.since(parent.end.time),
+        );
+        view.sizes.extend(sizes);
+        let chosen = BTreeSet::from_iter(turn.tables);
+        let tables = view.relations.iter().filter(|it| chosen.contains(&it.oid));
+        let tables = Vec::from_iter(tables.cloned());
+        let evidence = match Box::pin(self.sum_tables(held, view, &tables)).await {
+            Ok(evidence) => evidence,
+            Err(fault) => {
+                self.tolerate(&fault)?;
+                Evidence::new()
+            }
+        };
+        let skipped = continued
+            .iter()
+            .filter(|it| !evidence.contains_key(&it.layout.oid));
+        let skipped = Vec::from_iter(skipped.map(|it| it.layout.display_name()));
+        if is_requested && !skipped.is_empty() {
+            let what = format!(
+                "database {}: not compared, because they were locked, altered or unreadable, or a statement waited for the backup: {}",
+                self.plan.name,
+                list(&skipped)
+            );
+            self.backup.notes.warn(what);
+        }
+        let unread = tables.iter().filter(|it| !evidence.contains_key(&it.oid));
+        let refund: u64 = unread.map(|it| view.total_bytes(it)).sum();
+        catalog.allowance = turn.allowance + refund;
+        Ok(evidence)
+    }
+
+    /// Ignores the error of an optional read, unless the backup cannot go on anyway.
+    pub(super) fn tolerate(&self, fault: &Fault) -> Result<(), Fault> {
+        if self.given_up.get().is_some() || fault.code == ErrorCode::Cancelled {
+            return Err(fault.clone());
+        }
+        tracing::info!(database = self.plan.name.as_str(), %fault, "a comparison is left to a later layer");
+        Ok(())
+    }
+
+    async fn sum_tables(
+        &self,
+        held: &mut HeldSnapshot,
+        view: &DatabaseSnapshot,
+        tables: &[Arc<Layout>],
+    ) -> Result<Evidence, Fault> {
+        let mut evidence = Evidence::new();
+        if tables.is_empty() {
+            return Ok(evidence);
+        }
+        let bytes = tables.iter().map(|it| view.total_bytes(it)).sum();
+        self.backup
+            .steps
+            .begin("reading tables to compare them", 0, bytes);
+        let session = self.member.data(&self.plan.name).await?;
+        import(&session, held.id()?).await?;
+        let types = ColumnTypes::of(&session, tables.iter().map(Arc::as_ref)).await?;
+        let expressive = with_expressions(&session).await?;
+        session.execute("COMMIT").await?;
+        self.member.idle.give_back(session);
+
+        let small = tables
+            .iter()
+            .filter(|it| view.total_bytes(it) <= self.member.limits.small_relation);
+        let small = small.map(|it| (Arc::clone(it), view.forms_of(it)));
+        for group in groups(small, &expressive, |it| view.total_bytes(it)) {
+            match self.sum_group(held, view, Arc::new(group)).await {
+                Ok(sums) => evidence.extend(sums),
+                // Its tables are read one by one.
+                Err(fault) => self.tolerate(&fault)?,
+            }
+        }
+        for layout in tables {
+            if evidence.contains_key(&layout.oid) || self.is_awaited.load(Ordering::Relaxed) {
+                continue;
+            }
+            let sink = SumSink::new(Arc::clone(layout), view.forms_of(layout));
+            match self
+                .read_ranges(held, view, layout, ReadPatience::Optional, sink)
+                .await
+            {
+                Ok(sink) => drop(evidence.insert(layout.oid, sink.sum)),
+                Err(fault) => self.tolerate(&fault)?,
+            }
+        }
+
+        // Later DDL shows in what an older snapshot reads.
+        types.check(&self.session).await?;
+        check_names(held.session()?, &self.session).await?;
+        if !stamps::changed_since(&self.session, view.oldest_running)
+            .await?
+            .is_empty()
+        {
+            let (publication, slot) = self.hold_names();
+            let now = stamps::read(&self.session, publication, slot).await?;
+            evidence.retain(|oid, _| {
+                let both = now.relations.get(oid).zip(view.stamps.relations.get(oid));
+                both.is_some_and(|(now, then)| {
+                    now.standing == then.standing && now.file_node_xid == then.file_node_xid
+                })
+            });
+        }
+        Ok(evidence)
+    }
+
+    async fn sum_group(
+        &self,
+        held: &HeldSnapshot,
+        view: &DatabaseSnapshot,
+        group: Arc<ReadGroup>,
+    ) -> Result<Evidence, Fault> {
+        self.check_nobody_waits().await?;
+        let session = self.member.data(&self.plan.name).await?;
+        import(&session, held.id()?).await?;
+        session.execute(&session.wait_briefly()).await?;
+        let blocks = group.fetch(None, &session).await?;
+        session.execute("COMMIT").await?;
+        self.member.idle.give_back(session);
+        let rows = group.split(&self.member.env, blocks).await?;
+        let bytes = rows.iter().map(|it| it.sum.bytes.0).sum();
+        self.pass_throttle(bytes, ReadPatience::Optional).await?;
+        let sinks = group
+            .relations
+            .iter()
+            .map(|it| SumSink::new(Arc::clone(it), view.forms_of(it)));
+        let sinks = Vec::from_iter(sinks);
+        let summing = move || {
+            let mut sums = Evidence::new();
+            for (mut sink, rows) in sinks.into_iter().zip(rows) {
+                rows.blocks
+                    .iter()
+                    .try_for_each(|block| sink.take(&block.bytes))?;
+                sums.insert(sink.layout.oid, sink.sum);
+            }
+            Ok(sums)
+        };
+        self.member.env.blocking(summing).await
+    }
+}
+
+struct SumSink {
+    layout: Arc<Layout>,
+    forms: RowForms,
+    sum: TableSum,
+}
+
+impl SumSink {
+    fn new(layout: Arc<Layout>, forms: RowForms) -> Self {
+        Self {
+            layout,
+            forms,
+            sum: TableSum::default(),
+        }
+    }
+}
+
+impl RangeSink for SumSink {
+    fn statement(&self, range: PageRange, spelling: Spelling) -> String {
+        copy_statement(&self.layout, Some(range), spelling)
+    }
+
+    fn take(&mut self, rows: &Bytes) -> Result<(), Fault> {
+        let mut buffers = SumBuffers::default();
+        for row in rows_of(rows, self.layout.columns.len()) {
+            self.forms.add_row(&mut self.sum, row?, &mut buffers)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,324 @@
+//! Reads everything except rows from a database's final snapshot.
+
+use bytes::Bytes;
+use futures::try_join;
+use holdfast_postgres_layer::fingerprint::RowForms;
+use holdfast_postgres_log::changes::UnplannedRelation;
+use holdfast_postgres_log::snapshot::{HeldSnapshot, import, moved_since, oldest_running};
+use holdfast_postgres_schema::definition_marks::DefinitionState;
+use holdfast_postgres_schema::expressions::Expression;
+use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
+use holdfast_postgres_schema::pg_dump::money;
+use holdfast_postgres_schema::sequences::{SequenceFacts, SequenceValue};
+use holdfast_postgres_schema::{
+    DumpOptions, MaterializedView, definition_marks, expressions, sequences, system_catalog,
+};
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_postgres_server::session::{LockBackoff, Purpose, Session};
+use holdfast_postgres_server::value_shape::{ValueShape, read_recorded_shapes};
+use holdfast_types::{ErrorCode, Fault, Globals as Scope, TargetIndex, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::SettleContext;
+use super::schema::SnapshotSchema;
+use crate::omissions::OmittedObjects;
+use crate::stamps::DatabaseStamps;
+use crate::yielding_dump::dump_yielding;
+use crate::{notes, stamps};
+
+/// A database as the final snapshot shows it.
+pub(super) struct DatabaseSnapshot {
+    /// The covered relations.
+    pub(super) relations: Vec<Arc<Layout>>,
+    /// The OIDs of all relations, by their schemas and names.
+    oids: BTreeMap<(String, String), Oid>,
+    /// Each relation's heap size and total size, in bytes. They are estimates, because relations
+    /// may grow. A relation that the window tracks must be [measured](Self::measure) before it is
+    /// copied.
+    pub(super) sizes: BTreeMap<Oid, (u64, u64)>,
+    /// The stamps. They are empty if the backup has no hold.
+    pub(super) stamps: DatabaseStamps,
+    pub(super) facts: DatabaseFacts,
+    pub(super) globals: Globals,
+    pub(super) sequences: Vec<SequenceValue>,
+    pub(super) matviews: Vec<MaterializedView>,
+    pub(super) expressions: Vec<Expression>,
+    pub(super) shapes: BTreeMap<Oid, ValueShape>,
+    /// Each partition with its parent table.
+    pub(super) partitions: Vec<(Oid, Oid)>,
+    /// The state that shows whether definitions change, if the backup has a hold. The caller sets
+    /// the snapshot's time.
+    pub(super) definitions: Option<DefinitionState>,
+    /// The low 32 bits of the oldest transaction id that may not be visible in the snapshot.
+    pub(super) oldest_running: u32,
+    /// The page size in bytes.
+    pub(super) page_bytes: u64,
+    pub(super) server_version: u32,
+}
+
+impl DatabaseSnapshot {
+    /// Reads the database's metadata under `held`, while `schema` is compared.
+    pub(super) async fn take<'a>(
+        settling: &SettleContext<'_>,
+        held: &HeldSnapshot,
+        omitted: &OmittedObjects,
+        schema: impl Future<Output = Result<SnapshotSchema<'a>, Fault>>,
+    ) -> Result<Self, Fault> {
+        let member = settling.member;
+        let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
+        import(&session, held.id()?).await?;
+        // With many tables, these take about as long as the relations. One follows the other, so
+        // that they share a session.
+        let others = async {
+            let schema = schema.await?;
+            match settling.plan.log {
+                Some(_) => Ok((schema, read_stamps(settling, held).await?)),
+                None => Ok((schema, DatabaseStamps::default())),
+            }
+        };
+        let relations = system_catalog::read_measuring(&session, settling.plugin(), |it| {
+            !settling.window.tracks(it)
+        });
+        let (relations, (schema, stamps)) = try_join!(relations, others)?;
+        let all = relations.iter().map(|facts| &facts.layout);
+        let oids = all
+            .map(|it| ((it.schema.clone(), it.name.clone()), it.oid))
+            .collect();
+        let mut sizes = BTreeMap::new();
+        let covered = settling.covered(&relations);
+        let detached = relations.iter().map(|facts| &facts.layout);
+        let detached = detached
+            .filter(|it| settling.window.known.contains(&it.oid) && !covered.contains(&it.oid));
+        let detached: Vec<String> = detached.map(Layout::display_name).collect();
+        notes::detached(settling.backup, &settling.plan.name, &detached);
+        let relations: Vec<_> = relations
+            .into_iter()
+            .filter(|facts| covered.contains(&facts.layout.oid) && !omitted.has(facts.layout.oid))
+            .map(|facts| {
+                sizes.insert(facts.layout.oid, (facts.heap_bytes, facts.total_bytes));
+                Arc::new(facts.layout)
+            })
+            .collect();
+        let tables: BTreeSet<String> = relations
+            .iter()
+            .map(|relation| relation.display_name())
+            .collect();
+        let target = TargetIndex::of(&settling.backup.target);
+        let has_sequence = |facts: &SequenceFacts| {
+            omitted.covers_sequence(&target, &settling.plan.name, &tables, facts)
+        };
+
+        let definitions = match &settling.plan.log {
+            Some(_) => Some(DefinitionState {
+                taken_at: Timestamp::default(),
+                snapshot: definition_marks::snapshot(&session).await?,
+                objects: schema.marks(&session).await?,
+                excluded: omitted.excluded_keys(),
+            }),
+            None => None,
+        };
+        let sequences = sequences::capture(&session, &has_sequence);
+        let snapshot = Self {
+            stamps,
+            definitions,
+            facts: DatabaseFacts::capture(&session).await?,
+            globals: match settling.backup.job_options.globals {
+                Scope::Without => Globals::default(),
+                Scope::AsTarget | Scope::Only => Globals::capture(&session).await?,
+            },
+            matviews: MaterializedView::capture(&session).await?,
+            expressions: expressions::capture(&session).await?,
+            shapes: read_recorded_shapes(&session, relations.iter().map(Arc::as_ref)).await?,
+            partitions: system_catalog::partitions(&session).await?,
+            oldest_running: oldest_running(&session).await?,
+            // Read these last, because a sequence that was dropped after the snapshot aborts the
+            // transaction.
+            sequences: sequences.await?,
+            relations,
+            oids,
+            sizes,
+            page_bytes: session.info().page_bytes,
+            server_version: session.info().version,
+        };
+        // Reuse the session, because small tables are read next and it has them cached.
+        session.execute("COMMIT").await?;
+        member.idle.give_back(session);
+        Ok(snapshot)
+    }
+}
+
+/// Reads the stamps under `held`, in a session of their own.
+pub(super) async fn read_stamps(
+    settling: &SettleContext<'_>,
+    held: &HeldSnapshot,
+) -> Result<DatabaseStamps, Fault> {
+    let member = settling.member;
+    let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
+    import(&session, held.id()?).await?;
+    let (publication, slot) = settling.hold_names();
+    let stamps = stamps::read(&session, publication, slot).await?;
+    session.execute("COMMIT").await?;
+    member.idle.give_back(session);
+    Ok(stamps)
+}
+
+impl DatabaseSnapshot {
+    /// Gives the relations that the log only names the OIDs that their names have now.
+    pub(super) fn identify(&self, unplanned: &mut [UnplannedRelation]) {
+        for relation in unplanned.iter_mut().filter(|it| it.oid == Oid(0)) {
+            let name = (relation.schema.clone(), relation.name.clone());
+            relation.oid = self.oids.get(&name).copied().unwrap_or_default();
+        }
+    }
+
+    pub(super) fn forms_of(&self, layout: &Layout) -> RowForms {
+        RowForms::new(layout, |column| {
+            ValueShape::of_column(column, Some(&self.shapes))
+        })
+    }
+
+    /// Whether a schema has any relation.
+    pub(super) fn has_schema(&self, schema: &str) -> bool {
+        let first = self.oids.range((schema.to_owned(), String::new())..).next();
+        first.is_some_and(|((own, _), _)| own == schema)
+    }
+
+    /// Updates the sizes of relations.
+    pub(super) async fn measure(
+        &mut self,
+        session: &Session,
+        relations: &BTreeSet<Oid>,
+    ) -> Result<(), Fault> {
+        let relations: Vec<Oid> = relations.iter().copied().collect();
+        self.sizes
+            .extend(system_catalog::sizes(session, &relations).await?);
+        Ok(())
+    }
+
+    /// Returns the size of a relation's heap and TOAST data, in bytes.
+    pub(super) fn total_bytes(&self, layout: &Layout) -> u64 {
+        let known = self.sizes.get(&layout.oid);
+        known.map_or(0, |(_, total)| *total)
+    }
+}
+
+/// Dumps the schema under the final snapshot with pg_dump.
+pub(super) async fn schema(
+    settling: &SettleContext<'_>,
+    held: &HeldSnapshot,
+    major: u32,
+    omitted: &OmittedObjects,
+) -> Result<Bytes, Fault> {
+    let without = omitted.dump_exclusions();
+    let tool = settling.member.dump_tool_for(major, &without).await?;
+    let options = DumpOptions::of_database(settling.session.info(), held.id()?, without);
+
+    let mut is_last = false;
+    loop {
+        let dsn = settling
+            .dsn
+            .with_fresh_password(&settling.member.env)
+            .await?;
+        let dumping = dump_yielding(
+            &tool,
+            &dsn,
+            &options,
+            held.session()?,
+            LockBackoff::default(),
+        );
+        let fault = match Box::pin(dumping).await {
+            Ok(archive) => {
+                note_unreadable_money(settling, &archive).await?;
+                return Ok(archive.into());
+            }
+            Err(fault) => fault,
+        };
+        if fault.code != ErrorCode::FailedPrecondition {
+            return Err(fault);
+        }
+        let code = why(&fault, held).await?;
+        if is_last || code != fault.code {
+            return Err(Fault { code, ..fault });
+        }
+        // Retry once. A transient error does not repeat, whatever the language of its message.
+        is_last = true;
+    }
+}
+
+/// Notes that a restore may misread the archive's `money` constants, if so.
+async fn note_unreadable_money(settling: &SettleContext<'_>, archive: &[u8]) -> Result<(), Fault> {
+    let env = &settling.member.env;
+    let session = &settling.session;
+    if let Some(locale) = money::unreadable_locale(env, &settling.dsn, session, archive).await? {
+        settling.backup.notes.add(format!(
+            "database {}: a restore may misread money constants in definitions, because the pooler leaves pg_dump in the locale {}; \
+             to fix it, connect directly or run: ALTER ROLE {} SET lc_monetary = 'C';",
+            settling.plan.name.escape_debug(),
+            locale.escape_debug(),
+            quote(&session.info().user)
+        ));
+    }
+    Ok(())
+}
+
+/// Whether an error concerns an object that exists only in the snapshot's catalogs. Either it was
+/// dropped after the snapshot, or the catalogs are damaged. This covers indexes, functions and
+/// other non-table objects, whose errors are always in English.
+pub(super) fn misses_object(fault: &Fault) -> bool {
+    const DROPPED: [&str; 2] = [
+        "cache lookup failed for",
+        "could not open relation with OID",
+    ];
+    DROPPED.iter().any(|sign| fault.message.contains(sign))
+}
+
+/// Classifies a failure of pg_dump, which only reports errors as text. It fails on relations that
+/// were dropped after the snapshot. It also fails on locks, cancellations, lost connections, and a
+/// server or worker that is out of memory or disk space.
+async fn why(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
+    const TRANSIENT_MESSAGES: [&str; 11] = [
+        "out of memory",
+        "out of shared memory",
+        "No space left on device",
+        "lock timeout",
+        "canceling statement",
+        "terminating connection",
+        "server closed the connection",
+        "connection to server",
+        "could not receive data",
+        "could not send data",
+        "invalid snapshot identifier",
+    ];
+    let session = held.session()?;
+    if misses_object(fault)
+        || !moved_since(session).await?.is_empty()
+        || is_renamed(session).await?
+    {
+        return Ok(ErrorCode::HistoryGone);
+    }
+    let is_transient = TRANSIENT_MESSAGES
+        .iter()
+        .any(|sign| fault.message.contains(sign));
+    Ok(if is_transient {
+        ErrorCode::Unavailable
+    } else {
+        fault.code
+    })
+}
+
+/// Whether a table or its schema was renamed after the session's snapshot, so that locking it by
+/// name fails. With an empty search path, `regclass` prints the current qualified name.
+async fn is_renamed(session: &Session) -> Result<bool, Fault> {
+    let rows = session
+        .query(
+            "SELECT 1 FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+             WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
+               AND c.oid::pg_catalog.regclass::pg_catalog.text <> pg_catalog.format('%I.%I', n.nspname, c.relname)
+             LIMIT 1",
+            &[],
+        )
+        .await?;
+    Ok(!rows.is_empty())
+}

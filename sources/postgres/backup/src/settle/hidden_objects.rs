@@ -1,0 +1,154 @@
+//! Names what a user would expect in a backup, and what it lacks although no read has failed.
+
+use holdfast_postgres_layer::name_list::list;
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_types::{Fault, Target};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::SettleContext;
+use super::final_snapshot::DatabaseSnapshot;
+use crate::omissions::OmittedObjects;
+
+/// The tables that inherit from some tables, other than partitions.
+const CHILDREN: &str = "
+    SELECT i.inhrelid, i.inhparent::pg_catalog.regclass::text, i.inhrelid::pg_catalog.regclass::text
+    FROM pg_catalog.pg_inherits i JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid
+    WHERE i.inhparent = ANY ($1) AND c.relkind = 'r' AND c.relpersistence <> 't' AND NOT c.relispartition
+    ORDER BY 1";
+
+/// The user mappings whose options the view hides from a role that is no superuser.
+const HIDDEN_MAPPINGS: &str = "
+    SELECT m.usename::text, m.srvname::text
+    FROM pg_catalog.pg_user_mappings m JOIN pg_catalog.pg_foreign_server s ON s.oid = m.srvid
+    WHERE m.umoptions IS NULL AND NOT CASE WHEN m.umuser = 0 THEN pg_catalog.pg_has_role(s.srvowner, 'USAGE')
+        ELSE m.usename = current_user AND pg_catalog.has_server_privilege(s.oid, 'USAGE') END
+    ORDER BY 2, 1";
+
+const SUBSCRIPTIONS: &str = "
+    SELECT s.subname::text FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid
+    WHERE d.datname = pg_catalog.current_database() ORDER BY 1";
+
+/// The partitions whose `DETACH … CONCURRENTLY` has not ended. Their parents no longer show their rows.
+const HALF_DETACHED: &str = "SELECT inhrelid::pg_catalog.regclass::text FROM pg_catalog.pg_inherits
+    WHERE inhdetachpending AND inhrelid = ANY ($1) ORDER BY 1";
+
+const HAS_CITUS: &str = "SELECT FROM pg_catalog.pg_extension WHERE extname = 'citus'";
+
+/// The tables whose rows Citus keeps in shards.
+const DISTRIBUTED: &str = "SELECT logicalrelid::text FROM pg_catalog.pg_dist_partition
+    WHERE logicalrelid::oid = ANY ($1) ORDER BY 1";
+
+impl SettleContext<'_> {
+    /// Reports each such object as a problem.
+    ///
+    /// # Errors
+    /// A server error, or the first problem if the job is strict.
+    pub(super) async fn report_unseen(
+        &self,
+        view: &DatabaseSnapshot,
+        omitted: &OmittedObjects,
+    ) -> Result<(), Fault> {
+        let covered: Vec<u32> = view
+            .relations
+            .iter()
+            .map(|relation| relation.oid.0)
+            .collect();
+        if !self.session.query(HAS_CITUS, &[]).await?.is_empty() {
+            self.report_shards(&covered).await?;
+        }
+        if !view.partitions.is_empty() {
+            self.note_half_detached(&covered).await?;
+        }
+        match self.backup.target {
+            Target::Tables(_) => self.report_children(&covered, omitted).await,
+            _ if self.session.info().superuser => Ok(()),
+            _ => self.report_hidden_definitions().await,
+        }
+    }
+
+    fn report(&self, what: &str, remedy: &str) -> Result<(), Fault> {
+        let what = format!("database {}: {what}", self.plan.name.escape_debug());
+        self.note_lack("other objects");
+        self.backup.notes.problem(what, Some(remedy))
+    }
+
+    async fn note_half_detached(&self, covered: &[u32]) -> Result<(), Fault> {
+        let rows = self.session.query(HALF_DETACHED, &[&covered]).await?;
+        let partitions: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
+        if !partitions.is_empty() {
+            self.backup.notes.add(format!(
+                "database {}: these partitions are being detached, and a restore has them attached: {}; end that with DETACH PARTITION … FINALIZE",
+                self.plan.name.escape_debug(),
+                list(&partitions)
+            ));
+        }
+        Ok(())
+    }
+
+    async fn report_shards(&self, covered: &[u32]) -> Result<(), Fault> {
+        let rows = self.session.query(DISTRIBUTED, &[&covered]).await?;
+        let tables: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let what = format!(
+            "the rows of {} may be missing or inconsistent: Citus keeps them in shards",
+            list(&tables)
+        );
+        self.report(
+            &what,
+            "exclude these tables, and back up the nodes of Citus physically",
+        )
+    }
+
+    async fn report_children(
+        &self,
+        covered: &[u32],
+        omitted: &OmittedObjects,
+    ) -> Result<(), Fault> {
+        let known: BTreeSet<&u32> = covered.iter().collect();
+        let mut children: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for row in self.session.query(CHILDREN, &[&covered]).await? {
+            let child: u32 = row.get(0);
+            if !known.contains(&child) && !omitted.has(Oid(child)) {
+                children.entry(row.get(1)).or_default().push(row.get(2));
+            }
+        }
+        children.iter().try_for_each(|(parent, children)| {
+            let what = format!(
+                "{} also shows the rows of tables that inherit from it, which are not in the backup: {}",
+                parent.escape_debug(),
+                list(children)
+            );
+            self.report(&what, "name or exclude them too, or back up the whole database")
+        })
+    }
+
+    async fn report_hidden_definitions(&self) -> Result<(), Fault> {
+        for row in self.session.query(HIDDEN_MAPPINGS, &[]).await? {
+            let (role, server): (&str, &str) = (row.get(0), row.get(1));
+            let what = format!(
+                "the options of the user mapping for {} on server {} are not in the backup: the role may not see them",
+                role.escape_debug(),
+                server.escape_debug()
+            );
+            let remedy =
+                "back up as a superuser, or set them after a restore with ALTER USER MAPPING";
+            self.report(&what, remedy)?;
+        }
+        // A managed service may hide the catalog itself.
+        let listing = self.session.attempt(self.session.query(SUBSCRIPTIONS, &[]));
+        for row in listing.await?.unwrap_or_default() {
+            let what = format!(
+                "subscription {} is not in the backup: only a superuser may see its connection",
+                quote(row.get(0))
+            );
+            self.report(
+                &what,
+                "back up as a superuser, or create it again after a restore",
+            )?;
+        }
+        Ok(())
+    }
+}

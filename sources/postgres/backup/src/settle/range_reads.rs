@@ -1,0 +1,122 @@
+//! Reads a table under the final snapshot without storing it. Each page range has its own transaction,
+//! so the table is only locked for a moment.
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use holdfast_postgres_log::pages::{self, PageRange, lock_unchanged};
+use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
+use holdfast_postgres_server::copy::CopyBlocks;
+use holdfast_postgres_server::identifier::Spelling;
+use holdfast_postgres_server::layout::Layout;
+use holdfast_types::Fault;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::timeout;
+
+use super::SettleContext;
+use super::final_snapshot::DatabaseSnapshot;
+
+/// The interval between two looks for waiting statements, while a read is throttled.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Selects a row if a statement waits for the end of a transaction of this application.
+const AWAITED: &str = "
+SELECT FROM pg_catalog.pg_locks l, pg_catalog.unnest(pg_catalog.pg_blocking_pids(l.pid)) AS b(pid),
+    pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
+WHERE NOT l.granted AND l.locktype = 'virtualxid' AND d.datname = pg_catalog.current_database()
+  AND a.application_name = pg_catalog.current_setting('application_name')";
+
+/// Takes what a statement gives of a table.
+pub(super) trait RangeSink: Send + 'static {
+    /// Returns the `COPY` statement for one range.
+    fn statement(&self, range: PageRange, spelling: Spelling) -> String;
+
+    /// Takes whole rows. Blocking.
+    fn take(&mut self, rows: &Bytes) -> Result<(), Fault>;
+}
+
+/// How long a read waits for its table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadPatience {
+    /// The layer needs the rows, so it waits as for a copy.
+    Required,
+    /// It gives up after a moment, and as soon as a statement waits for it.
+    Optional,
+}
+
+impl SettleContext<'_> {
+    pub(super) async fn read_ranges<S: RangeSink>(
+        &self,
+        held: &mut HeldSnapshot,
+        view: &DatabaseSnapshot,
+        layout: &Layout,
+        need: ReadPatience,
+        mut sink: S,
+    ) -> Result<S, Fault> {
+        let env = &self.member.env;
+        let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
+        let session = self.member.data(&self.plan.name).await?;
+        for range in pages::plan(heap, total, view.page_bytes) {
+            if need == ReadPatience::Optional {
+                self.check_nobody_waits().await?;
+            }
+            import(&session, held.id()?).await?;
+            if need == ReadPatience::Optional {
+                session.execute(&session.wait_briefly()).await?;
+            }
+            lock_unchanged(&session, layout).await?;
+            let mut received = session
+                .copy_out_blocks(&sink.statement(range, session.spelling()))
+                .await?;
+            let mut blocks = CopyBlocks::default();
+            let mut bytes = 0;
+            while let Some(block) = received.try_next().await? {
+                bytes += block.len() as u64;
+                if let Some(rows) = blocks.feed(block)? {
+                    sink = env
+                        .blocking(move || sink.take(&rows).map(|()| sink))
+                        .await?;
+                }
+            }
+            drop(received);
+            if let Some(rows) = blocks.finish()? {
+                sink = env
+                    .blocking(move || sink.take(&rows).map(|()| sink))
+                    .await?;
+            }
+            session.execute("COMMIT").await?;
+            // The limit on the rate must not prolong the lock.
+            self.pass_throttle(bytes, need).await?;
+            self.backup.steps.moved(bytes);
+            self.check_wal_budget().await?;
+            held.keep(env, &self.dsn).await?;
+        }
+        self.member.idle.give_back(session);
+        Ok(sink)
+    }
+
+    /// Waits for the limit on the rate. An optional read gives up if that keeps a statement waiting.
+    pub(super) async fn pass_throttle(&self, bytes: u64, need: ReadPatience) -> Result<(), Fault> {
+        let mut passing = pin!(self.member.throttle.pass(bytes));
+        while timeout(LOOK_INTERVAL, &mut passing).await.is_err() {
+            if need == ReadPatience::Optional {
+                self.check_nobody_waits().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails once a statement has waited for the final snapshot, as `CREATE INDEX CONCURRENTLY` does.
+    pub(super) async fn check_nobody_waits(&self) -> Result<(), Fault> {
+        if self.is_awaited.load(Ordering::Relaxed)
+            || !self.session.query(AWAITED, &[]).await?.is_empty()
+        {
+            self.is_awaited.store(true, Ordering::Relaxed);
+            return Err(Fault::unavailable(
+                "a statement of the application waits for the snapshot",
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,177 @@
+//! Asks a table what has changed since the parent layer, without the log.
+//!
+//! A row that is older than the parent's snapshot is in the chain already. So a scan reads the keys of
+//! all rows, and the values of only the recent ones. The chain's keys then show which rows are gone.
+
+use bytes::{Bytes, BytesMut};
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_log::carry::{AddedValue, read_added_values};
+use holdfast_postgres_log::changes::ChangePosition;
+use holdfast_postgres_log::fold::{Entry, Fold, KeepVersions, NetChanges, Op, Version};
+use holdfast_postgres_log::pages::{PageRange, composite_row, moved, select_list};
+use holdfast_postgres_log::row_identity::RowIdentity;
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
+use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
+use holdfast_postgres_log::visibility::is_recent_condition;
+use holdfast_postgres_server::copy::rows_of;
+use holdfast_postgres_server::identifier::Spelling;
+use holdfast_postgres_server::layout::{Layout, WalPosition};
+use holdfast_postgres_server::session::is_permanent_read_error;
+use holdfast_postgres_server::tuple::{Field, Tuple, fields_of};
+use holdfast_postgres_state::new_fold;
+use holdfast_types::Fault;
+
+use super::SettleContext;
+use super::changes::WindowChanges;
+use super::doubts::{DoubtedTable, Trust};
+use super::final_snapshot::DatabaseSnapshot;
+use super::range_reads::{RangeSink, ReadPatience};
+use crate::late_ddl::ColumnTypes;
+
+/// What the server has of a table. Dropping it removes its files.
+pub(super) struct TableScan {
+    pub(super) table: DoubtedTable,
+    /// The values that the chain's rows get in new columns.
+    pub(super) added: Vec<AddedValue>,
+    /// An entry for each key. A recent row is a `Put`, and any other a `Delete`.
+    pub(super) rows: NetChanges,
+    pub(super) scratch: ScratchDir,
+}
+
+impl SettleContext<'_> {
+    /// Scans the tables in doubt. One that needs a copy after all is added to `must_copy`.
+    pub(super) async fn scan_doubted(
+        &self,
+        held: &mut HeldSnapshot,
+        view: &DatabaseSnapshot,
+        changes: &mut WindowChanges,
+        catalog: &mut DatabaseCatalog,
+    ) -> Result<(), Fault> {
+        let mut doubted = std::mem::take(&mut changes.doubted);
+        doubted.sort_by_key(|table| table.trust == Trust::Whole);
+        for table in &doubted {
+            let oid = table.now.oid;
+            let Some(entry) = catalog.relations.iter_mut().find(|it| it.layout.oid == oid) else {
+                continue;
+            };
+            match Box::pin(self.scan(held, view, table)).await {
+                Ok(scan) => {
+                    if let Some(added) = changes.carried.get_mut(&oid) {
+                        added.clone_from(&scan.added);
+                        entry.content = changes.content_of(oid);
+                    }
+                    changes.scans.push(scan);
+                }
+                Err(fault) if table.trust == Trust::Whole => self.tolerate(&fault)?,
+                // The copy says what is wrong with it.
+                Err(fault) if is_permanent_read_error(&fault) => {
+                    self.must_copy.lock().insert(oid);
+                }
+                Err(fault) => return Err(fault),
+            }
+        }
+        Ok(())
+    }
+
+    async fn scan(
+        &self,
+        held: &mut HeldSnapshot,
+        view: &DatabaseSnapshot,
+        table: &DoubtedTable,
+    ) -> Result<TableScan, Fault> {
+        let parent = self
+            .window
+            .parent
+            .as_ref()
+            .and_then(|it| it.snapshot.as_ref());
+        let parent = parent.ok_or_else(|| Fault::internal("a scan has no earlier snapshot"))?;
+        let layout = &table.now;
+        let name = layout.display_name();
+        self.backup
+            .steps
+            .begin(format!("scanning {}", name.escape_debug()), 0, 0);
+        let session = self.member.data(&self.plan.name).await?;
+        import(&session, held.id()?).await?;
+        let added = read_added_values(&session, &table.then, layout).await?;
+        let types = ColumnTypes::of(&session, [layout.as_ref()]).await?;
+        session.execute("COMMIT").await?;
+        self.member.idle.give_back(session);
+
+        let scratch = self.member.scratch_dirs.take().await?;
+        let keys = Layout {
+            columns: layout.key_columns().cloned().collect(),
+            key: (0..layout.key.len()).collect(),
+            ..Layout::clone(layout)
+        };
+        let sink = ScanSink {
+            identity: RowIdentity::new(&keys, self.plugin(), Some(&view.shapes)),
+            keys,
+            layout: Layout::clone(layout),
+            is_recent: is_recent_condition(parent.xmin),
+            end: held.lsn(),
+            fold: scratch
+                .blocking(|it| new_fold(&it, KeepVersions::Last, "server"))
+                .await?,
+        };
+        let need = match table.trust {
+            Trust::Whole => ReadPatience::Optional,
+            _ => ReadPatience::Required,
+        };
+        let sink = self.read_ranges(held, view, layout, need, sink).await?;
+        // Later DDL on a type shows in what an older snapshot reads.
+        types.check(&self.session).await?;
+        Ok(TableScan {
+            table: table.clone(),
+            added,
+            rows: scratch.blocking(move |_| sink.fold.finish()).await?,
+            scratch,
+        })
+    }
+}
+
+/// Sorts rows of the key's columns, followed by the whole row if that is recent.
+struct ScanSink {
+    layout: Layout,
+    keys: Layout,
+    identity: RowIdentity,
+    is_recent: String,
+    end: WalPosition,
+    fold: Fold,
+}
+
+impl RangeSink for ScanSink {
+    fn statement(&self, range: PageRange, spelling: Spelling) -> String {
+        format!(
+            "COPY (SELECT {}, CASE WHEN {} THEN ROW({}) END FROM ONLY {} WHERE {}) TO STDOUT (FORMAT binary)",
+            select_list(&self.keys, spelling),
+            self.is_recent,
+            select_list(&self.layout, spelling),
+            spelling.qualified(&self.layout.schema, &self.layout.name),
+            range.condition()
+        )
+    }
+
+    fn take(&mut self, rows: &Bytes) -> Result<(), Fault> {
+        let keys = self.keys.columns.len();
+        for row in rows_of(rows, keys + 1) {
+            let row = row?;
+            let op = match fields_of(row).nth(keys) {
+                Some(Field::Value(values)) => {
+                    let mut bytes = BytesMut::with_capacity(values.len());
+                    composite_row(values, &self.layout, &mut bytes)
+                        .ok_or_else(|| moved(&self.layout))?;
+                    let row = Tuple::parse(bytes.freeze(), self.layout.columns.len())?;
+                    Op::Put { row, origin: None }
+                }
+                _ => Op::Delete,
+            };
+            let version = Version {
+                relation: self.layout.oid,
+                key: self.identity.key_of(row)?,
+                position: ChangePosition::just_before(self.end),
+            };
+            self.fold.put(Entry { version, op })?;
+        }
+        Ok(())
+    }
+}

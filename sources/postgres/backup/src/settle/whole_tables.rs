@@ -1,0 +1,285 @@
+//! Copies relations in full under the final snapshot. Several parts, of one relation or of many,
+//! are read at once.
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog};
+use holdfast_postgres_layer::fingerprint::{RowForms, SumBuffers};
+use holdfast_postgres_log::pages;
+use holdfast_postgres_log::pages::{OpenOutcome, PageRange, open_range_within, open_whole};
+use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
+use holdfast_postgres_server::copy::{CopyBlocks, rows_of};
+use holdfast_postgres_server::layout::{Handling, Layout, Oid, WholeReason};
+use holdfast_postgres_server::session::Session;
+use holdfast_source::{LayerWriter, TupleWriter};
+use holdfast_types::{ErrorCode, Fault, RowSum};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::SettleContext;
+use super::final_snapshot::DatabaseSnapshot;
+use crate::late_ddl::{ColumnTypes, check_names};
+use crate::read::RowWriter;
+
+/// The number of additional concurrent parts. Only idle streams are used, so another job never
+/// prolongs the snapshot.
+const MORE_STREAMS: usize = 3;
+
+struct RelationPart {
+    /// The relation's index in the catalog, and the part's index in the relation.
+    place: (usize, usize),
+    layout: Layout,
+    range: Option<PageRange>,
+    /// The approximate size in bytes, for progress reports.
+    bytes: u64,
+}
+
+impl RelationPart {
+    fn name(&self) -> String {
+        let name = self.layout.display_name();
+        match self.range {
+            Some(_) => format!("{name}, part {}", self.place.1 + 1),
+            None => name,
+        }
+    }
+}
+
+/// The objects and totals of a copied part.
+#[derive(Default)]
+struct CopiedPart {
+    objects: Vec<String>,
+    sum: RowSum,
+    bytes: u64,
+}
+
+/// A session that reads parts, with the writer that stores them.
+struct CopyStream {
+    layer_writer: Box<dyn TupleWriter>,
+    session: Option<Session>,
+}
+
+/// The streams that copy parts in parallel under one snapshot.
+struct CopyPool<'a> {
+    settling: &'a SettleContext<'a>,
+    idle: Mutex<Vec<CopyStream>>,
+    /// The snapshot id to import. It changes if the holder is replaced.
+    snapshot: Mutex<String>,
+}
+
+/// Copies all relations that the catalog stores in full, and records their objects in it. Returns
+/// the bytes copied.
+pub(super) async fn copy_all(
+    settling: &SettleContext<'_>,
+    view: &DatabaseSnapshot,
+    held: &mut HeldSnapshot,
+    catalog: &mut DatabaseCatalog,
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<u64, Fault> {
+    let pieces = pieces(catalog, view, &settling.bad_pages.lock());
+    let count = pieces.len();
+    let bytes = pieces.iter().map(|relation_part| relation_part.bytes).sum();
+    (settling.backup.steps).begin("copying relations whole", count as u64, bytes);
+    let more = (settling.member.throttle).idle_streams(MORE_STREAMS.min(count.saturating_sub(1)));
+    let mut idle = Vec::new();
+    for _ in 0..=more.len() {
+        idle.push(CopyStream {
+            layer_writer: layer_writer.tuple_writer()?,
+            session: None,
+        });
+    }
+    let at_once = idle.len();
+    let pool = CopyPool {
+        settling,
+        idle: Mutex::new(idle),
+        snapshot: Mutex::new(held.id()?.to_owned()),
+    };
+    let mut copying = stream::iter(pieces)
+        .map(|relation_part| pool.copy(relation_part))
+        .buffer_unordered(at_once);
+    let mut copied: BTreeMap<(usize, usize), CopiedPart> = BTreeMap::new();
+    while let Some((place, part)) = copying.try_next().await? {
+        copied.insert(place, part);
+        settling.check_wal_budget().await?;
+        held.keep(&settling.member.env, &settling.dsn).await?;
+        held.id()?.clone_into(&mut lock(&pool.snapshot));
+    }
+    drop(copying);
+    let mut bytes = 0;
+    for (number, entry) in catalog.relations.iter_mut().enumerate() {
+        let (Content::Whole { objects }, None) = (&mut entry.content, entry.sum) else {
+            continue;
+        };
+        let mut sum = RowSum::default();
+        for (_, part) in copied.range_mut((number, 0)..(number + 1, 0)) {
+            objects.append(&mut part.objects);
+            sum.merge(&part.sum);
+            bytes += part.bytes;
+        }
+        entry.rows = Some(sum.rows.0);
+        entry.sum = Some(sum);
+    }
+    Ok(bytes)
+}
+
+/// Splits the relations to copy into parts. If reading a relation failed before, the part that
+/// failed comes first. So do relations whose values may be names, which any rename can spoil.
+fn pieces(
+    catalog: &DatabaseCatalog,
+    view: &DatabaseSnapshot,
+    bad_pages: &BTreeMap<Oid, u32>,
+) -> Vec<RelationPart> {
+    let mut pieces = Vec::new();
+    for (number, entry) in catalog.relations.iter().enumerate() {
+        // A relation with a sum was already copied as a small relation.
+        if !matches!(entry.content, Content::Whole { .. }) || entry.sum.is_some() {
+            continue;
+        }
+        let layout = &entry.layout;
+        let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
+        // Page ranges need the built-in heap, and cannot be combined with a table's own row filter.
+        let has_pages = layout.handling != Handling::Whole(WholeReason::AccessMethod);
+        let ranges = if has_pages && layout.filter.is_none() {
+            pages::plan(heap, total, view.page_bytes)
+        } else {
+            vec![PageRange::ALL]
+        };
+        let is_cut = ranges.len() > 1;
+        let bytes = total / ranges.len().max(1) as u64;
+        let mut ranges: Vec<(usize, PageRange)> = ranges.into_iter().enumerate().collect();
+        if let Some(page) = bad_pages.get(&layout.oid) {
+            ranges.sort_by_key(|(_, range)| range.start.abs_diff(*page));
+        }
+        pieces.extend(ranges.into_iter().map(|(part, range)| RelationPart {
+            place: (number, part),
+            layout: layout.clone(),
+            range: is_cut.then_some(range),
+            bytes,
+        }));
+    }
+    pieces.sort_by_key(|piece| !piece.layout.has_text_columns());
+    pieces
+}
+
+impl CopyPool<'_> {
+    /// Copies a part. The result is empty if the relation cannot be read.
+    async fn copy(
+        &self,
+        relation_part: RelationPart,
+    ) -> Result<((usize, usize), CopiedPart), Fault> {
+        let settling = self.settling;
+        if settling.unread().contains_key(&relation_part.layout.oid) {
+            return Ok((relation_part.place, CopiedPart::default()));
+        }
+        let copy_stream = lock(&self.idle).pop();
+        let mut copy_stream = copy_stream
+            .ok_or_else(|| Fault::internal("more parts are being read than there are streams"))?;
+        let session = match copy_stream.session.take() {
+            Some(session) => session,
+            None => settling.member.data(&settling.plan.name).await?,
+        };
+        let steps = &settling.backup.steps;
+        let name = relation_part.name();
+        steps.started(&name);
+        // Each part has its own transaction, so a relation is only locked while it is read.
+        let snapshot = lock(&self.snapshot).clone();
+        import(&session, &snapshot).await?;
+        let types = ColumnTypes::of(&session, [&relation_part.layout]).await?;
+        let read = self.read(&relation_part, session, copy_stream.layer_writer.as_mut());
+        let read = read.await;
+        // An altered type can also be the cause of an error.
+        let checked = types.check(&settling.session).await;
+        checked.map_err(|fault| fault.context(relation_part.layout.display_name()))?;
+        let copied = match read {
+            Ok((session, copied)) => {
+                if types.has_names {
+                    check_names(&session, &settling.session).await?;
+                }
+                session.execute("COMMIT").await?;
+                copy_stream.session = Some(session);
+                copied
+            }
+            Err(fault) => {
+                let page = relation_part.range.map_or(0, |range| range.start);
+                settling.leave_out(&relation_part.layout, Some(page), fault)?;
+                CopiedPart::default()
+            }
+        };
+        lock(&self.idle).push(copy_stream);
+        steps.ended(&name, relation_part.bytes);
+        Ok((relation_part.place, copied))
+    }
+
+    async fn read(
+        &self,
+        relation_part: &RelationPart,
+        session: Session,
+        layer_writer: &mut dyn TupleWriter,
+    ) -> Result<(Session, CopiedPart), Fault> {
+        let settling = self.settling;
+        let layout = &relation_part.layout;
+        let forms = RowForms::read(&session, layout, &layout.schema, &layout.name).await?;
+        let forms = Arc::new(forms);
+        let opened = match relation_part.range {
+            Some(range) => open_range_within(session, layout, range).await?,
+            None => open_whole(session, layout).await?,
+        };
+        let OpenOutcome::Reading(mut part) = opened else {
+            return Err(Fault::new(
+                ErrorCode::HistoryGone,
+                format!(
+                    "{} was truncated, altered or dropped after its snapshot was taken",
+                    layout.display_name()
+                ),
+            )
+            .hint("the final step is retried with a newer snapshot"));
+        };
+        let columns = layout.columns.len();
+        let mut copied = CopiedPart::default();
+        let mut writer = RowWriter::begin(layer_writer, layout).await?;
+        let mut blocks = Some(CopyBlocks::default());
+        while let Some(reader) = &mut blocks {
+            let chunk = match part.next().await.transpose() {
+                Ok(chunk) => chunk,
+                Err(fault) => return Err(writer.cut_short(fault).await),
+            };
+            let rows = match chunk {
+                Some(chunk) => {
+                    settling.member.throttle.pass(chunk.len() as u64).await;
+                    reader.feed(chunk)?
+                }
+                None => blocks.take().unwrap_or_default().finish()?,
+            };
+            let Some(rows) = rows else {
+                continue;
+            };
+            let forms = Arc::clone(&forms);
+            let own = rows.clone();
+            let summing = (settling.member.env).blocking(move || sum_of(&forms, &own, columns));
+            let (sum, ()) = futures::try_join!(summing, writer.push(rows))?;
+            copied.sum.merge(&sum);
+            if writer.bytes() >= settling.backup.part_size.0 {
+                writer = writer
+                    .next(layout, &mut copied.objects, &mut copied.bytes)
+                    .await?;
+            }
+        }
+        let (name, bytes) = writer.end_named().await?;
+        copied.objects.extend(name);
+        copied.bytes += bytes;
+        Ok((part.finish().await?, copied))
+    }
+}
+
+fn sum_of(forms: &RowForms, rows: &Bytes, columns: usize) -> Result<RowSum, Fault> {
+    let mut sum = RowSum::default();
+    let mut buffers = SumBuffers::default();
+    for row in rows_of(rows, columns) {
+        forms.add_stored(&mut sum, row?, &mut buffers)?;
+    }
+    Ok(sum)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock()
+}

@@ -1,0 +1,162 @@
+//! The known state of a database's relations when settling begins, from the plan or the parent
+//! layer.
+
+use holdfast_postgres_layer::catalog::{
+    DatabaseCatalog, LargeObjectParts, RelationStamp, split_relation_id,
+};
+use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_schema::definition_marks::DefinitionState;
+use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_source::LoggedBackup;
+use holdfast_types::{Fault, LayerEnd, Relation, RowSum, TargetIndex};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::doubts::NameVersions;
+use super::schema::ParentSchema;
+use crate::plan::{DatabasePlan, relation_plan};
+
+/// A relation at the start of the window.
+pub(super) struct PlannedRelation {
+    pub(super) layout: Arc<Layout>,
+    pub(super) standing: RelationStamp,
+}
+
+/// The state of the relations at the start of the window.
+#[derive(Default)]
+pub(super) struct WindowStart {
+    /// The relations whose changes make the layer exact.
+    pub(super) planned: BTreeMap<Oid, PlannedRelation>,
+    /// All relations in the parent layer or the plan.
+    pub(super) known: BTreeSet<Oid>,
+    /// The known relations that are covered by OID. Partitions that are only included through their
+    /// parent are not, because they leave when they are detached.
+    pub(super) by_number: BTreeSet<Oid>,
+    /// Whether a known relation was publishable but not published.
+    pub(super) has_unpublished: bool,
+    /// The approximate page at which the parent layer failed to read each relation.
+    pub(super) bad_pages: BTreeMap<Oid, u32>,
+    /// The parent layer's schema, if it has a digest.
+    pub(super) parent_schema: Option<ParentSchema>,
+    /// The parent layer's large objects, and the snapshot under which it read them.
+    pub(super) parent_objects: Option<(LargeObjectParts, Visibility)>,
+    /// The schemas and types of all known relations.
+    pub(super) name_versions: NameVersions,
+    /// What the parent layer knows for comparisons.
+    pub(super) parent: Option<ParentState>,
+}
+
+/// The end of the parent layer.
+pub(super) struct ParentState {
+    pub(super) end: LayerEnd,
+    /// Both are `None` in layers from older releases.
+    pub(super) snapshot: Option<Visibility>,
+    pub(super) definitions: Option<DefinitionState>,
+    /// See [`DatabaseCatalog::allowance`].
+    pub(super) allowance: u64,
+    pub(super) tables: BTreeMap<Oid, ParentTable>,
+}
+
+/// What the parent layer knows of a table's rows.
+#[derive(Clone, Copy)]
+pub(super) struct ParentTable {
+    pub(super) equal: Option<LayerEnd>,
+    pub(super) sum: Option<RowSum>,
+}
+
+impl ParentState {
+    fn of(catalog: &DatabaseCatalog) -> Self {
+        let tables = catalog.relations.iter().map(|entry| {
+            let table = ParentTable {
+                equal: entry.equal,
+                sum: entry.sum,
+            };
+            (entry.layout.oid, table)
+        });
+        Self {
+            end: catalog.layer_end(),
+            snapshot: catalog
+                .definitions
+                .as_ref()
+                .and_then(|it| it.snapshot.parse().ok()),
+            definitions: catalog.definitions.clone(),
+            allowance: catalog.allowance,
+            tables: tables.collect(),
+        }
+    }
+}
+
+impl WindowStart {
+    pub(super) fn of(
+        backup: &LoggedBackup,
+        plan: &DatabasePlan,
+        planned: &[Relation],
+    ) -> Result<Self, Fault> {
+        let mut window = Self::default();
+        if plan.log.as_ref().is_some_and(|log| log.continues) {
+            let parent = DatabaseCatalog::find(&backup.parent, plan.database)?;
+            let mut parent = parent.ok_or_else(|| {
+                Fault::invalid(format!(
+                    "the parent's catalog of database {} is missing",
+                    plan.name
+                ))
+            })?;
+            let snapshot = window
+                .parent
+                .insert(ParentState::of(&parent))
+                .snapshot
+                .clone();
+            window.parent_objects =
+                snapshot.map(|it| (std::mem::take(&mut parent.large_objects), it));
+            window.parent_schema = ParentSchema::take(&mut parent);
+            for entry in parent.relations {
+                if !entry.is_only_a_partition {
+                    window.by_number.insert(entry.layout.oid);
+                }
+                window.add(entry.layout, entry.standing);
+            }
+            window.bad_pages.extend(parent.left_out.bad_pages);
+            return Ok(window);
+        }
+        let target = TargetIndex::of(&backup.target);
+        window.known.extend(&plan.covered);
+        window.by_number.extend(&plan.covered);
+        for relation in planned {
+            // A relation without a definition only marks that its name exists.
+            let is_marker = relation.definition.is_empty();
+            if split_relation_id(relation.id).0 == plan.database && !is_marker {
+                let plan = relation_plan(relation)?;
+                if target.covers(&relation.name) {
+                    window.by_number.insert(plan.layout.oid);
+                }
+                window.add(plan.layout, plan.standing);
+            }
+        }
+        Ok(window)
+    }
+
+    /// Whether a relation is backed up by its changes, unless they turn out to be incomplete.
+    pub(super) fn tracks(&self, layout: &Layout) -> bool {
+        (self.planned.get(&layout.oid))
+            .is_some_and(|planned| planned.layout.handling == layout.handling)
+    }
+
+    pub(super) fn parent_table(&self, table: Oid) -> Option<ParentTable> {
+        self.parent.as_ref()?.tables.get(&table).copied()
+    }
+
+    fn add(&mut self, layout: Layout, standing: RelationStamp) {
+        self.known.insert(layout.oid);
+        self.name_versions.add(&standing);
+        if !(layout.is_tracked() || layout.is_multiset() && standing.named.is_some()) {
+            return;
+        }
+        if !standing.is_in_log() {
+            self.has_unpublished = true;
+            return;
+        }
+        let layout = Arc::new(layout);
+        self.planned
+            .insert(layout.oid, PlannedRelation { layout, standing });
+    }
+}

@@ -1,0 +1,77 @@
+//! Keeps a restore test from ending the chains of the server that it restores into.
+//!
+//! A slot retains all WAL of its server, including that of scratch databases. A test therefore
+//! fails as soon as a hold there has used half of its budget. The other half is the application's.
+
+use futures::future::{Either, select};
+use holdfast_postgres_log::hold::PREFIX;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::throttle;
+use holdfast_source::LoggedRestore;
+use holdfast_types::{ByteCount, Fault};
+use std::time::Duration;
+
+use crate::{PostgresMember, any_database, wal_budget};
+
+/// The interval between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Runs one step of a restore. For a restore test, stops it once a hold retains too much WAL.
+///
+/// # Errors
+/// `FailedPrecondition` if the step was stopped, or the step's own error.
+pub(crate) async fn watched<T>(
+    member: &PostgresMember,
+    restore: &LoggedRestore,
+    step: impl Future<Output = Result<T, Fault>> + Unpin,
+) -> Result<T, Fault> {
+    if !restore.job_options.purpose().is_test() {
+        return step.await;
+    }
+    let session = any_database(member).await?;
+    throttle::check_spare_connections(&session).await?;
+    let budget = wal_budget::budget(member, &session).await?;
+    check(&session, budget).await?;
+    let watch = Box::pin(async {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if let Err(fault) = check(&session, budget).await {
+                return fault;
+            }
+        }
+    });
+    match select(step, watch).await {
+        Either::Left((outcome, _)) => outcome,
+        Either::Right((fault, _)) => Err(fault),
+    }
+}
+
+/// Checks the Holdfast slot that retains the most WAL.
+async fn check(session: &Session, budget: u64) -> Result<(), Fault> {
+    let sql = "SELECT s.slot_name::text, s.safe_wal_size,
+            pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_current_wal_lsn(), s.restart_lsn)::int8
+        FROM pg_catalog.pg_replication_slots s
+        WHERE pg_catalog.starts_with(s.slot_name::text, $1) AND s.restart_lsn IS NOT NULL
+          AND NOT pg_catalog.pg_is_in_recovery()
+        ORDER BY s.restart_lsn LIMIT 1";
+    let rows = session.query(sql, &[&PREFIX]).await?;
+    let Some(row) = rows.first() else {
+        return Ok(());
+    };
+    let bytes = |count: i64| u64::try_from(count).unwrap_or(0);
+    let retained = bytes(row.get(2));
+    // The server's own limit may be lower than the budget.
+    let safe: Option<i64> = row.get(1);
+    let limit = safe.map_or(budget, |safe| budget.min(retained + bytes(safe)));
+    if retained <= limit / 2 {
+        return Ok(());
+    }
+    let slot: String = row.get(0);
+    let message = format!(
+        "the restore test was stopped to protect a chain: replication slot {slot} retains {} of WAL, more than half of the {} at which it is dropped",
+        ByteCount(retained),
+        ByteCount(limit)
+    );
+    Err(Fault::precondition(message)
+        .hint("give the restore test a scratch source on another server, or raise the WAL budget"))
+}

@@ -1,0 +1,178 @@
+//! Takes a database out of a backup, without a restore's destination.
+//!
+//! A worker computes the state with the restore's own selection and merge, and streams it in parts:
+//! `contents` is all but the rows, `rows` are those, and `archive` joins both for `pg_restore`.
+//! Whatever needs values as text goes through a `scratch` database in the client's process.
+
+mod archive;
+mod compression;
+mod contents;
+mod frames;
+mod restriction;
+mod rows;
+mod scratch;
+mod table_data;
+mod toc;
+mod unrecorded_shapes;
+
+pub use contents::Contents;
+pub use scratch::{QueryColumn, QueryResult, ScratchDatabase, ScratchProgress, ScratchTable};
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, stream};
+use holdfast_env::Env;
+use holdfast_postgres_layer::catalog::{from_json, to_json};
+use holdfast_postgres_layer::large_object_chunks::Chunks;
+use holdfast_postgres_log::scratch_dirs::ScratchDirs;
+use holdfast_postgres_restore::read_chunks;
+use holdfast_postgres_restore::select::{SelectedDatabase, Selection};
+use holdfast_postgres_schema::globals::Globals;
+use holdfast_postgres_schema::pg_dump::text;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_source::{ExportPiece, Exporter, LayerReader, LoggedRestore};
+use holdfast_types::{ExportPart, Fault};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::sync::OnceCell;
+
+use self::restriction::Restriction;
+
+type Pieces<'a> = BoxStream<'a, Result<ExportPiece, Fault>>;
+
+/// One database of a backup at one time.
+pub struct PostgresExporter {
+    env: Env,
+    restore: LoggedRestore,
+    layer_reader: Arc<dyn LayerReader>,
+    scratch_dirs: Arc<ScratchDirs>,
+    selected: OnceCell<(SelectedDatabase, Contents)>,
+}
+
+impl std::fmt::Debug for PostgresExporter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PostgresExporter").finish_non_exhaustive()
+    }
+}
+
+impl Exporter for PostgresExporter {
+    fn read(&self, part: ExportPart) -> Pieces<'_> {
+        stream::once(Box::pin(self.open(part)))
+            .try_flatten()
+            .boxed()
+    }
+}
+
+/// Returns a piece of a part that is one file.
+fn unnamed(data: Bytes, fraction: f64) -> ExportPiece {
+    ExportPiece {
+        file: String::new(),
+        data,
+        fraction,
+    }
+}
+
+impl PostgresExporter {
+    pub fn new(
+        env: Env,
+        restore: LoggedRestore,
+        layer_reader: Arc<dyn LayerReader>,
+        scratch_dirs: Arc<ScratchDirs>,
+    ) -> Self {
+        Self {
+            env,
+            restore,
+            layer_reader,
+            scratch_dirs,
+            selected: OnceCell::new(),
+        }
+    }
+
+    async fn open(&self, part: ExportPart) -> Result<Pieces<'_>, Fault> {
+        let (database, contents) = self
+            .selected
+            .get_or_try_init(|| Box::pin(self.select()))
+            .await?;
+        let whole = |data: Bytes| stream::iter([Ok(unnamed(data, 1.0))]).boxed();
+        Ok(match part {
+            ExportPart::Archive(format, level) => {
+                archive::write(self, database, contents, format, level)?
+            }
+            ExportPart::Roles => whole(self.write_roles(database, contents).await?),
+            ExportPart::Definitions => whole(to_json(contents)?),
+            ExportPart::Rows(table) => {
+                let rows = rows::read(self, database, Oid(table), |block| {
+                    Ok(frames::of_rows(&block))
+                });
+                rows.map_ok(|(frame, fraction)| unnamed(frame, fraction))
+                    .boxed()
+            }
+            ExportPart::LargeObjects => {
+                let chunks = self.read_chunks(database, contents).await?;
+                chunks
+                    .map_ok(|chunk| unnamed(frames::of_chunk(&chunk), 0.0))
+                    .boxed()
+            }
+        })
+    }
+
+    async fn select(&self) -> Result<(SelectedDatabase, Contents), Fault> {
+        let layer_reader = self.layer_reader.as_ref();
+        let selection = Box::pin(Selection::read(
+            &self.restore,
+            layer_reader,
+            &self.scratch_dirs,
+        ))
+        .await?;
+        let database = selection.databases.into_iter().next();
+        let database = database.ok_or_else(|| Fault::not_found("nothing is left to export"))?;
+        let contents = Contents::read(&self.restore, &database, layer_reader).await?;
+        Ok((database, contents))
+    }
+
+    async fn read_chunks<'a>(
+        &'a self,
+        database: &'a SelectedDatabase,
+        contents: &Contents,
+    ) -> Result<Chunks<'a>, Fault> {
+        if contents.large_objects.is_empty() {
+            return Ok(stream::empty().boxed());
+        }
+        read_chunks(
+            &self.env,
+            &self.scratch_dirs,
+            database,
+            self.layer_reader.as_ref(),
+        )
+        .await
+    }
+
+    async fn write_roles(
+        &self,
+        database: &SelectedDatabase,
+        contents: &Contents,
+    ) -> Result<Bytes, Fault> {
+        let newest = database.newest()?;
+        let globals: Globals = from_json(
+            &self
+                .layer_reader
+                .blob(newest.layer, &newest.catalog.globals)
+                .await?,
+        )?;
+        let restriction = Restriction::new(&self.env, &contents.archive.dump_version);
+        let mut script = format!(
+            "-- Roles, memberships and tablespaces. Run this with psql; those that exist give errors.\n\
+             {}SET client_encoding = 'UTF8';\n",
+            restriction.first_line
+        );
+        for statement in globals.statements(
+            &BTreeSet::new(),
+            &BTreeSet::new(),
+            newest.catalog.facts.server_major,
+        ) {
+            script += &format!("{};\n", statement.sql);
+        }
+        script += &restriction.last_line;
+        Ok(text::write(&script).into())
+    }
+}

@@ -1,0 +1,182 @@
+//! Fills a scratch database.
+
+use holdfast_postgres_restore::{
+    LoadTarget, RestoreProgress, exists, find_reading_tables, is_check_violation, is_rejection,
+    load_large_objects, load_noted, prefer_fast_compression,
+};
+use holdfast_postgres_schema::Plan;
+use holdfast_postgres_server::identifier::qualified;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::run;
+use holdfast_types::{ExportPart, Fault};
+
+use super::needs::Needs;
+use super::{CONTEXT, ScratchDatabase, name_of};
+use crate::contents::Table;
+use crate::frames;
+
+impl ScratchDatabase<'_> {
+    /// Loads the tables of the extensions that exist so far.
+    pub(super) async fn load_extension_tables(&mut self) -> Result<(), Fault> {
+        self.load_matching(Table::is_of_extension).await
+    }
+
+    /// Loads all tables. Those whose generated columns may read others come last.
+    pub(super) async fn load_all_tables(&mut self) -> Result<(), Fault> {
+        let reading = find_reading_tables(&self.database.session().await?).await?;
+        self.load_matching(|table| table.layout.generated.is_empty())
+            .await?;
+        self.load_matching(|table| !reading.contains(&name_of(table)))
+            .await?;
+        self.load_matching(|_| true).await
+    }
+
+    /// Loads and builds what one statement needs.
+    pub(super) async fn load_needs(
+        &mut self,
+        session: &Session,
+        needs: Needs,
+    ) -> Result<(), Fault> {
+        self.load_matching(|table| needs.tables.contains(&name_of(table)))
+            .await?;
+        for (schema, name) in &needs.tables {
+            analyze(session, schema, name).await?;
+        }
+        self.create_late_entries(needs.keys).await?;
+        if needs.views.is_empty() {
+            return Ok(());
+        }
+        let plan = Plan::of(&self.archive, &self.options);
+        (self.database.work_db)
+            .fill(&plan, &needs.views, &self.reporter)
+            .await?;
+        self.note_refreshed(&needs.views);
+        for view in &needs.views {
+            analyze(session, &view.schema, &view.name).await?;
+        }
+        Ok(())
+    }
+
+    async fn load_matching(&mut self, is_wanted: impl Fn(&Table) -> bool) -> Result<(), Fault> {
+        let tables = self
+            .contents
+            .tables
+            .iter()
+            .filter(|table| self.empty.contains(&name_of(table)) && is_wanted(table));
+        let tables = Vec::from_iter(tables);
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let session = self.database.session().await?;
+        prefer_fast_compression(&session).await?;
+        for table in tables {
+            // A table that the server has refused was reported then.
+            if exists(
+                &session,
+                "to_regclass",
+                &qualified(&table.layout.schema, &table.layout.name),
+            )
+            .await?
+            {
+                Box::pin(self.load_table(&session, table)).await?;
+                self.empty.remove(&name_of(table));
+            }
+        }
+        Ok(())
+    }
+
+    async fn load_table(&self, session: &Session, table: &Table) -> Result<(), Fault> {
+        let layout = &table.layout;
+        let marks = self.database.marks();
+        let name = layout.display_name();
+        let part = layout.oid.to_string();
+        self.reporter.progress.show(&format!("rows of {name}"));
+        let mut target = LoadTarget {
+            search_path: table.search_path.clone(),
+            ..LoadTarget::of(layout, &self.contents.facts)
+        };
+        let rows = || frames::read_rows(self.export.read(ExportPart::Rows(layout.oid.0)));
+        while let Err(fault) = load_noted(session, marks, &target, &part, rows(), || None).await {
+            let is_violation = is_check_violation(&fault);
+            if is_violation && self.database.defer_checks(&part, &fault).await? {
+                continue;
+            }
+            // A violation that remains without checks is one of a partition's bounds.
+            if target.is_lenient || !(is_violation || is_rejection(&fault)) {
+                return Err(fault);
+            }
+            target.is_lenient = true;
+        }
+        if !target.is_lenient {
+            return Ok(());
+        }
+        let differences = marks
+            .row_differences(session)
+            .await?
+            .remove(&part)
+            .unwrap_or_default();
+        if !differences.partitions.is_empty() {
+            self.reporter.warning(&format!(
+                "rows of {} moved to other partitions, because this server hashes or sorts their keys differently",
+                name.escape_debug()
+            ));
+        }
+        differences.reason.map_or(Ok(()), |reason| {
+            let what = format!(
+                "table {} lacks {} of its rows, which the server rejects: {reason}",
+                name.escape_debug(),
+                differences.missing
+            );
+            self.reporter.problem(&what, None)
+        })
+    }
+
+    pub(super) async fn load_large_objects(&self) -> Result<(), Fault> {
+        let objects = &self.contents.large_objects;
+        if objects.is_empty() {
+            return Ok(());
+        }
+        self.reporter.progress.show("large objects");
+        let session = self.database.session().await?;
+        let chunks = frames::read_chunks(self.export.read(ExportPart::LargeObjects));
+        load_large_objects(
+            &session,
+            self.database.marks(),
+            "all",
+            objects,
+            chunks,
+            false,
+            false,
+        )
+        .await
+    }
+
+    pub(super) async fn set_sequences(&self) -> Result<(), Fault> {
+        let session = self.database.session().await?;
+        for sequence in &self.contents.sequences {
+            match run(&session, CONTEXT, &sequence.statements).await {
+                Err(fault) if !fault.is_retryable() => {
+                    let name = sequence.name.escape_debug();
+                    let what = format!("sequence {name} lacks its value: {}", fault.message);
+                    self.reporter.problem(&what, None)?;
+                }
+                other => other?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Gathers a relation's statistics, if its types allow that. No answer depends on them.
+async fn analyze(session: &Session, schema: &str, name: &str) -> Result<(), Fault> {
+    match run(
+        session,
+        CONTEXT,
+        &format!("ANALYZE {}", qualified(schema, name)),
+    )
+    .await
+    {
+        Err(fault) if !fault.is_retryable() => Ok(()),
+        other => other,
+    }
+}

@@ -1,0 +1,74 @@
+//! Finds the shapes of types in the schema, for the layers of releases that did not record them.
+
+use crate::contents::Contents;
+use holdfast_postgres_schema::Entry;
+use holdfast_postgres_server::value_shape::{ScalarKind, ValueShape};
+
+/// Returns the shape of a type, as far as loading its values depends on it. Its name may be followed
+/// by the rest of a definition.
+pub(crate) fn find_shape(text: &str, contents: &Contents) -> ValueShape {
+    let name = take_name(text);
+    if let Some(element) = name.strip_suffix("[]") {
+        return ValueShape::Array(Box::new(find_named(element, contents)));
+    }
+    find_named(&name, contents)
+}
+
+/// Returns the first word of a text, without quotes and without what it has in parentheses.
+fn take_name(text: &str) -> String {
+    let mut name = String::new();
+    let mut is_quoted = false;
+    let mut depth = 0_usize;
+    for letter in text.trim_start().chars() {
+        match letter {
+            '"' => is_quoted = !is_quoted,
+            _ if is_quoted => name.push(letter),
+            '(' => depth += 1,
+            ')' if depth > 0 => depth -= 1,
+            _ if depth > 0 => {}
+            ' ' | '\n' | ',' | ';' => break,
+            _ => name.push(letter),
+        }
+    }
+    name
+}
+
+fn find_named(name: &str, contents: &Contents) -> ValueShape {
+    let is_named = |entry: &&Entry| {
+        let own = entry
+            .schema
+            .as_deref()
+            .and_then(|schema| name.strip_prefix(schema));
+        matches!(entry.label.as_str(), "DOMAIN" | "TYPE")
+            && own.and_then(|it| it.strip_prefix('.')) == Some(&entry.name)
+    };
+    if let Some(entry) = contents.archive.entries.iter().find(is_named) {
+        return find_defined(entry, contents);
+    }
+    let mut extensions = contents.facts.extensions.iter();
+    let postgis = extensions.find(|it| it.name == "postgis");
+    let kind = match name.rsplit_once('.') {
+        Some((schema, name)) if postgis.is_some_and(|it| it.schema == schema) => {
+            ScalarKind::of_type(name)
+        }
+        Some(_) => None,
+        None => ScalarKind::of_type(name),
+    };
+    kind.map_or(ValueShape::Plain, ValueShape::Scalar)
+}
+
+/// A type cannot contain itself, so this ends.
+fn find_defined(entry: &Entry, contents: &Contents) -> ValueShape {
+    let Some((_, body)) = entry.definition.split_once("\" AS ") else {
+        return ValueShape::Plain;
+    };
+    if entry.label == "DOMAIN" {
+        return find_shape(body, contents);
+    }
+    let Some((fields, _)) = body.strip_prefix('(').and_then(|it| it.split_once("\n);")) else {
+        return ValueShape::Plain;
+    };
+    let fields = fields.split("\n\t").skip(1);
+    let types = fields.filter_map(|field| Some(field.split_once("\" ")?.1));
+    ValueShape::Record(types.map(|text| find_shape(text, contents)).collect())
+}

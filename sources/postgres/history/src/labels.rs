@@ -1,0 +1,174 @@
+//! Follows the labels of enum types that were renamed since rows were stored.
+//!
+//! A stored value is the text of its label. A table's stamp has the OIDs of its labels, and a layer's
+//! schema has their texts in the same order. Where that does not suffice, and another label has taken
+//! a text, the table is refused: the server would accept the value as that other one.
+
+use holdfast_postgres_schema::Archive;
+use holdfast_postgres_server::layout::{Column, FIRST_USER_OID, Oid};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::tuple::Field;
+use holdfast_types::Fault;
+use memchr::memmem;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::label_map::LabelMap;
+use crate::windows::DatabaseHistory;
+
+/// Why the rows of a table cannot be used.
+pub(crate) const UNFOLLOWED: &str =
+    "a label of its enum type was renamed since, and cannot be followed in all its rows";
+
+/// All labels of the types that have one of some labels, in their order.
+const LABELS: &str = "SELECT oid::text, xmin::text, convert_to(enumlabel::text, getdatabaseencoding()), enumtypid FROM pg_enum
+    WHERE enumtypid IN (SELECT enumtypid FROM pg_enum WHERE oid::text = ANY ($1)) ORDER BY enumtypid, enumsortorder";
+
+const ENCODED: &str = "SELECT convert_to(it, getdatabaseencoding()) FROM unnest($1::text[]) WITH ORDINALITY t (it, n) ORDER BY n";
+
+/// The enum type that a type is, or is an array of, through any domains.
+const ENUM_TYPE: &str = "WITH RECURSIVE parts(oid, depth) AS (SELECT $1::oid, 0
+    UNION ALL SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END, depth + (typtype <> 'd')::int
+    FROM parts JOIN pg_type USING (oid) WHERE typtype = 'd' OR typcategory = 'A'
+) SELECT oid, depth = 1 FROM parts JOIN pg_type USING (oid) WHERE typtype = 'e' AND depth <= 1";
+
+/// [`holdfast_postgres_layer::catalog::RelationStamp::labels`].
+pub(crate) type StampedLabels = BTreeMap<String, String>;
+
+type Texts = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// What has happened to the labels of a table.
+#[derive(Default)]
+pub(crate) struct LabelChanges {
+    /// For the enum types whose former texts are known, the present text of each.
+    renames: BTreeMap<Oid, Texts>,
+    /// The present texts of the labels that were added or renamed, if any was renamed.
+    written: Vec<Vec<u8>>,
+}
+
+impl LabelChanges {
+    /// `stamped` is from a layer before the stored rows. If `is_exact`, it is also true of all of them.
+    pub(crate) async fn find(
+        session: &Session,
+        history: &DatabaseHistory<'_>,
+        table: Oid,
+        stamped: &StampedLabels,
+        is_exact: bool,
+    ) -> Result<Self, Fault> {
+        if stamped.is_empty() {
+            return Ok(Self::default());
+        }
+        let labels = session
+            .query(LABELS, &[&Vec::from_iter(stamped.keys())])
+            .await?;
+        let find_xid =
+            |row: &tokio_postgres::Row| stamped.get(row.get::<_, &str>(0)).map(String::as_str);
+        let written = Vec::from_iter(
+            labels
+                .iter()
+                .filter(|row| find_xid(row) != Some(row.get(1))),
+        );
+        if written.iter().all(|row| find_xid(row).is_none()) {
+            return Ok(Self::default());
+        }
+        let mut own = Self {
+            renames: BTreeMap::new(),
+            written: written.iter().map(|row| row.get(2)).collect(),
+        };
+        let mut layers = history.layers.iter().filter(|_| is_exact);
+        let Some(layer) = layers.rfind(|it| {
+            it.relation(table)
+                .is_some_and(|it| it.standing.labels == *stamped)
+        }) else {
+            return Ok(own);
+        };
+        let schema = history
+            .chain
+            .layer_reader
+            .blob(layer.layer, &layer.catalog.schema)
+            .await?;
+        let archive = Archive::parse(&schema)?;
+        for rows in labels.chunk_by(|one, next| one.get::<_, u32>(3) == next.get::<_, u32>(3)) {
+            let oid = Oid(rows[0].get(3));
+            let entry = archive
+                .entries
+                .iter()
+                .find(|it| it.oid == oid && it.label == "TYPE");
+            let former = entry
+                .and_then(|it| parse_labels(&it.definition))
+                .unwrap_or_default();
+            let former = session.query(ENCODED, &[&former]).await?;
+            let present = Vec::from_iter(rows.iter().filter(|row| find_xid(row).is_some()));
+            if former.len() == present.len() {
+                let texts = former
+                    .iter()
+                    .zip(present)
+                    .map(|(former, present)| (former.get(0), present.get(2)));
+                own.renames.insert(oid, texts.collect());
+            }
+        }
+        Ok(own)
+    }
+
+    /// Returns the renamed labels of a column, if it has an enum type or an array of one.
+    pub(crate) async fn find_map(
+        &self,
+        session: &Session,
+        column: &Column,
+    ) -> Result<Option<Arc<LabelMap>>, Fault> {
+        if self.renames.is_empty() || column.type_oid < FIRST_USER_OID || column.as_text {
+            return Ok(None);
+        }
+        let found = session.query(ENUM_TYPE, &[&column.type_oid.0]).await?.pop();
+        Ok(found.and_then(|row| {
+            Some(Arc::new(LabelMap {
+                texts: self.renames.get(&Oid(row.get(0)))?.clone(),
+                is_array: row.get(1),
+            }))
+        }))
+    }
+
+    /// Whether the values of a column without a [map](Self::find_map) must be [searched](Self::is_taken).
+    pub(crate) fn may_affect(&self, column: &Column) -> bool {
+        !self.written.is_empty() && column.type_oid >= FIRST_USER_OID
+    }
+
+    /// Whether a value may have a text that another label has taken.
+    pub(crate) fn is_taken(&self, field: Field<'_>) -> bool {
+        match field {
+            Field::Value(value) => {
+                (self.written.iter()).any(|it| memmem::find(value, it).is_some())
+            }
+            Field::Null | Field::Unchanged => false,
+        }
+    }
+}
+
+/// Reads the labels in `CREATE TYPE … AS ENUM (…)`, as `pg_dump` writes it.
+fn parse_labels(definition: &str) -> Option<Vec<String>> {
+    let (_, mut rest) = definition.split_once(" AS ENUM (\n")?;
+    let mut labels = Vec::new();
+    while let Some(quoted) = rest.trim_start_matches([' ', '\n', ',']).strip_prefix('\'') {
+        let (label, tail) = quoted.split_once('\'')?;
+        match labels.last_mut().filter(|_| rest.starts_with('\'')) {
+            Some(last) => *last = format!("{last}'{label}"),
+            None => labels.push(label.to_owned()),
+        }
+        rest = tail;
+    }
+    Some(labels)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_read_with_their_quotes() {
+        let definition = "CREATE TYPE s.t AS ENUM (\n    'it''s',\n    '',\n    'a,\n)'\n);\n";
+        assert_eq!(
+            parse_labels(definition).expect("labels"),
+            ["it's", "", "a,\n)"]
+        );
+    }
+}

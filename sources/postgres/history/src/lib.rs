@@ -1,0 +1,171 @@
+//! Looks into the changes that a chain has kept, and undoes them.
+//!
+//! * `windows` finds what has a database's changes: the collected log, or layers with history. `chains`
+//!   joins those of several chains.
+//! * `walk` passes their summaries to a `listing`, and `row_versions` follows one key through them.
+//! * `states` selects the rows at a moment as a restore does, and `difference` compares two states.
+//! * In a table's `stretches`, its `lines` become `trails`, which have each change with its old row. A
+//!   `row_filter` tests those.
+//! * `undo` turns a difference around, and writes it to the live database.
+
+mod chains;
+mod difference;
+mod label_map;
+mod labels;
+mod lines;
+mod listing;
+mod live_database;
+mod patterns;
+mod row_filter;
+mod row_versions;
+mod same_values;
+mod states;
+mod stretches;
+mod table_rows;
+mod trails;
+mod transaction_test;
+mod undo;
+mod values;
+mod walk;
+mod windows;
+
+use async_trait::async_trait;
+use holdfast_env::Env;
+use holdfast_postgres_log::scratch_dirs::ScratchDirs;
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_state::moment::ChainReader;
+use holdfast_source::{ChangeHistory, LayerReader, LogReader, Notes, Steps};
+use holdfast_types::changes::{ChangeFilter, ChangeList, RowHistory, RowQuery};
+use holdfast_types::undo::{Undo, UndoPlan};
+use holdfast_types::{Fault, RowCount};
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::undo::PreparedUndo;
+use self::windows::DatabaseHistory;
+
+/// How often, and at which interval, an undo looks whether the log has reached the end of its period.
+const LOG_POLLS: u32 = 20;
+const LOG_POLL: Duration = Duration::from_secs(1);
+
+/// Reads the changes of one server from a chain.
+#[derive(Debug)]
+pub struct PostgresHistory {
+    env: Env,
+    /// `None` if there is only the collection.
+    server: Option<Dsn>,
+    scratch_dirs: Arc<ScratchDirs>,
+}
+
+impl PostgresHistory {
+    /// Creates a reader. Rows that do not fit in memory go into `scratch_dirs`.
+    #[must_use]
+    pub fn new(env: Env, server: Option<Dsn>, scratch_dirs: Arc<ScratchDirs>) -> Self {
+        Self {
+            env,
+            server,
+            scratch_dirs,
+        }
+    }
+
+    fn chain<'a>(
+        &'a self,
+        layer_reader: &'a dyn LayerReader,
+        log: Option<&'a dyn LogReader>,
+    ) -> Result<ChainReader<'a>, Fault> {
+        let log = log.ok_or_else(|| Fault::internal("the chain has no layers"))?;
+        Ok(ChainReader {
+            layer_reader,
+            log,
+            scratch_dirs: &self.scratch_dirs,
+        })
+    }
+
+    async fn prepare(
+        &self,
+        undo: &Undo,
+        chains: &[Arc<dyn LayerReader>],
+        steps: &Steps,
+    ) -> Result<PreparedUndo, Fault> {
+        let server = self
+            .server
+            .as_ref()
+            .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
+        let logs = Vec::from_iter(chains.iter().map(|it| it.whole_log()));
+        let mut polls = 0;
+        loop {
+            let mut opened = Vec::new();
+            for (layer_reader, log) in chains.iter().zip(&logs) {
+                let chain = self.chain(layer_reader.as_ref(), log.as_deref())?;
+                opened.push(DatabaseHistory::open_all(chain, &undo.scope).await?);
+            }
+            // A period may end now, which the collected log has yet to reach.
+            let until = undo.scope.until;
+            let databases = || opened.iter().flatten();
+            let is_reached = |own: &DatabaseHistory<'_>| {
+                databases().any(|it| it.id == own.id && until <= it.kept_until())
+            };
+            let is_awaited = databases().any(|it| it.will_reach(until) && !is_reached(it));
+            let is_behind = undo.commit.is_none() && is_awaited;
+            if !is_behind || polls == LOG_POLLS {
+                return Box::pin(PreparedUndo::new(&self.env, server, undo, &opened, steps)).await;
+            }
+            polls += 1;
+            tokio::time::sleep(LOG_POLL).await;
+        }
+    }
+}
+
+#[async_trait]
+impl ChangeHistory for PostgresHistory {
+    async fn list(
+        &self,
+        filter: &ChangeFilter,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<ChangeList, Fault> {
+        let log = layer_reader.whole_log();
+        let databases =
+            DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &filter.scope)
+                .await?;
+        Box::pin(listing::list(&databases, filter, self.server.as_ref())).await
+    }
+
+    async fn show_row(
+        &self,
+        query: &RowQuery,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowHistory, Fault> {
+        let log = layer_reader.whole_log();
+        let databases =
+            DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &query.scope)
+                .await?;
+        Box::pin(row_versions::find(
+            &self.env,
+            self.server.as_ref(),
+            &databases,
+            query,
+        ))
+        .await
+    }
+
+    async fn plan_undo(
+        &self,
+        undo: &Undo,
+        with_script: bool,
+        chains: &[Arc<dyn LayerReader>],
+    ) -> Result<UndoPlan, Fault> {
+        let prepared = self.prepare(undo, chains, &Steps::default()).await?;
+        Box::pin(prepared.plan(with_script)).await
+    }
+
+    async fn undo(
+        &self,
+        undo: &Undo,
+        chains: &[Arc<dyn LayerReader>],
+        notes: &Notes,
+        steps: &Steps,
+    ) -> Result<RowCount, Fault> {
+        let prepared = self.prepare(undo, chains, steps).await?;
+        Box::pin(prepared.apply(notes, steps)).await
+    }
+}

@@ -1,0 +1,238 @@
+//! Passes the changes of some tables to a sink in their order, from the log or from a layer's history.
+
+use futures::TryStreamExt;
+use holdfast_postgres_layer::rows::{read_version_row, relation_range};
+use holdfast_postgres_log::changes::{
+    ChangePosition, ChangeStream, Event, RowChange, Transaction, Truncation,
+};
+use holdfast_postgres_log::fold::{Entry, Fold, KeepVersions, Op, Version};
+use holdfast_postgres_log::key::Key;
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_state::new_fold;
+use holdfast_types::{Fault, SegmentId, Timestamp};
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::windows::{DatabaseHistory, Window};
+
+/// The limits of the events that are passed to the sink's thread at once.
+const BATCH_EVENTS: usize = 8192;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// Takes changes, off the event loop.
+pub(crate) trait ChangeSink: Send + 'static {
+    /// [`Event::Reshaped`] says that changes of a table are missing.
+    fn take(&mut self, event: Event) -> Result<(), Fault>;
+}
+
+/// What is read of a change that does not have the columns of its layout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reshaped {
+    Nothing,
+    Key,
+    /// Also the columns that have kept their names.
+    NamedColumns,
+}
+
+/// Says whether a transaction is wanted. One from a layer's history has neither a time nor a number.
+pub(crate) type CommitTest<'a> = &'a (dyn Fn(&Transaction) -> bool + Sync);
+
+/// The changes to read in a window.
+pub(crate) struct LineRequest<'a> {
+    pub(crate) layouts: Vec<Arc<Layout>>,
+    pub(crate) commits: Range<WalPosition>,
+    pub(crate) is_wanted: CommitTest<'a>,
+    pub(crate) reshaped: Reshaped,
+}
+
+impl DatabaseHistory<'_> {
+    pub(crate) async fn read_lines<S: ChangeSink>(
+        &self,
+        window: &Window,
+        request: &LineRequest<'_>,
+        sink: S,
+    ) -> Result<S, Fault> {
+        match &window.segments {
+            Some(segments) => Box::pin(self.read_segments(segments, request, sink)).await,
+            None => Box::pin(self.read_versions(window.place + 1, request, sink)).await,
+        }
+    }
+
+    async fn read_segments<S: ChangeSink>(
+        &self,
+        segments: &[SegmentId],
+        request: &LineRequest<'_>,
+        mut sink: S,
+    ) -> Result<S, Fault> {
+        let commits = &request.commits;
+        let has_some = |id: &&SegmentId| commits.start.0 < id.end && id.start < commits.end.0;
+        let segments = segments.iter().filter(has_some).copied().collect();
+        let stored = self.chain.log.changes(self.id, segments);
+        let layouts = request.layouts.iter().cloned();
+        let mut stream =
+            ChangeStream::of_segments(stored, commits.clone(), Timestamp::MAX, layouts);
+        match request.reshaped {
+            Reshaped::Nothing => {}
+            Reshaped::Key => stream.keep_keys(),
+            Reshaped::NamedColumns => stream.keep_named_columns(),
+        }
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let mut is_wanted = false;
+        while let Some(event) = stream.next().await? {
+            match &event {
+                Event::Begin(transaction) => is_wanted = (request.is_wanted)(transaction),
+                Event::Commit(_) => {}
+                Event::Reshaped { .. } if request.reshaped != Reshaped::Nothing => {}
+                _ if !is_wanted => {}
+                _ => {
+                    bytes += event.logical_len();
+                    batch.push(event);
+                }
+            }
+            if batch.len() >= BATCH_EVENTS || bytes >= BATCH_BYTES {
+                sink = self.pass(std::mem::take(&mut batch), sink).await?;
+                bytes = 0;
+            }
+        }
+        batch.extend(stream.keyless().map(|relation| Event::Reshaped {
+            relation,
+            position: ChangePosition::start_of(commits.start),
+        }));
+        self.pass(batch, sink).await
+    }
+
+    async fn pass<S: ChangeSink>(&self, events: Vec<Event>, mut sink: S) -> Result<S, Fault> {
+        let passing = move || {
+            events
+                .into_iter()
+                .try_for_each(|it| sink.take(it))
+                .map(|()| sink)
+        };
+        self.chain.scratch_dirs.env().blocking(passing).await
+    }
+
+    /// A layer has the versions by their keys, so they are sorted again.
+    async fn read_versions<S: ChangeSink>(
+        &self,
+        place: usize,
+        request: &LineRequest<'_>,
+        sink: S,
+    ) -> Result<S, Fault> {
+        let layer = &self.layers[place];
+        let is_wanted = |commit: WalPosition| {
+            let transaction = Transaction {
+                commit,
+                time: None,
+                xid: 0,
+            };
+            request.commits.contains(&commit) && (request.is_wanted)(&transaction)
+        };
+        let scratch = self.chain.scratch_dirs.take().await?;
+        let mut fold = scratch
+            .blocking(|it| new_fold(&it, KeepVersions::Last, "order"))
+            .await?;
+        let mut truncations = Vec::new();
+        for layout in &request.layouts {
+            let entry = layer.relation(layout.oid);
+            if entry.is_none_or(|it| !it.layout.same_form(layout)) {
+                continue;
+            }
+            let own = layer.catalog.truncations.iter();
+            truncations.extend(own.filter(|(oid, at)| *oid == layout.oid && is_wanted(at.commit)));
+            let names = &layer.catalog.versions;
+            let mut batches =
+                self.chain
+                    .layer_reader
+                    .rows(layer.layer, names, relation_range(layout.oid));
+            while let Some(batch) = batches.try_next().await? {
+                let entries = batch.iter().map(|row| read_version_row(row, layout));
+                let mut entries = entries.collect::<Result<Vec<_>, _>>()?;
+                entries.retain(|it| is_wanted(it.version.position.commit));
+                let adding = move |_| {
+                    entries
+                        .into_iter()
+                        .try_for_each(|it| fold.put(key_by_position(it)?))?;
+                    Ok(fold)
+                };
+                fold = scratch.blocking(adding).await?;
+            }
+        }
+        scratch
+            .blocking(move |_| pass_versions(fold, truncations, sink))
+            .await
+    }
+}
+
+/// Keys a version by its position. The deletion of an old key precedes the row under the new one.
+fn key_by_position(Entry { version, op }: Entry) -> Result<Entry, Fault> {
+    let position = version.position;
+    let key = Key::join(&[
+        Some(&position.commit.0.to_be_bytes()),
+        Some(&position.ordinal.to_be_bytes()),
+        Some(&[u8::from(op != Op::Delete)]),
+        Some(&version.relation.0.to_be_bytes()),
+        Some(version.key.bytes()),
+    ])?;
+    let version = Version {
+        relation: Oid(0),
+        key,
+        position,
+    };
+    Ok(Entry { version, op })
+}
+
+/// Undoes [`key_by_position`].
+fn read_change(Entry { version, op }: Entry) -> Result<RowChange, Fault> {
+    let mut parts = version.key.parts().skip(3);
+    let relation = parts.next().and_then(<[u8]>::first_chunk);
+    let (relation, key) = relation
+        .zip(parts.next())
+        .ok_or_else(|| Fault::internal("a sorted version has no key"))?;
+    Ok(RowChange {
+        relation: Oid(u32::from_be_bytes(*relation)),
+        position: version.position,
+        key: Key::from_own(version.key.bytes().slice_ref(key)),
+        old_key: None,
+        new: match op {
+            Op::Put { row, .. } => Some(row),
+            Op::Delete => None,
+        },
+    })
+}
+
+/// Blocking.
+fn pass_versions<S: ChangeSink>(
+    fold: Fold,
+    mut truncations: Vec<(Oid, ChangePosition)>,
+    mut sink: S,
+) -> Result<S, Fault> {
+    truncations.sort_by_key(|(_, position)| std::cmp::Reverse(*position));
+    let mut versions = fold.finish()?.rows();
+    let mut read = || versions.next_entry()?.map(read_change).transpose();
+    let mut next = read()?;
+    loop {
+        let is_due =
+            |(_, at): &mut (_, ChangePosition)| next.as_ref().is_none_or(|it| *at < it.position);
+        if let Some((relation, position)) = truncations.pop_if(is_due) {
+            sink.take(Event::Truncate(Truncation {
+                relations: vec![relation],
+                position,
+                xid: 0,
+                restart_identity: false,
+            }))?;
+            continue;
+        }
+        let Some(mut change) = std::mem::replace(&mut next, read()?) else {
+            return Ok(sink);
+        };
+        if let Some(moved) = next.take_if(|it| it.position == change.position) {
+            change = RowChange {
+                old_key: Some(change.key),
+                ..moved
+            };
+            next = read()?;
+        }
+        sink.take(Event::Row(change))?;
+    }
+}

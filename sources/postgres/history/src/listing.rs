@@ -1,0 +1,172 @@
+//! Lists the transactions that a filter selects, and counts all changes over time.
+
+use holdfast_postgres_log::summary::OtherTransactions;
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_types::changes::{
+    ChangeBucket, ChangeFilter, ChangeList, ChangeScope, ListedTransaction, TransactionSummary,
+};
+use holdfast_types::{Fault, Timestamp};
+
+use crate::chains::JoinedHistory;
+use crate::live_database::LiveDatabase;
+use crate::row_filter::find_matches;
+use crate::transaction_test::TransactionTest;
+use crate::walk::{Part, Visitor};
+use crate::windows::{CLOCK_SLACK, DatabaseHistory};
+
+/// See [`holdfast_source::ChangeHistory::list`]. It returns up to the limit for each database.
+pub(crate) async fn list(
+    databases: &[DatabaseHistory<'_>],
+    filter: &ChangeFilter,
+    server: Option<&Dsn>,
+) -> Result<ChangeList, Fault> {
+    let scope = &filter.scope;
+    let mut timeline = Timeline {
+        scope,
+        buckets: vec![ChangeBucket::default(); filter.buckets as usize],
+    };
+    let mut list = ChangeList::default();
+    let mut misfits = Vec::new();
+    for history in databases {
+        let joined = JoinedHistory::of(history);
+        let mut test = TransactionTest::new(&joined, filter)?;
+        if !filter.rows.is_empty() {
+            let name = &history.name;
+            let database = server.map(|server| LiveDatabase { server, name });
+            let found = Box::pin(find_matches(&joined, &test, database)).await?;
+            test.narrow_to(&found.commits);
+            list.notes.extend(found.unread);
+            misfits.extend(found.misfit);
+        }
+        let mut selection = TransactionSelection {
+            test,
+            database: &history.name,
+            kept: Vec::new(),
+        };
+        list.notes.extend(history.walk(&mut selection).await?);
+        list.transactions.append(&mut selection.kept);
+        if filter.buckets > 0 {
+            history.walk(&mut timeline).await?;
+        }
+        list.notes
+            .extend(history.describe_holes(scope.since, scope.until));
+        let kept = history
+            .windows
+            .iter()
+            .filter(|it| it.since < it.until && it.overlaps(scope.since, scope.until));
+        list.kept_until = list.kept_until.max(kept.map(|it| it.until).max());
+    }
+    if misfits.len() == databases.len() {
+        list.notes.extend(misfits.pop());
+    }
+    list.buckets = timeline.buckets;
+    Ok(list)
+}
+
+/// The best transactions so far.
+struct TransactionSelection<'a> {
+    test: TransactionTest<'a>,
+    database: &'a str,
+    /// The highest rank first.
+    kept: Vec<ListedTransaction>,
+}
+
+impl Visitor for TransactionSelection<'_> {
+    fn needs(&self, part: &Part) -> bool {
+        let filter = self.test.filter;
+        let lowest = self.kept.get((filter.limit as usize).saturating_sub(1));
+        let is_too_old = |lowest: &ListedTransaction| {
+            !filter.is_by_size && part.until.plus(CLOCK_SLACK) < lowest.summary.time
+        };
+        let has_all = self
+            .test
+            .ids
+            .as_ref()
+            .is_some_and(|it| it.len() <= self.kept.len());
+        self.test.may_be_in(part) && !has_all && !lowest.is_some_and(is_too_old)
+    }
+
+    fn take_others(
+        &mut self,
+        others: &OtherTransactions,
+        named: &[TransactionSummary],
+        part: &Part,
+    ) -> bool {
+        let filter = self.test.filter;
+        // Among transactions of one size, any will do.
+        let weights = named.iter().filter_map(|it| self.test.weigh(it));
+        let weights = weights.chain(self.kept.iter().map(|it| it.weight));
+        let is_outweighed = |most| {
+            filter.is_by_size && weights.filter(|it| *it >= most).count() >= filter.limit as usize
+        };
+        self.test
+            .weigh_others(others, part)
+            .is_none_or(is_outweighed)
+    }
+
+    fn take(&mut self, summary: TransactionSummary) {
+        let filter = self.test.filter;
+        let Some(weight) = self.test.weigh(&summary) else {
+            return;
+        };
+        let listed = ListedTransaction {
+            database: self.database.to_owned(),
+            summary,
+            weight: if filter.is_by_size { weight } else { 0 },
+        };
+        let place = self.kept.partition_point(|it| it.rank() > listed.rank());
+        self.kept.insert(place, listed);
+        self.kept.truncate(filter.limit as usize);
+    }
+}
+
+/// The changes in equal parts of a period.
+struct Timeline<'a> {
+    scope: &'a ChangeScope,
+    buckets: Vec<ChangeBucket>,
+}
+
+impl Timeline<'_> {
+    fn place_of(&self, time: Timestamp) -> Option<usize> {
+        let since = self.scope.since.as_micros();
+        let until = self.scope.until.as_micros();
+        let offset = time
+            .as_micros()
+            .checked_sub(since + 1)
+            .filter(|_| time <= self.scope.until)?;
+        usize::try_from(u128::from(offset) * self.buckets.len() as u128 / u128::from(until - since))
+            .ok()
+    }
+}
+
+impl Visitor for Timeline<'_> {
+    fn needs(&self, part: &Part) -> bool {
+        part.overlaps(self.scope.since, self.scope.until)
+    }
+
+    /// They count for the middle of their part, if that is no longer than a bucket or a segment.
+    fn take_others(
+        &mut self,
+        others: &OtherTransactions,
+        _: &[TransactionSummary],
+        part: &Part,
+    ) -> bool {
+        let length = part.until.since(part.since);
+        let period = self.scope.until.since(self.scope.since);
+        let is_short = length.0
+            <= (period.0 / self.buckets.len() as u64).max(if part.is_rollup { 0 } else { 60_000 });
+        let middle =
+            Timestamp::from_micros(part.since.as_micros().midpoint(part.until.as_micros()));
+        if let Some(place) = self.place_of(middle).filter(|_| is_short) {
+            self.buckets[place].rows.add(others.total);
+        }
+        is_short
+    }
+
+    fn take(&mut self, transaction: TransactionSummary) {
+        if let Some(place) = self.place_of(transaction.time) {
+            self.buckets[place].rows.add(transaction.total());
+            self.buckets[place].schema_changes += transaction.schema.len() as u64;
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Selects tables by patterns. A table includes its partitions.
+
+use holdfast_postgres_layer::catalog::Partitions;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_types::{Fault, NamePattern};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::chains::JoinedHistory;
+
+/// Some patterns, applied to one database.
+pub(crate) struct TablePatterns {
+    database: String,
+    patterns: Vec<NamePattern>,
+    /// The partitions of the tables that match, and perhaps their other names.
+    others: BTreeSet<String>,
+}
+
+impl TablePatterns {
+    pub(crate) fn new(history: &JoinedHistory<'_>, patterns: &[String]) -> Result<Self, Fault> {
+        let mut own = Self {
+            database: history.last().name.clone(),
+            patterns: patterns
+                .iter()
+                .map(|it| it.parse())
+                .collect::<Result<_, _>>()?,
+            others: BTreeSet::new(),
+        };
+        let catalogs = history.list_catalogs();
+        for catalog in catalogs.filter(|it| !patterns.is_empty() && !it.partitions.is_empty()) {
+            let partitions = Partitions::new(catalog);
+            for layout in catalog.relations.iter().map(|entry| &entry.layout) {
+                if own.has(&layout.display_name()) {
+                    let names = partitions
+                        .of(layout.oid)
+                        .into_iter()
+                        .map(|it| it.layout.display_name());
+                    own.others.extend(names);
+                }
+            }
+        }
+        Ok(own)
+    }
+
+    /// Also selects the other names of the tables that match, unless several tables had such a name.
+    pub(crate) fn follow_renames(&mut self, history: &JoinedHistory<'_>) {
+        let mut owners: BTreeMap<String, BTreeSet<Oid>> = BTreeMap::new();
+        for layout in history.list_layouts().filter(|_| !self.patterns.is_empty()) {
+            owners
+                .entry(layout.display_name())
+                .or_default()
+                .insert(layout.oid);
+        }
+        let matching = owners.iter().filter(|(name, _)| self.has(name));
+        let matching = BTreeSet::from_iter(matching.flat_map(|(_, oids)| oids.iter().copied()));
+        let others = owners
+            .into_iter()
+            .filter(|(_, oids)| oids.len() == 1 && oids.is_subset(&matching));
+        self.others.extend(others.map(|(name, _)| name));
+    }
+
+    /// Whether a pattern matches a `schema.table`.
+    pub(crate) fn has(&self, table: &str) -> bool {
+        // Either name may contain a dot.
+        let mut splits = table
+            .match_indices('.')
+            .map(|(at, _)| [self.database.as_str(), &table[..at], &table[at + 1..]]);
+        self.others.contains(table)
+            || splits.any(|name| self.patterns.iter().any(|it| it.matches(&name)))
+    }
+
+    /// Like [`Self::has`], but no pattern at all selects every table.
+    pub(crate) fn selects(&self, table: &str) -> bool {
+        self.patterns.is_empty() || self.has(table)
+    }
+}

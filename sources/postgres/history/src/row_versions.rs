@@ -1,0 +1,543 @@
+//! Follows one key through a database's history.
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use holdfast_env::Env;
+use holdfast_postgres_layer::catalog::{CommitTimes, Content};
+use holdfast_postgres_layer::description::Description;
+use holdfast_postgres_layer::gaps::find_gaps;
+use holdfast_postgres_layer::rows::{read_version_row, row_key};
+use holdfast_postgres_log::changes::{ChangePosition, ChangeStream, Event, Transaction};
+use holdfast_postgres_log::fold::Op;
+use holdfast_postgres_log::key::Key;
+use holdfast_postgres_log::row_identity::RowIdentity;
+use holdfast_postgres_schema::definition_marks::ObjectKey;
+use holdfast_postgres_schema::{PG_CLASS, application_path};
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::layout::{Column, Layout, WalPosition};
+use holdfast_postgres_server::tuple::{Field, Tuple};
+use holdfast_source::successor;
+use holdfast_types::changes::{
+    ChangeKind, ColumnChange, ListedTransaction, RowCounts, RowDifference, RowHistory, RowQuery,
+    TransactionSummary,
+};
+use holdfast_types::{Fault, KeyRange, SegmentId, Timestamp};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use crate::chains::JoinedHistory;
+use crate::patterns::TablePatterns;
+use crate::states::Cut;
+use crate::table_rows::{FilledSink, RowSink, read_all};
+use crate::values::{ValueConverter, has_spellings};
+use crate::windows::{CLOCK_SLACK, DatabaseHistory, Window};
+
+/// Stands for a value that the log lacks, in a row whose earlier version is unknown.
+const UNCHANGED: &str = "(unchanged)";
+
+/// What one transaction left under the key.
+struct KeyVersion {
+    transaction: TransactionSummary,
+    /// The index of the layer that has the row's layout.
+    place: usize,
+    /// It may lack unchanged values.
+    row: Option<Tuple>,
+    /// Whether those are in the key's previous version.
+    continues: bool,
+    is_truncation: bool,
+}
+
+/// The newest versions so far.
+struct KeyVersions<'a> {
+    query: &'a RowQuery,
+    key: Key,
+    kept: VecDeque<KeyVersion>,
+    is_cut: bool,
+}
+
+impl KeyVersions<'_> {
+    fn add(&mut self, mut version: KeyVersion) -> Result<(), Fault> {
+        let scope = &self.query.scope;
+        let time = version.transaction.time;
+        if time <= scope.since || scope.until < time {
+            return Ok(());
+        }
+        let is_same = |last: &mut KeyVersion| last.transaction.commit == version.transaction.commit;
+        if let Some(earlier) = self.kept.pop_back_if(is_same) {
+            if let (Some(row), Some(earlier), true) =
+                (&mut version.row, &earlier.row, version.continues)
+            {
+                *row = row.filled_from(earlier)?;
+            }
+            version.continues &= earlier.continues;
+        }
+        self.kept.push_back(version);
+        if self.kept.len() > self.query.limit as usize {
+            self.is_cut = self.kept.pop_front().is_some();
+        }
+        Ok(())
+    }
+}
+
+/// See [`holdfast_source::ChangeHistory::show_row`].
+pub(crate) async fn find(
+    env: &Env,
+    server: Option<&Dsn>,
+    databases: &[DatabaseHistory<'_>],
+    query: &RowQuery,
+) -> Result<RowHistory, Fault> {
+    let (history, table) = find_table(databases, query)?;
+    let server = server.map(|dsn| dsn.with_database(&history.name));
+    let mut values = ValueConverter::new(env, server, &history.newest().facts);
+    let search_path = application_path(&history.newest().facts);
+    let (key, is_certain) = read_key(table, query, &values, &search_path).await?;
+    let mut versions = KeyVersions {
+        query,
+        key,
+        kept: VecDeque::new(),
+        is_cut: false,
+    };
+    let scope = &query.scope;
+    let mut found = RowHistory {
+        notes: history.describe_holes(scope.since, scope.until),
+        ..RowHistory::default()
+    };
+    for window in history
+        .windows
+        .iter()
+        .filter(|it| !it.commits.is_empty() && it.overlaps(scope.since, scope.until))
+    {
+        let layout = history.layers[window.place]
+            .relation(table.oid)
+            .map(|entry| &entry.layout);
+        let has_key = |it: &&Layout| {
+            it.is_tracked()
+                && it
+                    .key_columns()
+                    .map(|it| it.type_oid)
+                    .eq(table.key_columns().map(|it| it.type_oid))
+        };
+        let is_whole = match (layout.filter(has_key), &window.segments) {
+            (None, _) => false,
+            (Some(layout), Some(segments)) => {
+                Box::pin(history.read_logged(window, segments, layout, &mut versions)).await?
+            }
+            (Some(layout), None) => {
+                Box::pin(history.read_layered(window, layout, &mut versions)).await?
+            }
+        };
+        if !is_whole {
+            found.notes.push(format!("{} was created or altered between {} and {}, so versions of that time may be missing", table.display_name(), window.since, window.until));
+        }
+    }
+    if versions.is_cut {
+        found.notes.push(
+            "there are earlier versions: raise the limit, or choose an earlier end".to_owned(),
+        );
+    }
+    // The row before the next version, if it is known, and the layer that has its layout.
+    let mut previous: Option<(usize, Option<Tuple>)> = None;
+    for mut version in versions.kept {
+        let layout_at = |place: usize| {
+            history.layers[place]
+                .relation(table.oid)
+                .map_or(table, |entry| &entry.layout)
+        };
+        let layout = layout_at(version.place);
+        let is_valid = |(place, _): &(usize, _)| {
+            *place == version.place || found.notes.is_empty() && layout_at(*place).same_form(layout)
+        };
+        let before = match previous.take().filter(is_valid) {
+            Some((_, row)) => EarlierRow::from(row),
+            None => Box::pin(history.find_row(layout, &versions.key, &version.transaction)).await?,
+        };
+        if let (Some(row), EarlierRow::Present(before), true) =
+            (&mut version.row, &before, version.continues)
+        {
+            *row = row.filled_from(before)?;
+        }
+        if let Some(difference) = compare(layout, &before, &version, &mut values).await {
+            let counts = count_one(difference.kind);
+            let summary = TransactionSummary {
+                tables: [(layout.display_name(), counts)].into(),
+                ..version.transaction
+            };
+            let listed = ListedTransaction {
+                database: history.name.clone(),
+                summary,
+                weight: 0,
+            };
+            let key = Vec::from_iter(
+                query
+                    .key
+                    .iter()
+                    .map(|(name, value)| format!("{name}={value}")),
+            );
+            found.versions.push((
+                listed,
+                RowDifference {
+                    key: key.join(", "),
+                    ..difference
+                },
+            ));
+        }
+        previous = Some((version.place, version.row));
+    }
+    if found.versions.is_empty() && !is_certain {
+        found.notes.push(format!(
+            "the key of {} was looked for exactly as it is spelt; its type has equal values in other spellings, such as another case or scale",
+            table.display_name()
+        ));
+    }
+    found.notes.extend(values.describe_unshown());
+    Ok(found)
+}
+
+fn count_one(kind: ChangeKind) -> RowCounts {
+    let count = |own| u64::from(kind == own);
+    RowCounts {
+        inserted: count(ChangeKind::Insert),
+        updated: count(ChangeKind::Update),
+        deleted: count(ChangeKind::Delete),
+        truncations: count(ChangeKind::Truncate),
+    }
+}
+
+/// Finds the only table that a query matches, with its newest layout.
+fn find_table<'a, 'b>(
+    databases: &'a [DatabaseHistory<'b>],
+    query: &RowQuery,
+) -> Result<(&'a DatabaseHistory<'b>, &'a Layout), Fault> {
+    let mut found = BTreeMap::new();
+    for history in databases {
+        let patterns = TablePatterns::new(&JoinedHistory::of(history), &query.scope.tables)?;
+        for layout in history.list_layouts().filter(|it| it.handling.has_rows()) {
+            if patterns.has(&layout.display_name()) {
+                found.insert(
+                    format!("{}.{}", history.name, layout.display_name()),
+                    (history, layout),
+                );
+            }
+        }
+    }
+    let names = Vec::from_iter(found.keys().take(10).cloned()).join(", ");
+    match (found.pop_first(), found.is_empty()) {
+        (None, _) => Err(Fault::not_found(format!(
+            "the backup has no table {}",
+            query.scope.tables.join(", ")
+        ))
+        .hint("list its tables with `holdfast backups show`")),
+        (Some(_), false) => Err(Fault::invalid(format!(
+            "several tables or partitions match: {names}"
+        ))
+        .hint("name one of them")),
+        (Some((_, (_, layout))), true) if !layout.is_tracked() => {
+            Err(Fault::precondition(format!(
+                "the log cannot follow one row of {names}, which is {}",
+                layout.handling
+            ))
+            .hint("restore the table as of a time instead"))
+        }
+        (Some((_, only)), true) => Ok(only),
+    }
+}
+
+/// Returns the key, and whether the row is certainly stored under it.
+async fn read_key(
+    layout: &Layout,
+    query: &RowQuery,
+    values: &ValueConverter<'_>,
+    search_path: &str,
+) -> Result<(Key, bool), Fault> {
+    let wrong_columns = || {
+        let columns = Vec::from_iter(layout.key_columns().map(|it| it.name.as_str())).join(", ");
+        Fault::invalid(format!(
+            "the key of {} is ({columns})",
+            layout.display_name()
+        ))
+        .hint("give column=value for each of these columns")
+    };
+    let find_text = |column: &Column| {
+        let given = query.key.iter().find(|(name, _)| *name == column.name);
+        let given = given.filter(|_| query.key.len() == layout.key.len());
+        given
+            .map(|(_, text)| text.as_str())
+            .ok_or_else(wrong_columns)
+    };
+    let mut texts: Vec<&str> = layout
+        .key_columns()
+        .map(find_text)
+        .collect::<Result<_, _>>()?;
+    let is_loose = layout.key_columns().any(has_spellings);
+    let mut stored = None;
+    if is_loose {
+        stored = values.respell(layout, &texts, search_path).await;
+    }
+    if let Some(stored) = &stored {
+        texts = stored.iter().map(String::as_str).collect();
+    }
+    let mut parts = Vec::new();
+    for (column, text) in layout.key_columns().zip(texts) {
+        parts.push(values.read(column, text).await?);
+    }
+    let key = Key::join(&Vec::from_iter(parts.iter().map(|it| Some(it.as_slice()))))?;
+    Ok((key, !is_loose || stored.is_some()))
+}
+
+/// What a key had before one of its versions.
+enum EarlierRow {
+    Unknown,
+    Absent,
+    Present(Tuple),
+}
+
+impl From<Option<Tuple>> for EarlierRow {
+    fn from(row: Option<Tuple>) -> Self {
+        row.map_or(Self::Absent, Self::Present)
+    }
+}
+
+/// Describes a version. Returns `None` if the key had no row, and has none.
+async fn compare(
+    layout: &Layout,
+    before: &EarlierRow,
+    version: &KeyVersion,
+    values: &mut ValueConverter<'_>,
+) -> Option<RowDifference> {
+    let kind = match (before, &version.row) {
+        (EarlierRow::Absent, None) => return None,
+        (_, None) if version.is_truncation => ChangeKind::Truncate,
+        (_, None) => ChangeKind::Delete,
+        (EarlierRow::Absent, Some(_)) => ChangeKind::Insert,
+        (_, Some(_)) => ChangeKind::Update,
+    };
+    let old_row = match before {
+        EarlierRow::Present(row) => Some(row),
+        EarlierRow::Unknown | EarlierRow::Absent => None,
+    };
+    let [old, new] = [old_row, version.row.as_ref()]
+        .map(|row| Vec::from_iter(row.into_iter().flat_map(Tuple::fields)));
+    let mut columns = Vec::new();
+    for (place, column) in layout.columns.iter().enumerate() {
+        let fields = [old.get(place), new.get(place)];
+        if fields[0] == fields[1] {
+            continue;
+        }
+        let mut texts = [None, None];
+        for (text, field) in texts.iter_mut().zip(fields) {
+            *text = match field {
+                Some(Field::Value(value)) => Some(values.show(column, value).await),
+                Some(Field::Unchanged) => Some(UNCHANGED.to_owned()),
+                Some(Field::Null) | None => None,
+            };
+        }
+        let [mut earlier, after] = texts;
+        if matches!(before, EarlierRow::Unknown) {
+            earlier = Some("(unknown)".to_owned());
+        }
+        columns.push(ColumnChange {
+            name: column.name.clone(),
+            before: earlier,
+            after,
+        });
+    }
+    Some(RowDifference {
+        kind,
+        key: String::new(),
+        columns,
+    })
+}
+
+/// Looks for the row with a key.
+struct RowFinder {
+    key: Key,
+    identity: RowIdentity,
+    row: Option<Tuple>,
+}
+
+impl RowSink for RowFinder {
+    fn take(&mut self, row: Tuple) -> Result<(), Fault> {
+        if self.identity.key_of(row.bytes())? == self.key {
+            self.row = Some(row);
+        }
+        Ok(())
+    }
+}
+
+fn summarize(transaction: Transaction, window: &Window, has_number: bool) -> TransactionSummary {
+    TransactionSummary {
+        commit: Some(transaction.commit.0),
+        number: has_number.then_some(transaction.xid),
+        time: transaction.time.unwrap_or(window.until),
+        since: transaction.time.is_none().then_some(window.since),
+        ..TransactionSummary::default()
+    }
+}
+
+impl DatabaseHistory<'_> {
+    /// Returns what a key had before a transaction.
+    async fn find_row(
+        &self,
+        layout: &Layout,
+        key: &Key,
+        transaction: &TransactionSummary,
+    ) -> Result<EarlierRow, Fault> {
+        let Some(commit) = transaction.commit else {
+            return Ok(EarlierRow::Unknown);
+        };
+        let cut = Cut::Position(WalPosition(commit));
+        let Some(states) = self.select_at(cut, &|it| it.oid == layout.oid).await? else {
+            return Ok(EarlierRow::Unknown);
+        };
+        let Some(relation) = states
+            .state
+            .relation(layout.oid)
+            .filter(|it| it.layout.same_form(layout))
+        else {
+            return Ok(EarlierRow::Unknown);
+        };
+        let table = self.open_table(&states.state, relation).await?;
+        let finder = RowFinder {
+            key: key.clone(),
+            identity: table.identity.clone(),
+            row: None,
+        };
+        Ok(match read_all(self.chain, &table, finder).await? {
+            FilledSink::Exact(finder) => finder.row.into(),
+            FilledSink::Inexact(_) => EarlierRow::Unknown,
+        })
+    }
+
+    /// Adds the versions in a window of the log. Returns whether that has all of them.
+    async fn read_logged(
+        &self,
+        window: &Window,
+        segments: &[SegmentId],
+        layout: &Layout,
+        versions: &mut KeyVersions<'_>,
+    ) -> Result<bool, Fault> {
+        let scope = &versions.query.scope;
+        let first = segments.partition_point(|id| id.until.plus(CLOCK_SLACK) < scope.since);
+        let count = segments.partition_point(|id| id.until <= scope.until.plus(CLOCK_SLACK)) + 1;
+        let segments = segments
+            .get(first..count.min(segments.len()))
+            .unwrap_or_default();
+        let Some(last) = segments.last() else {
+            return Ok(true);
+        };
+        let (description, _) = self.chain.log.description(self.id, *last).await?;
+        let gaps = find_gaps(
+            self.catalog(window.place),
+            &Description::decode(&description)?,
+        )?;
+        let mut is_whole = gaps
+            .iter()
+            .all(|gap| gap.key != ObjectKey::new(PG_CLASS, layout.oid));
+        let stored = self.chain.log.changes(self.id, segments.to_vec());
+        let mut stream = ChangeStream::of_segments(
+            stored,
+            window.commits.clone(),
+            Timestamp::MAX,
+            [Arc::new(layout.clone())],
+        );
+        let mut transaction = TransactionSummary::default();
+        while let Some(event) = stream.next().await? {
+            let (row, continues, is_truncation) = match event {
+                Event::Row(change) if change.key == versions.key => {
+                    (change.new, change.old_key.is_none(), false)
+                }
+                Event::Row(change) if change.old_key.as_ref() == Some(&versions.key) => {
+                    (None, false, false)
+                }
+                Event::Truncate(_) => (None, false, true),
+                Event::Begin(begun) => {
+                    transaction = summarize(begun, window, true);
+                    continue;
+                }
+                Event::Reshaped { .. } => {
+                    is_whole = false;
+                    continue;
+                }
+                Event::Row(_) | Event::Commit(_) => continue,
+            };
+            versions.add(KeyVersion {
+                transaction: transaction.clone(),
+                place: window.place,
+                row,
+                continues,
+                is_truncation,
+            })?;
+        }
+        Ok(is_whole)
+    }
+
+    /// Adds the versions in the history of the layer that ends a window. Returns whether it has one.
+    async fn read_layered(
+        &self,
+        window: &Window,
+        layout: &Layout,
+        versions: &mut KeyVersions<'_>,
+    ) -> Result<bool, Fault> {
+        let layer = &self.layers[window.place + 1];
+        let layer_reader = self.chain.layer_reader;
+        if layer
+            .relation(layout.oid)
+            .is_none_or(|entry| entry.content != Content::Continued)
+        {
+            return Ok(false);
+        }
+        // A truncation has no entry.
+        let truncations = layer
+            .catalog
+            .truncations
+            .iter()
+            .filter(|(oid, _)| *oid == layout.oid);
+        let mut changes: BTreeMap<ChangePosition, Option<Op>> =
+            truncations.map(|(_, at)| (*at, None)).collect();
+        let start: Bytes = row_key(layout.oid, &versions.key);
+        let range = KeyRange {
+            end: successor(&start),
+            start,
+        };
+        let mut batches = layer_reader.rows(layer.layer, &layer.catalog.versions, range);
+        while let Some(batch) = batches.try_next().await? {
+            for row in &batch {
+                let entry = read_version_row(row, layout)?;
+                changes.insert(entry.version.position, Some(entry.op));
+            }
+        }
+        for part in &layer.catalog.commit_times {
+            let mut own = changes
+                .range(
+                    ChangePosition::start_of(part.first)
+                        ..ChangePosition::start_of(part.last.plus(1)),
+                )
+                .peekable();
+            if own.peek().is_none() {
+                continue;
+            }
+            let times = BTreeMap::from_iter(CommitTimes::decode(
+                &layer_reader.blob(layer.layer, &part.object).await?,
+            ));
+            for (position, op) in own {
+                let begun = Transaction {
+                    commit: position.commit,
+                    time: times.get(&position.commit).copied().flatten(),
+                    xid: 0,
+                };
+                let (row, continues) = match op {
+                    Some(Op::Put { row, origin }) => (Some(row.clone()), origin.is_none()),
+                    Some(Op::Delete) | None => (None, false),
+                };
+                versions.add(KeyVersion {
+                    transaction: summarize(begun, window, false),
+                    place: window.place,
+                    row,
+                    continues,
+                    is_truncation: op.is_none(),
+                })?;
+            }
+        }
+        Ok(true)
+    }
+}

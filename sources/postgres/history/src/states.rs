@@ -1,0 +1,317 @@
+//! Selects the rows of some tables at a moment of a database's history.
+
+use holdfast_postgres_layer::catalog::{DatabaseCatalog, RelationEntry, RelationStamp};
+use holdfast_postgres_layer::point::PointDetails;
+use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_server::layout::{Oid, WalPosition};
+use holdfast_postgres_state::moment::{Moment, TableStates, TableTest, find_in_point};
+use holdfast_postgres_state::segment::SegmentState;
+use holdfast_postgres_state::{DatabaseState, SelectedRelation, TableReader};
+use holdfast_types::changes::TransactionSummary;
+use holdfast_types::{Fault, Hlc, Lsn, SegmentId, Timestamp};
+use std::sync::Arc;
+
+use crate::windows::{DatabaseHistory, Window};
+
+/// A place among a database's commits.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Cut {
+    /// After the commits that precede this position.
+    Position(WalPosition),
+    Time(Timestamp),
+}
+
+/// A state of which the chain has every table: the end of a layer, or a complete point.
+#[derive(Debug, Clone)]
+pub(crate) struct WholeState {
+    pub(crate) time: Timestamp,
+    /// It has no commit from here on.
+    pub(crate) end: WalPosition,
+    /// The index of the layer that it is or continues.
+    pub(crate) place: usize,
+    /// A point's segment and snapshot.
+    point: Option<(SegmentId, Visibility)>,
+}
+
+impl WholeState {
+    /// Whether it includes a transaction.
+    pub(crate) fn has(&self, transaction: &TransactionSummary) -> bool {
+        let commit = transaction.commit.map(WalPosition);
+        commit.is_some_and(|it| self.has_commit(it, transaction.number))
+    }
+
+    pub(crate) fn has_commit(&self, commit: WalPosition, number: Option<u32>) -> bool {
+        let is_seen = |(_, snapshot): &(_, Visibility)| number.is_some_and(|it| snapshot.sees(it));
+        commit < self.end && self.point.as_ref().is_none_or(is_seen)
+    }
+}
+
+/// A table in a whole state.
+#[derive(Debug, Clone)]
+pub(crate) struct WholeTable {
+    pub(crate) state: WholeState,
+    pub(crate) entry: RelationEntry,
+}
+
+/// Like [`StateTest`], given a table's entry in the state.
+pub(crate) type EntryTest<'a> = &'a (dyn Fn(&WholeState, Option<&RelationEntry>) -> bool + Sync);
+
+/// Whether a whole state is late enough. It must be false up to some state, and true from there on.
+pub(crate) type StateTest<'a> = &'a (dyn Fn(&WholeState) -> bool + Sync);
+
+impl DatabaseHistory<'_> {
+    /// Selects the rows at exactly a cut. Returns `None` if the chain has not kept the changes there.
+    pub(crate) async fn select_at(
+        &self,
+        cut: Cut,
+        is_wanted: TableTest<'_>,
+    ) -> Result<Option<TableStates>, Fault> {
+        let Some((place, moment)) = self
+            .windows
+            .iter()
+            .rev()
+            .find_map(|window| self.find_moment(window, cut))
+        else {
+            return Ok(None);
+        };
+        Box::pin(TableStates::select(
+            self.chain,
+            &self.layers[..=place],
+            moment,
+            is_wanted,
+        ))
+        .await
+        .map(Some)
+    }
+
+    /// Returns the moment of a cut in a window, with the index of the last layer that it needs.
+    fn find_moment<'w>(&self, window: &'w Window, cut: Cut) -> Option<(usize, Moment<'w>)> {
+        let layer = self.catalog(window.place);
+        let (at, is_start, is_inside) = match cut {
+            Cut::Position(at) => (
+                Lsn::at(at.0).into(),
+                at == layer.end,
+                layer.end < at && at <= window.commits.end,
+            ),
+            Cut::Time(at) => {
+                let reached = window
+                    .segments
+                    .iter()
+                    .flatten()
+                    .last()
+                    .map_or(window.until, |last| last.until);
+                let taken_at = layer
+                    .definitions
+                    .as_ref()
+                    .map_or(layer.ended_at, |it| it.taken_at);
+                (
+                    Hlc::at(at).into(),
+                    at == layer.ended_at,
+                    taken_at <= at && at <= reached,
+                )
+            }
+        };
+        match &window.segments {
+            _ if is_start => Some((window.place, Moment::LayerEnd)),
+            _ if !is_inside => None,
+            None => Some((window.place + 1, Moment::InLayer(at))),
+            Some(segments) => {
+                let last = segments.partition_point(|id| match cut {
+                    Cut::Position(at) => id.end < at.0,
+                    Cut::Time(at) => id.until < at,
+                });
+                Some((window.place, Moment::InLog(at, segments.get(..=last)?)))
+            }
+        }
+    }
+
+    pub(crate) async fn select_whole(
+        &self,
+        state: &WholeState,
+        is_wanted: TableTest<'_>,
+    ) -> Result<TableStates, Fault> {
+        let moment = state
+            .point
+            .as_ref()
+            .map_or(Moment::LayerEnd, |(segment, _)| {
+                Moment::Point(state.time, *segment)
+            });
+        Box::pin(TableStates::select(
+            self.chain,
+            &self.layers[..=state.place],
+            moment,
+            is_wanted,
+        ))
+        .await
+    }
+
+    /// Returns the last whole state that is not late enough, and the first that is.
+    pub(crate) async fn find_whole_states(
+        &self,
+        is_late: StateTest<'_>,
+    ) -> Result<[Option<WholeState>; 2], Fault> {
+        let mut states = Vec::from_iter((0..self.layers.len()).map(|place| self.end_of(place)));
+        let segments = Vec::from_iter(
+            self.windows
+                .iter()
+                .flat_map(|it| it.segments.iter().flatten())
+                .copied(),
+        );
+        let mut low = 0;
+        let mut high = segments.len();
+        while low < high {
+            let middle = low.midpoint(high);
+            let point = self.read_point(segments[middle]).await?;
+            if point.as_ref().is_some_and(is_late) {
+                high = middle
+            } else {
+                low = middle + 1
+            }
+            states.extend(point);
+        }
+        let (late, early): (Vec<_>, Vec<_>) = states.into_iter().partition(is_late);
+        Ok([
+            early.into_iter().max_by_key(|it| it.time),
+            late.into_iter().min_by_key(|it| it.time),
+        ])
+    }
+
+    pub(crate) fn end_of(&self, place: usize) -> WholeState {
+        WholeState {
+            time: self.catalog(place).ended_at,
+            end: self.catalog(place).end,
+            place,
+            point: None,
+        }
+    }
+
+    /// Returns the transactions that a whole state has, if that was recorded.
+    pub(crate) fn find_snapshot(&self, state: &WholeState) -> Option<Visibility> {
+        match &state.point {
+            Some((_, snapshot)) => Some(snapshot.clone()),
+            None => self
+                .catalog(state.place)
+                .definitions
+                .as_ref()?
+                .snapshot
+                .parse()
+                .ok(),
+        }
+    }
+
+    /// Returns a table at the end of a layer.
+    pub(crate) fn find_in_layer(&self, place: usize, table: Oid) -> Option<WholeTable> {
+        Some(WholeTable {
+            state: self.end_of(place),
+            entry: self.layers[place].relation(table)?.clone(),
+        })
+    }
+
+    /// Like [`Self::find_whole_states`], for a table in the points that continue a layer and that some
+    /// segments name. A point that lacks the table gives `None`.
+    pub(crate) async fn find_in_points(
+        &self,
+        place: usize,
+        segments: &[SegmentId],
+        table: Oid,
+        is_late: EntryTest<'_>,
+    ) -> Result<[Option<WholeTable>; 2], Fault> {
+        let mut found = [None, None];
+        let mut low = 0;
+        let mut high = segments.len();
+        while low < high {
+            let middle = low.midpoint(high);
+            let is_late = match self.read_point(segments[middle]).await? {
+                Some(state) if state.place == place => {
+                    let layers = &self.layers[..=place];
+                    let finding =
+                        find_in_point(self.chain, layers, state.time, segments[middle], table);
+                    let entry = Box::pin(finding).await?;
+                    let is_late = is_late(&state, entry.as_ref());
+                    found[usize::from(is_late)] = entry.map(|entry| WholeTable { state, entry });
+                    is_late
+                }
+                other => other.is_some_and(|it| it.place > place),
+            };
+            if is_late {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns a table's stamp in the last segment that ended before a time.
+    pub(crate) async fn find_stamp_before(
+        &self,
+        time: Timestamp,
+        table: Oid,
+    ) -> Result<Option<RelationStamp>, Fault> {
+        let mut segments = self
+            .windows
+            .iter()
+            .flat_map(|it| it.segments.iter().flatten());
+        let Some(last) = segments.rfind(|id| id.until < time) else {
+            return Ok(None);
+        };
+        let mut state = SegmentState::read(self.chain.log, self.id, *last).await?;
+        Ok(state
+            .description
+            .schema
+            .relations
+            .remove(&table)
+            .and_then(|it| it.stamp))
+    }
+
+    /// Opens a table for reading. The inner error says why the state lacks its rows.
+    pub(crate) async fn open_whole(
+        &self,
+        table: &WholeTable,
+    ) -> Result<Result<Arc<TableReader>, String>, Fault> {
+        let oid = table.entry.layout.oid;
+        let mut states = self.select_whole(&table.state, &|it| it.oid == oid).await?;
+        let Some(relation) = states.state.relation(oid) else {
+            let why = states.gaps.pop_first().map(|(_, why)| why);
+            return Ok(Err(
+                why.unwrap_or_else(|| "the backup lacks its rows".to_owned())
+            ));
+        };
+        self.open_table(&states.state, relation).await.map(Ok)
+    }
+
+    pub(crate) async fn open_table(
+        &self,
+        state: &DatabaseState,
+        relation: &SelectedRelation,
+    ) -> Result<Arc<TableReader>, Fault> {
+        let chain = self.chain;
+        TableReader::open(
+            state,
+            relation,
+            None,
+            chain.scratch_dirs,
+            chain.layer_reader,
+        )
+        .await
+    }
+
+    /// Returns the point that a segment names, if it continues one of the layers.
+    async fn read_point(&self, segment: SegmentId) -> Result<Option<WholeState>, Fault> {
+        let Some(point) = self.chain.log.point(self.id, segment).await? else {
+            return Ok(None);
+        };
+        let details = PointDetails::decode(&point.details)?;
+        let is_base = |catalog: &DatabaseCatalog| {
+            (catalog.timeline, catalog.end) == (segment.timeline, details.base_end)
+                && catalog.ended_at < point.time
+        };
+        let place = self.layers.iter().rposition(|it| is_base(&it.catalog));
+        Ok(place.map(|place| WholeState {
+            time: point.time,
+            end: WalPosition(point.end),
+            place,
+            point: Some((segment, details.snapshot)),
+        }))
+    }
+}

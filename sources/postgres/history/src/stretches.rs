@@ -1,0 +1,243 @@
+//! Finds the stretches of a table's history in which every version of its rows is known.
+//!
+//! A stretch starts at a layer or a complete point, and lasts while the table keeps its columns. So
+//! DDL leaves out only the seconds until the next point.
+
+use holdfast_postgres_layer::catalog::{Content, RelationEntry, split_relation_id};
+use holdfast_postgres_layer::description::{Description, RelationState};
+use holdfast_postgres_layer::gaps::has_own_lines;
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_state::segment::SegmentState;
+use holdfast_types::{Fault, Mismatch, SegmentId};
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::chains::{JoinedHistory, OwnWindow};
+use crate::lines::{LineRequest, Reshaped};
+use crate::states::{WholeState, WholeTable};
+use crate::trails::{RowTrails, StepTest, TrailBuilder};
+use crate::windows::{DatabaseHistory, Window};
+
+/// A table in a whole state, and the changes that continue it.
+pub(crate) struct TableStretch<'a> {
+    pub(crate) history: &'a DatabaseHistory<'a>,
+    pub(crate) base: WholeTable,
+    /// From the base on.
+    windows: Vec<&'a Window>,
+    /// The commits that it is asked about.
+    pub(crate) commits: Range<WalPosition>,
+}
+
+/// The stretches of a table, oldest first.
+pub(crate) struct TableStretches<'a>(pub(crate) Vec<TableStretch<'a>>);
+
+impl<'a> TableStretches<'a> {
+    pub(crate) async fn find(
+        joined: &JoinedHistory<'a>,
+        table: Oid,
+        commits: &Range<WalPosition>,
+    ) -> Result<Self, Fault> {
+        let mut all: Vec<TableStretch<'a>> = Vec::new();
+        for own in joined.list_windows(commits) {
+            let found = match &own.window.segments {
+                Some(segments) => Box::pin(own.find_logged(segments, table)).await?,
+                None => Vec::from_iter(own.find_layered(table)),
+            };
+            let chain = own.history.chain;
+            let mismatches = chain.layer_reader.mismatches(own.history.id).await?;
+            for next in found {
+                let layout = next.layout();
+                if !layout.is_tracked() && !layout.is_multiset()
+                    || mismatches.iter().any(|it| next.is_marked_by(it))
+                {
+                    continue;
+                }
+                match all.last_mut().filter(|last| last.leads_to(&next)) {
+                    Some(last) => {
+                        last.windows.push(own.window);
+                        last.commits.end = next.commits.end;
+                    }
+                    None => all.push(next),
+                }
+            }
+        }
+        Ok(Self(all))
+    }
+
+    pub(crate) fn has(&self, commit: u64) -> bool {
+        self.0
+            .iter()
+            .any(|it| it.commits.contains(&WalPosition(commit)))
+    }
+}
+
+impl<'a> OwnWindow<'a> {
+    fn begin(&self, base: WholeTable, end: WalPosition) -> TableStretch<'a> {
+        TableStretch {
+            history: self.history,
+            commits: base.state.end.max(self.commits.start)..end,
+            base,
+            windows: vec![self.window],
+        }
+    }
+
+    fn find_layered(&self, table: Oid) -> Option<TableStretch<'a>> {
+        let place = self.window.place;
+        let base = self.history.find_in_layer(place, table)?;
+        let next = self.history.layers[place + 1].relation(table)?;
+        let has_history =
+            next.content == Content::Continued && next.layout.same_form(&base.entry.layout);
+        has_history.then(|| self.begin(base, self.commits.end))
+    }
+
+    /// Goes back from the end, and looks for a base whenever the table was another.
+    async fn find_logged(
+        &self,
+        segments: &[SegmentId],
+        table: Oid,
+    ) -> Result<Vec<TableStretch<'a>>, Fault> {
+        let history = self.history;
+        let place = self.window.place;
+        let mut found = Vec::new();
+        let mut end = self.commits.end;
+        let mut tried = None;
+        while self.commits.start < end {
+            let last = segments.partition_point(|id| id.end < end.0);
+            let Some(id) = segments.get(last) else { break };
+            let state = SegmentState::including(history.chain.log, history.id, *id, end).await?;
+            let previous_end = WalPosition(id.start.min(end.0 - 1));
+            let Some(now) = state.map(|it| it.description) else {
+                end = previous_end;
+                continue;
+            };
+            let seen = (
+                now.schema.relations.get(&table).cloned(),
+                now.unusable.get(&table).copied(),
+            );
+            if tried.replace(seen.clone()) == Some(seen) {
+                end = previous_end;
+                continue;
+            }
+            let fits = |it: &WholeTable| {
+                has_own_lines(&it.entry, it.state.end, history.catalog(place), &now)
+            };
+            let mut base = history.find_in_layer(place, table).filter(fits);
+            if base.is_none() {
+                base = self
+                    .find_point(&segments[..=last], table, &now)
+                    .await?
+                    .filter(fits);
+            }
+            match base.filter(|it| it.state.end < end) {
+                Some(base) => {
+                    let start = base.state.end;
+                    found.push(self.begin(base, end));
+                    end = start;
+                }
+                None => end = previous_end,
+            }
+        }
+        found.reverse();
+        Ok(found)
+    }
+
+    /// Finds the first point at which a table was as `now` describes it. Only segments have its stamp, so
+    /// that is the first point after a segment with this stamp.
+    async fn find_point(
+        &self,
+        segments: &[SegmentId],
+        table: Oid,
+        now: &Description,
+    ) -> Result<Option<WholeTable>, Fault> {
+        let Some((now, stamp)) = now
+            .schema
+            .relations
+            .get(&table)
+            .and_then(|it| Some((it, it.stamp.as_ref()?)))
+        else {
+            return Ok(None);
+        };
+        let is_as_now = |then: &RelationState| {
+            let continues = |it| stamp.has_definition_of(it) && stamp.is_in_log_since(it);
+            (&then.schema, &then.name) == (&now.schema, &now.name)
+                && then.stamp.as_ref().is_some_and(continues)
+        };
+        let history = self.history;
+        let mut low = 0;
+        let mut high = segments.len() - 1;
+        while low < high {
+            let middle = low.midpoint(high);
+            let state = SegmentState::read(history.chain.log, history.id, segments[middle]).await?;
+            if state
+                .description
+                .schema
+                .relations
+                .get(&table)
+                .is_some_and(is_as_now)
+            {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        let since = segments[low].until;
+        let is_late = |state: &WholeState, _: Option<&RelationEntry>| state.time > since;
+        let [_, mut point] = history
+            .find_in_points(self.window.place, &segments[low..], table, &is_late)
+            .await?;
+        if let Some(point) = &mut point {
+            point.entry.standing = stamp.clone();
+        }
+        Ok(point)
+    }
+}
+
+impl TableStretch<'_> {
+    pub(crate) fn layout(&self) -> &Layout {
+        &self.base.entry.layout
+    }
+
+    /// Whether the next stretch needs no base of its own.
+    fn leads_to(&self, next: &Self) -> bool {
+        let [own, other] = [self, next].map(TableStretch::layout);
+        std::ptr::eq(self.history, next.history)
+            && self.commits.end == next.windows[0].commits.start
+            && self.commits.end == next.base.state.end
+            && (&own.schema, &own.name, &own.columns)
+                == (&other.schema, &other.name, &other.columns)
+            && (&own.key, own.handling) == (&other.key, other.handling)
+            && self.base.entry.standing.labels == next.base.entry.standing.labels
+    }
+
+    /// Whether a later layer found that the chain may be wrong here.
+    fn is_marked_by(&self, mismatch: &Mismatch) -> bool {
+        [self.layout().oid, Oid(0)].contains(&split_relation_id(mismatch.relation).1)
+            && !mismatch.is_of_carried
+            && mismatch
+                .equal
+                .is_none_or(|it| it.position < self.commits.end.0)
+            && self.commits.start.0 < mismatch.mended.position
+    }
+
+    /// Reads the trails of the rows that some of its commits change. The inner error says why they are
+    /// not known.
+    pub(crate) async fn read(
+        &self,
+        is_wanted: StepTest,
+    ) -> Result<Result<RowTrails, String>, Fault> {
+        let history = self.history;
+        let own = self.commits.clone();
+        let is_wanted = Arc::new(move |commit| own.contains(&commit) && is_wanted(commit));
+        let mut trails = TrailBuilder::new(history.chain, self.layout(), is_wanted).await?;
+        for window in &self.windows {
+            let request = LineRequest {
+                layouts: vec![Arc::new(self.layout().clone())],
+                commits: window.commits.start..window.commits.end.min(self.commits.end),
+                is_wanted: &|it| !self.base.state.has_commit(it.commit, Some(it.xid)),
+                reshaped: Reshaped::Nothing,
+            };
+            trails = history.read_lines(window, &request, trails).await?;
+        }
+        Box::pin(trails.finish(history, &self.base)).await
+    }
+}

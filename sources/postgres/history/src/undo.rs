@@ -1,0 +1,209 @@
+//! Undoes changes in the live database.
+//!
+//! The rows that differ between the states before and after the changes go into temporary tables.
+//! The server then compares them with the live rows. A row that is still as after the changes is set
+//! back, one that is as before them needs nothing, and any other is a conflict. So running an undo
+//! twice changes nothing, and no record of the first run is needed.
+//!
+//! The plan, the job and the script all run the same statements (`checks`, `writes`).
+
+mod checks;
+mod columns;
+mod comparison;
+mod constraint_checks;
+mod departures;
+mod dropped_columns;
+mod groups;
+mod left_out;
+mod live_constraints;
+mod live_tables;
+mod moves;
+mod net_steps;
+mod own_keys;
+mod preparation;
+mod report;
+mod rights;
+mod script;
+mod staging;
+mod state_pairs;
+mod transaction_set;
+mod undone_changes;
+mod writes;
+
+use holdfast_env::Env;
+use holdfast_postgres_restore::{set_path, without_values};
+use holdfast_postgres_server::session::{LockBackoff, Session, name_holders, sql_state};
+use holdfast_postgres_server::text_row::run;
+use holdfast_source::{Notes, Steps};
+use holdfast_types::undo::{OnConflict, UndoPlan};
+use holdfast_types::{Fault, Millis, RowCount};
+
+use self::columns::ColumnMatch;
+use self::dropped_columns::StaleState;
+use self::live_constraints::ForeignKey;
+use self::live_tables::LiveTable;
+use crate::difference::TableDifference;
+
+/// How many times as long as their comparison in a plan an undo keeps its rows locked. BENCHMARKS.md has
+/// the measurement.
+const LOCK_TIME_FACTOR: u32 = 2;
+
+const CONTEXT: &str = "cannot undo the changes";
+
+/// Keeps triggers, rules and foreign keys from acting in this transaction.
+const SILENCE_TRIGGERS: &str = "SET LOCAL session_replication_role = replica;";
+
+/// One table with rows to compare.
+struct UndoTable {
+    /// It names the temporary tables.
+    number: usize,
+    live: LiveTable,
+    columns: ColumnMatch,
+    difference: TableDifference,
+    /// Whether the undo has all columns of its rows, and so can put one back.
+    has_whole_rows: bool,
+    /// The number of rows whose dropped values were lost track of.
+    lost_rows: u64,
+    /// The state that has the dropped values, if it is older than the drop.
+    stale: Option<StaleState>,
+}
+
+/// All that the statements are made from.
+struct UndoWork {
+    tables: Vec<UndoTable>,
+    foreign_keys: Vec<ForeignKey>,
+    on_conflict: OnConflict,
+    fires_triggers: bool,
+    /// Under it, the functions of defaults, constraints and indexes find their objects.
+    search_path: String,
+}
+
+impl UndoWork {
+    /// Whether the server must be told not to fire triggers. It then checks no foreign key either.
+    fn silences_triggers(&self) -> bool {
+        !self.fires_triggers && self.tables.iter().any(|table| table.live.has_triggers)
+    }
+}
+
+/// An undo whose rows the live server has in temporary tables.
+pub(crate) struct PreparedUndo {
+    env: Env,
+    session: Session,
+    work: UndoWork,
+    /// It has only the database, the blockers, the problems and the notes so far.
+    plan: UndoPlan,
+    /// They block a job, but not a script, which another role may run.
+    missing_rights: Vec<String>,
+}
+
+impl PreparedUndo {
+    /// Begins the transaction in which the rows are compared. It yields to the application's locks,
+    /// and ends if this process freezes.
+    async fn begin(&self, isolation: &str) -> Result<(), Fault> {
+        let wait = self.session.wait_briefly();
+        let path = set_path(&self.work.search_path);
+        let sql = format!(
+            "BEGIN ISOLATION LEVEL {isolation}; {wait} SET LOCAL idle_in_transaction_session_timeout = '15s'; {path}"
+        );
+        run(&self.session, CONTEXT, &sql).await
+    }
+
+    fn refuse_blockers(&self) -> Result<(), Fault> {
+        if self.plan.blockers.is_empty() {
+            return Ok(());
+        }
+        let blockers = self.plan.blockers.join("; ");
+        Err(Fault::precondition(format!("{CONTEXT}: {blockers}")))
+    }
+
+    /// Compares the rows under one snapshot, without locking any.
+    pub(crate) async fn plan(mut self, with_script: bool) -> Result<UndoPlan, Fault> {
+        if with_script {
+            self.refuse_blockers()?;
+        }
+        self.plan.blockers.append(&mut self.missing_rights);
+        let mut backoff = LockBackoff::default();
+        loop {
+            self.begin("REPEATABLE READ").await?;
+            let began = self.env.clock.monotonic();
+            match run(
+                &self.session,
+                CONTEXT,
+                &checks::compare_rows(&self.work, false),
+            )
+            .await
+            {
+                Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
+                Ok(()) => {
+                    let estimate =
+                        self.env.clock.monotonic().saturating_sub(began) * LOCK_TIME_FACTOR;
+                    self.plan.lock_time = Millis(
+                        u64::try_from(estimate.as_millis())
+                            .unwrap_or(u64::MAX)
+                            .max(1),
+                    );
+                    break;
+                }
+            }
+        }
+        report::add_rows(&self.session, &self.work, &mut self.plan).await?;
+        run(&self.session, CONTEXT, "ROLLBACK").await?;
+        if with_script {
+            self.plan.script = script::write(&self.session, &self.work, &self.plan).await?;
+        }
+        Ok(self.plan)
+    }
+
+    /// Compares the rows under locks, and writes them in the same transaction.
+    pub(crate) async fn apply(mut self, notes: &Notes, steps: &Steps) -> Result<RowCount, Fault> {
+        self.plan.blockers.append(&mut self.missing_rights);
+        self.refuse_blockers()?;
+        steps.begin("setting the rows back", 0, 0);
+        let mut backoff = LockBackoff::default();
+        let outcome = loop {
+            match Box::pin(self.write()).await {
+                Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
+                Ok(outcome) => break outcome,
+            }
+        };
+        steps.clear();
+        self.plan.notes.iter().for_each(|note| notes.add(note));
+        self.plan
+            .problems
+            .iter()
+            .for_each(|problem| notes.warn(problem));
+        outcome.note(notes)
+    }
+
+    async fn write(&self) -> Result<report::AttemptPlan, Fault> {
+        let session = &self.session;
+        let work = &self.work;
+        self.begin("READ COMMITTED").await?;
+        if work.silences_triggers() {
+            run(session, CONTEXT, SILENCE_TRIGGERS).await?;
+        }
+        run(session, CONTEXT, &checks::compare_rows(work, true)).await?;
+        let outcome = report::AttemptPlan::read(session, work).await?;
+        if work.on_conflict == OnConflict::Stop {
+            outcome.refuse_conflicts()?;
+        }
+        let writing = format!("{} COMMIT", writes::write_rows(work, ""));
+        run(session, CONTEXT, &writing)
+            .await
+            .map_err(without_values)?;
+        Ok(outcome)
+    }
+
+    /// Rolls back. Returns after a pause if the application was in the way, and that may pass.
+    async fn yield_or_fail(&self, fault: Fault, backoff: &mut LockBackoff) -> Result<(), Fault> {
+        let is_contention = matches!(sql_state(&fault), Some("55P03" | "40001" | "40P01"));
+        if self.session.execute("ROLLBACK").await.is_err() || !is_contention {
+            return Err(fault);
+        }
+        if backoff.pause().await {
+            return Ok(());
+        }
+        let tables = Vec::from_iter(self.work.tables.iter().map(|table| table.live.oid.0));
+        Err(name_holders(&self.session, &tables, fault).await)
+    }
+}

@@ -1,0 +1,349 @@
+//! The statements that compare the staged rows with the live ones.
+//!
+//! They make one *target* table for each live table. It has a row's final values, and these columns:
+//!
+//! | column | |
+//! |---|---|
+//! | `holdfast_place` | the address of the live row, if there is one |
+//! | `holdfast_action` | `insert`, `update` or `delete` |
+//! | `holdfast_conflict` | what is in the way, or null |
+//! | `holdfast_applies` | whether the action is taken |
+//! | `holdfast_group` | see [`super::groups`] |
+//! | `holdfast_wave` | the order of the updates |
+//!
+//! The aliases are `b` and `a` for the rows before and after the changes, `l` for the live row, and
+//! `t` for the target.
+
+use holdfast_postgres_server::identifier::quote;
+use holdfast_types::undo::OnConflict;
+
+use super::constraint_checks::check_constraints;
+use super::dropped_columns::StaleState;
+use super::live_constraints::KeyEnd;
+use super::live_tables::LiveColumn;
+use super::staging::text_of;
+use super::writes::UndoAction;
+use super::{UndoTable, UndoWork, groups};
+use crate::difference::{OtherChange, Side};
+
+/// The advisory lock that keeps two undos apart. It spells `holdfast`.
+const UNDO_LOCK: i64 = 0x686f_6c64_6661_7374;
+
+pub(super) const KEY_TAKEN: &str = "another row has its key";
+
+const MOVED_SINCE: &str = "it got another key or partition since";
+const STALE: &str = "it was written after the backup that has its value";
+const CHANGED_BETWEEN: &str = "other transactions changed it in between";
+
+/// Wraps statements of PL/pgSQL, in quotes that no name in them can end.
+pub(super) fn make_block(body: &str) -> String {
+    let mut tag = "$undo$".to_owned();
+    while body.contains(&tag) {
+        tag.insert(1, '_');
+    }
+    format!(
+        "DO {tag}\n#variable_conflict use_column\nDECLARE\n  holdfast_count int8;\n  holdfast_again bool;\nBEGIN\n{body}END {tag};\n"
+    )
+}
+
+/// Builds the statement that fills the target tables.
+pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
+    let mut body = Vec::new();
+    if locks {
+        body.push(format!("PERFORM pg_advisory_xact_lock({UNDO_LOCK});\n"));
+        let locked = work.tables.iter().filter(|table| table.needs_lock(work));
+        body.extend(locked.map(|table| {
+            format!(
+                "LOCK TABLE ONLY {} IN SHARE ROW EXCLUSIVE MODE;\n",
+                table.live.quoted
+            )
+        }));
+        body.extend(
+            work.tables
+                .iter()
+                .flat_map(|table| Side::BOTH.map(|side| table.lock_rows(side))),
+        );
+    }
+    for table in &work.tables {
+        let rows = if table.columns.has_key() {
+            table.compare_by_key(work.on_conflict)
+        } else {
+            table.compare_by_content()
+        };
+        let applies = match work.on_conflict {
+            OnConflict::Overwrite => format!(
+                "holdfast_action IS NOT NULL AND (holdfast_place IS NOT NULL OR holdfast_conflict IS DISTINCT FROM '{MOVED_SINCE}')"
+            ),
+            OnConflict::Merge => {
+                format!("holdfast_conflict IS NULL OR holdfast_conflict = '{STALE}'")
+            }
+            OnConflict::Stop | OnConflict::Skip => "holdfast_conflict IS NULL".to_owned(),
+        };
+        body.push(format!(
+            "CREATE TEMPORARY TABLE {0} ON COMMIT DROP AS SELECT *, {applies} AS holdfast_applies, 0 AS holdfast_wave FROM (\n{rows}) AS compared;\nANALYZE {0};\n",
+            table.target()
+        ));
+    }
+    body.push(groups::check_live_rows(work));
+    body.push(check_constraints(work, locks));
+    make_block(&body.concat())
+}
+
+pub(super) fn join_all(conditions: impl IntoIterator<Item = String>) -> String {
+    Vec::from_iter(conditions).join("\n  AND ")
+}
+
+/// Returns the condition that a staged row has such a mark.
+pub(super) fn has_other_change(other_change: OtherChange) -> String {
+    format!(
+        "coalesce(a.holdfast_other_change, b.holdfast_other_change) = {}",
+        other_change as u8
+    )
+}
+
+fn is_same(left: &str, right: &str, name: &String) -> String {
+    format!("{} = {}", text_of(left, [name]), text_of(right, [name]))
+}
+
+/// Returns the condition that a column of an updated row gets its earlier value.
+fn is_set_back(name: &String, merges: bool) -> String {
+    let was_set = format!("NOT {}", is_same("b.", "a.", name));
+    if merges {
+        format!("{was_set} AND {}", is_same("l.", "a.", name))
+    } else {
+        was_set
+    }
+}
+
+impl UndoTable {
+    pub(super) fn is_at(&self, end: &KeyEnd) -> bool {
+        self.live.ancestors.contains(&end.oid)
+    }
+
+    /// Whether any row is inserted or updated.
+    pub(super) fn writes_values(&self, work: &UndoWork) -> bool {
+        self.may(UndoAction::Insert, work) || self.may(UndoAction::Update, work)
+    }
+
+    /// Lists the columns that can be written, and that the backup lacks.
+    pub(super) fn newer_columns(&self) -> impl Iterator<Item = &LiveColumn> {
+        let columns = self.live.columns.iter();
+        columns.filter(|it| !it.is_generated && self.columns.place_of(&it.column.name).is_none())
+    }
+
+    /// Whether nobody else may write to the table, because the server ignores one of its constraints.
+    pub(super) fn needs_lock(&self, work: &UndoWork) -> bool {
+        work.silences_triggers() && self.affected_indexes(work).any(|index| index.is_deferrable)
+    }
+
+    /// Matches the live row by its key. Equal keys can differ, as in `citext`, and the log tells them apart.
+    pub(super) fn match_key(&self, value_of: impl Fn(&str) -> String) -> String {
+        let columns = self
+            .key_names()
+            .map(|name| quote(name))
+            .zip(&self.columns.operators);
+        join_all(columns.map(|(name, operator)| {
+            let live = format!("l.{name}");
+            let staged = value_of(&name);
+            format!(
+                "{} AND ROW({live})::text = ROW({staged})::text",
+                operator.compare(&live, &staged)
+            )
+        }))
+    }
+
+    fn lock_rows(&self, side: Side) -> String {
+        let is_match = if self.columns.has_key() {
+            self.match_key(|name| format!("s.{name}"))
+        } else {
+            format!("{} = {}", self.text_of_live(), text_of("s.", self.names()))
+        };
+        format!(
+            "PERFORM FROM ONLY {} l WHERE EXISTS (SELECT FROM {} s WHERE {is_match}) FOR UPDATE OF l;\n",
+            self.live.quoted,
+            self.staged(side)
+        )
+    }
+
+    fn join_sides(&self) -> String {
+        format!(
+            "{} b FULL JOIN {} a USING (holdfast_row)",
+            self.staged(Side::Before),
+            self.staged(Side::After)
+        )
+    }
+
+    /// Lists the columns that the changes have set in any row.
+    fn updated_names(&self) -> impl Iterator<Item = &String> {
+        let names = self.names().enumerate();
+        let updated = names.filter(|(place, _)| self.difference.updated_columns.contains(place));
+        updated.map(|(_, name)| name)
+    }
+
+    /// Returns the condition that each column which the changes have set is as on one of some sides.
+    fn are_set_as(&self, sides: &[&str]) -> String {
+        let is_as = |name: &String| {
+            let sides = sides
+                .iter()
+                .map(|side| format!(" OR {}", is_same("l.", side, name)));
+            format!(
+                "({}{})",
+                is_same("b.", "a.", name),
+                String::from_iter(sides)
+            )
+        };
+        join_all(self.updated_names().map(is_as).chain(["true".to_owned()]))
+    }
+
+    /// Returns the final value of a column.
+    fn choose_value(&self, column: &LiveColumn, merges: bool) -> String {
+        let name = &column.column.name;
+        let quoted = quote(name);
+        if self.columns.place_of(name).is_none() {
+            return match column.evaluate().filter(|_| !column.is_generated) {
+                Some(default) => format!(
+                    "CASE WHEN l.ctid IS NULL THEN {default} ELSE l.{quoted} END AS {quoted}"
+                ),
+                None => format!("l.{quoted}"),
+            };
+        }
+        let is_set = if self.updated_names().any(|it| it == name) {
+            format!(" OR {}", is_set_back(name, merges))
+        } else {
+            String::new()
+        };
+        format!(
+            "CASE WHEN b.holdfast_copies IS NULL THEN CASE WHEN l.ctid IS NULL THEN a.{quoted} ELSE l.{quoted} END WHEN l.ctid IS NULL OR a.holdfast_copies IS NULL{is_set} THEN b.{quoted} ELSE l.{quoted} END AS {quoted}"
+        )
+    }
+
+    /// Joins both sides with the live rows.
+    fn join_live(&self) -> String {
+        format!(
+            "{} LEFT JOIN ONLY {} l ON {}",
+            self.join_sides(),
+            self.live.quoted,
+            self.match_key(|name| format!("coalesce(b.{name}, a.{name})"))
+        )
+    }
+
+    fn compare_by_key(&self, on_conflict: OnConflict) -> String {
+        let merges = on_conflict == OnConflict::Merge;
+        let values = Vec::from_iter(
+            self.live
+                .columns
+                .iter()
+                .map(|it| self.choose_value(it, merges)),
+        );
+        let live = self.text_of_live();
+        let [before, after] = ["b.", "a."].map(|alias| text_of(alias, self.names()));
+        // For a row that the changes have updated: whether there is anything to do.
+        let is_due = if merges {
+            let set = self
+                .updated_names()
+                .map(|name| format!(" OR {}", is_set_back(name, merges)));
+            format!("l.ctid IS NOT NULL AND (false{})", String::from_iter(set))
+        } else {
+            let is_missing = if self.has_whole_rows {
+                "l.ctid IS NULL OR"
+            } else {
+                "l.ctid IS NOT NULL AND"
+            };
+            format!("{is_missing} NOT ({})", self.are_set_as(&["b."]))
+        };
+        let was_deleted = has_other_change(OtherChange::DeletedSince);
+        let is_other_row = if self.has_whole_rows {
+            format!("{live} <> {after}")
+        } else {
+            "true".to_owned()
+        };
+        let is_stale =
+            (self.stale.as_ref()).map_or("false".to_owned(), StaleState::is_written_since);
+        let [was_moved, was_changed] =
+            [OtherChange::MovedSince, OtherChange::ChangedBetween].map(has_other_change);
+        format!(
+            "SELECT holdfast_row, l.ctid AS holdfast_place, coalesce(a.holdfast_group, b.holdfast_group) AS holdfast_group,
+  CASE WHEN b.holdfast_copies IS NULL THEN 'delete' WHEN l.ctid IS NULL THEN 'insert' ELSE 'update' END AS holdfast_action,
+  CASE WHEN {was_moved} THEN '{MOVED_SINCE}'
+    WHEN {was_deleted} AND l.ctid IS NOT NULL AND ({is_other_row}) THEN 'it was deleted since, and a row with its key was inserted'
+    WHEN {was_changed} THEN '{CHANGED_BETWEEN}'
+    WHEN {is_stale} AND ({merges} OR {live} = {after}) THEN '{STALE}'
+    WHEN l.ctid IS NULL THEN CASE WHEN a.holdfast_copies IS NOT NULL THEN 'it was deleted since' END
+    WHEN a.holdfast_copies IS NULL THEN '{KEY_TAKEN}'
+    WHEN {merges} AND b.holdfast_copies IS NOT NULL OR {live} = {after} THEN NULL
+    WHEN b.holdfast_copies IS NOT NULL AND {} THEN 'other columns were changed since'
+    ELSE 'it was changed again' END AS holdfast_conflict,
+  {}
+FROM {}
+WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL
+  WHEN a.holdfast_copies IS NULL THEN l.ctid IS NULL OR {live} <> {before} ELSE {is_due} END",
+            self.are_set_as(&["a."]),
+            values.join(",\n  "),
+            self.join_live(),
+        )
+    }
+
+    /// Returns the query for the numbers of updated rows that were deleted since, and of those in which
+    /// an updated column was written again.
+    pub(super) fn count_later_writes(&self) -> String {
+        format!(
+            "SELECT count(*) FILTER (WHERE l.ctid IS NULL), count(*) FILTER (WHERE l.ctid IS NOT NULL AND NOT ({}))
+FROM {} WHERE b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL",
+            self.are_set_as(&["a.", "b."]),
+            self.join_live()
+        )
+    }
+
+    /// Equal rows are counted. An update is a deletion and an insertion that nothing connects, so a row
+    /// that is already as before is a conflict too, unless all are. Nothing removes copies that may be newer.
+    fn compare_by_content(&self) -> String {
+        let table = &self.live.quoted;
+        let either = self
+            .names()
+            .map(|name| format!("coalesce(b.{0}, a.{0}) AS {0}", quote(name)));
+        let values = self.live.columns.iter().map(|it| {
+            let name = quote(&it.column.name);
+            let default = it.evaluate().filter(|_| !it.is_generated);
+            match (self.columns.place_of(&it.column.name), default) {
+                (Some(_), _) => format!("c.{name}"),
+                (None, Some(default)) => format!("{default} AS {name}"),
+                (None, None) => format!("(NULL::{table}).{name}"),
+            }
+        });
+        format!(
+            "WITH staged AS (SELECT holdfast_row, coalesce(b.holdfast_copies, 0) AS holdfast_before, coalesce(a.holdfast_copies, 0) AS holdfast_after, {} AS holdfast_other_change, {} FROM {}),
+live AS (SELECT s.holdfast_row, l.ctid AS holdfast_place, row_number() OVER (PARTITION BY s.holdfast_row) AS holdfast_copy
+  FROM ONLY {table} l JOIN staged s ON {} = {}),
+counted AS (SELECT s.*, coalesce(n.copies, 0) AS holdfast_live FROM staged s
+  LEFT JOIN (SELECT holdfast_row, count(*) AS copies FROM live GROUP BY 1) n USING (holdfast_row))
+SELECT c.holdfast_row, l.holdfast_place, 0 AS holdfast_group,
+  CASE WHEN holdfast_live < holdfast_before THEN 'insert' WHEN holdfast_live > holdfast_before AND holdfast_live <= holdfast_after THEN 'delete' END AS holdfast_action,
+  CASE WHEN holdfast_live <> holdfast_after THEN 'such rows were added or removed since' WHEN holdfast_other_change THEN '{CHANGED_BETWEEN}' END AS holdfast_conflict,
+  {}
+FROM counted c CROSS JOIN generate_series(least(holdfast_live, holdfast_before) + 1,
+  greatest(holdfast_live, holdfast_before) + (holdfast_live = holdfast_before)::int) AS holdfast_number
+LEFT JOIN live l ON (l.holdfast_row, l.holdfast_copy) = (c.holdfast_row, holdfast_number)
+WHERE EXISTS (SELECT FROM counted WHERE holdfast_live <> holdfast_before)",
+            has_other_change(OtherChange::ChangedBetween),
+            Vec::from_iter(either).join(", "),
+            self.join_sides(),
+            self.text_of_live(),
+            text_of("s.", self.names()),
+            Vec::from_iter(values).join(", "),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_name_ends_a_block() {
+        let block = make_block("SELECT \"$undo$ $_undo$\";\n");
+        assert!(
+            block.starts_with("DO $__undo$\n") && block.ends_with("END $__undo$;\n"),
+            "{block}"
+        );
+    }
+}

@@ -1,0 +1,529 @@
+//! Finds the rows of each table that differ before and after the changes, in the columns of the live
+//! table.
+
+use holdfast_postgres_layer::lineage::LayerCatalog;
+use holdfast_postgres_log::carry::{AddedValue, read_added_values};
+use holdfast_postgres_server::identifier::literal;
+use holdfast_postgres_server::layout::{FIRST_USER_OID, Layout, Oid, WalPosition};
+use holdfast_postgres_server::session::{Session, is_undefined_function};
+use holdfast_postgres_server::text_row::query_rows;
+use holdfast_source::POINT_LAYER;
+use holdfast_types::changes::RowCounts;
+use holdfast_types::undo::OnConflict;
+use holdfast_types::{Fault, Timestamp};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::UndoTable;
+use super::columns::ColumnMatch;
+use super::departures::Departures;
+use super::dropped_columns::DroppedColumns;
+use super::live_tables::LiveTable;
+use super::moves::{Commits, RowMoves};
+use super::net_steps::NetSteps;
+use super::own_keys::OwnKeys;
+use super::state_pairs::TablePair;
+use super::transaction_set::TableSteps;
+use super::undone_changes::TableChanges;
+use crate::difference::{OtherChange, RowMarker, RowMarks, Side, TableDifference, TableState};
+use crate::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
+use crate::same_values::SameValues;
+use crate::stretches::TableStretch;
+use crate::windows::DatabaseHistory;
+
+/// Why a table is not undone.
+pub(super) enum Obstacle {
+    /// It cannot be, for this reason.
+    Refusal(String),
+    /// The live database lacks it.
+    Missing,
+    /// It still has the column with this name.
+    NotDropped(String),
+    /// The user must add columns first, with these statements.
+    MissingColumns(Vec<String>),
+    Failure(Fault),
+}
+
+impl From<Fault> for Obstacle {
+    fn from(fault: Fault) -> Self {
+        Self::Failure(fault)
+    }
+}
+
+impl From<String> for Obstacle {
+    fn from(why: String) -> Self {
+        Self::Refusal(why)
+    }
+}
+
+/// A table before the changes.
+struct StoredTable<'a> {
+    history: &'a DatabaseHistory<'a>,
+    layout: &'a Layout,
+    /// The labels of its enum types then, or in the layer before.
+    labels: Option<&'a StampedLabels>,
+    /// If its state is no layer's, the time at which a segment has newer labels.
+    point_time: Option<Timestamp>,
+    /// Whether all its stored rows are known to have those labels.
+    has_one_stamp: bool,
+}
+
+impl TableChanges<'_> {
+    fn describe(&self) -> Result<StoredTable<'_>, Fault> {
+        // A point has no stamps.
+        fn find_labels(layers: &[LayerCatalog], table: Oid) -> Option<&StampedLabels> {
+            let mut entries = layers
+                .iter()
+                .filter(|it| it.layer != POINT_LAYER)
+                .filter_map(|it| it.relation(table));
+            entries.next_back().map(|it| &it.standing.labels)
+        }
+        Ok(match self {
+            Self::States(pair) => {
+                let layout = &pair.relations()?[0].layout;
+                let [before, after] = pair
+                    .states
+                    .each_ref()
+                    .map(|it| find_labels(&it.state.layers, layout.oid));
+                StoredTable {
+                    history: pair.states[0].history,
+                    layout,
+                    labels: before,
+                    point_time: pair.states[0].state.point().map(|it| it.time),
+                    has_one_stamp: before == after
+                        && pair.states.iter().all(|it| it.state.point().is_none()),
+                }
+            }
+            Self::Steps(steps) => {
+                let stretches = &steps.stretches.0;
+                let labels = &stretches[0].base.entry.standing.labels;
+                StoredTable {
+                    history: stretches[0].history,
+                    layout: stretches[0].layout(),
+                    labels: Some(labels),
+                    point_time: None,
+                    has_one_stamp: stretches
+                        .iter()
+                        .all(|it| it.base.entry.standing.labels == *labels),
+                }
+            }
+            Self::Columns(dropped) => {
+                let history = dropped.history;
+                let layout = dropped.layout();
+                StoredTable {
+                    history,
+                    layout,
+                    labels: find_labels(&history.layers[..=dropped.base.state.place], layout.oid),
+                    point_time: Some(dropped.base.state.time)
+                        .filter(|it| *it != history.catalog(dropped.base.state.place).ended_at),
+                    has_one_stamp: true,
+                }
+            }
+        })
+    }
+
+    /// Returns what the log has counted, if that is known.
+    pub(super) fn expected(&self) -> Option<RowCounts> {
+        match self {
+            Self::States(pair) => pair.expected,
+            Self::Steps(steps) => steps.expected,
+            Self::Columns(_) => None,
+        }
+    }
+
+    pub(super) fn may_have_updates(&self) -> bool {
+        self.expected().is_none_or(|it| it.updated > 0)
+    }
+}
+
+/// Returns the tables in which the changes may have moved rows.
+pub(super) fn list_moving(tables: &[TableChanges<'_>]) -> Result<BTreeSet<Oid>, Fault> {
+    let has = |count: fn(RowCounts) -> u64| {
+        tables
+            .iter()
+            .any(|it| it.expected().is_none_or(|it| count(it) > 0))
+    };
+    let may_change_partitions = has(|it| it.deleted) && has(|it| it.inserted);
+    let moving = tables
+        .iter()
+        .filter(|it| may_change_partitions || it.may_have_updates());
+    moving.map(|it| Ok(it.describe()?.layout.oid)).collect()
+}
+
+/// Returns the tables in which the changes may have left rows.
+pub(super) fn list_written(tables: &[TableChanges<'_>]) -> Result<BTreeSet<Oid>, Fault> {
+    let written = tables
+        .iter()
+        .filter(|it| it.expected().is_none_or(|it| it.inserted + it.updated > 0));
+    written.map(|it| Ok(it.describe()?.layout.oid)).collect()
+}
+
+/// What the comparisons of all tables share.
+pub(super) struct Comparison<'a> {
+    pub(super) session: &'a Session,
+    /// Whether the session is in the database that was backed up.
+    pub(super) is_same: bool,
+    pub(super) on_conflict: OnConflict,
+    pub(super) commits: &'a Commits,
+    pub(super) moves: Arc<RowMoves>,
+    pub(super) departures: Arc<Departures>,
+}
+
+impl Comparison<'_> {
+    pub(super) async fn compare(
+        &self,
+        changes: &TableChanges<'_>,
+        number: usize,
+    ) -> Result<UndoTable, Obstacle> {
+        let stored = changes.describe()?;
+        let layout = stored.layout;
+        let live = LiveTable::read(self.session, layout, self.is_same).await?;
+        let live = live.ok_or(Obstacle::Missing)?;
+        let mut labels = LabelChanges::default();
+        let mut stamp = None;
+        if let Some(time) = stored.point_time {
+            stamp = stored.history.find_stamp_before(time, layout.oid).await?;
+        }
+        let stamped = stamp.as_ref().map(|it| &it.labels).or(stored.labels);
+        if let Some(stamped) = stamped.filter(|_| live.is_original) {
+            labels = LabelChanges::find(
+                self.session,
+                stored.history,
+                layout.oid,
+                stamped,
+                stored.has_one_stamp,
+            )
+            .await?;
+        }
+        let mut lost_rows = 0;
+        let (columns, difference) = match changes {
+            TableChanges::States(pair) => {
+                Box::pin(self.compare_states(pair, &live, &labels)).await?
+            }
+            TableChanges::Steps(steps) => {
+                Box::pin(self.add_up_steps(steps, &live, &labels)).await?
+            }
+            TableChanges::Columns(dropped) => {
+                Box::pin(self.read_dropped(dropped, &live, &labels, &mut lost_rows)).await?
+            }
+        };
+        self.check_key_order(&live, &columns).await?;
+        let env = stored.history.chain.scratch_dirs.env();
+        if columns.has_taken_label(env, labels, &difference).await? {
+            return Err(UNFOLLOWED.to_owned().into());
+        }
+        let stale = match changes {
+            TableChanges::Columns(dropped) if live.is_original => dropped.find_stale_state(),
+            _ => None,
+        };
+        Ok(UndoTable {
+            number,
+            stale,
+            lost_rows,
+            live,
+            columns,
+            difference,
+            has_whole_rows: !matches!(changes, TableChanges::Columns(_)),
+        })
+    }
+
+    /// Refuses a key or a unique column that the server [cannot compare](is_undefined_function).
+    async fn check_key_order(
+        &self,
+        live: &LiveTable,
+        columns: &ColumnMatch,
+    ) -> Result<(), Obstacle> {
+        const UNIQUE_COLUMNS: &str = "SELECT a.attname::text FROM pg_catalog.pg_index AS i
+            JOIN pg_catalog.pg_attribute AS a ON a.attrelid = i.indrelid AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1])
+            WHERE i.indisunique AND i.indrelid = $1";
+        let unique = self.session.query(UNIQUE_COLUMNS, &[&live.oid.0]).await?;
+        let unique: Vec<String> = unique.iter().map(|row| row.get(0)).collect();
+        for (place, column) in columns.columns.iter().enumerate() {
+            let is_compared =
+                columns.projection.key.contains(&place) || unique.contains(&column.name);
+            let may_have_parts =
+                column.type_name.ends_with("[]") || column.type_oid >= FIRST_USER_OID;
+            if !is_compared || !may_have_parts {
+                continue;
+            }
+            let mut types = self.list_range_subtypes(&column.type_name).await?;
+            types.push(column.type_name.clone());
+            let sort =
+                |name| format!("SELECT k FROM (SELECT NULL::{name} LIMIT 0) t (k) ORDER BY k;");
+            let sql = String::from_iter(types.iter().map(sort));
+            match self.session.execute(&sql).await {
+                Err(fault) if is_undefined_function(&fault) => {
+                    let name = &column.name;
+                    return Err(format!(
+                        "the server cannot compare the values of its key column {name}"
+                    )
+                    .into());
+                }
+                other => other?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the arrays and composites over which a type has ranges. The server sorts any range, and
+    /// only notices at its first bound that it cannot compare those.
+    async fn list_range_subtypes(&self, type_name: &str) -> Result<Vec<String>, Fault> {
+        let sql = format!(
+            "WITH RECURSIVE part(oid, is_subtype) AS (SELECT {}::pg_catalog.regtype::pg_catalog.oid, false
+               UNION SELECT i.oid, i.is_subtype FROM part AS p JOIN pg_catalog.pg_type AS t ON t.oid = p.oid,
+               LATERAL (VALUES (t.typelem, false), (t.typbasetype, false)
+                 UNION SELECT atttypid, false FROM pg_catalog.pg_attribute WHERE attrelid = t.typrelid AND attnum > 0
+                 UNION SELECT rngsubtype, true FROM pg_catalog.pg_range WHERE t.oid IN (rngtypid, rngmultitypid)
+               ) AS i(oid, is_subtype))
+             SELECT pg_catalog.format_type(t.oid, NULL) FROM part AS p JOIN pg_catalog.pg_type AS t ON t.oid = p.oid
+             WHERE p.is_subtype AND t.typcategory IN ('A', 'C')",
+            literal(type_name)
+        );
+        let rows = query_rows(self.session, "cannot read the type of a key", &sql).await?;
+        Ok(Vec::from_iter(rows.iter().map(|row| row.text(0))))
+    }
+
+    /// Returns `None` if no row has a mark, or is left out.
+    fn make_marker(&self, table: Oid, own_keys: Option<Arc<OwnKeys>>) -> Option<RowMarker> {
+        let moves = Arc::clone(&self.moves);
+        let departures = Arc::clone(&self.departures);
+        if own_keys.is_none() && !moves.has_any(table) && !departures.has_any(table) {
+            return None;
+        }
+        Some(Arc::new(move |side, key| {
+            if let Some(own_keys) = &own_keys
+                && !own_keys.has(key)?
+            {
+                return Ok(None);
+            }
+            let mut marks = RowMarks {
+                group: moves.find_group(table, key),
+                other_change: OtherChange::None,
+            };
+            // The undo of a group moves rows itself, and a group notices a missing row anyway.
+            if side == Side::After && marks.group == 0 {
+                marks.other_change = departures
+                    .find_last(table, key)?
+                    .judge(WalPosition::ZERO, WalPosition::ZERO);
+            }
+            Ok(Some(marks))
+        }))
+    }
+
+    async fn match_columns(
+        &self,
+        layouts: [&Layout; 2],
+        live: &LiveTable,
+        expected: Option<RowCounts>,
+    ) -> Result<ColumnMatch, Obstacle> {
+        let added = self.find_added_values(layouts, live).await?;
+        let columns = ColumnMatch::find(layouts, live, added.as_deref())?;
+        match columns.unknown.first() {
+            Some(name) if expected.is_none_or(|it| it.updated > 0) => Err(format!(
+                "its column {name} was added at about that time, and its first values are unknown"
+            )
+            .into()),
+            _ => Ok(columns),
+        }
+    }
+
+    /// Reads the values that the rows got in the columns which were added between two states. Returns
+    /// `None` if the server does not know them, because the table was rewritten.
+    async fn find_added_values(
+        &self,
+        [before, after]: [&Layout; 2],
+        live: &LiveTable,
+    ) -> Result<Option<Vec<AddedValue>>, Fault> {
+        if !live.is_original
+            || live.file_node != before.file_node
+            || before.columns == after.columns
+        {
+            return Ok(None);
+        }
+        self.read_added_values(before, after).await
+    }
+
+    /// Returns `None` if the session would convert them to another encoding.
+    async fn read_added_values(
+        &self,
+        before: &Layout,
+        after: &Layout,
+    ) -> Result<Option<Vec<AddedValue>>, Fault> {
+        let added = read_added_values(self.session, before, after).await?;
+        let info = self.session.info();
+        let is_unconverted = info.client_encoding == info.server_encoding
+            || added.iter().all(|it| it.value.is_ascii());
+        Ok(is_unconverted.then_some(added))
+    }
+
+    async fn compare_states(
+        &self,
+        pair: &TablePair<'_>,
+        live: &LiveTable,
+        labels: &LabelChanges,
+    ) -> Result<(ColumnMatch, TableDifference), Obstacle> {
+        let relations = pair.relations()?;
+        let mut columns = self
+            .match_columns(relations.map(|it| &it.layout), live, pair.expected)
+            .await?;
+        columns.follow_labels(self.session, labels).await?;
+        let mut states = Vec::new();
+        let count = if pair.is_emptied { 1 } else { 2 };
+        for (side, relation) in pair.states.iter().zip(relations).take(count) {
+            states.push(TableState {
+                chain: side.history.chain,
+                table: side.history.open_table(&side.state, relation).await?,
+            });
+        }
+        let mut builder = columns.begin_difference(pair.states[1].history).await?;
+        builder.only_deleted = pair.only_deleted;
+        let marker = self.make_marker(relations[0].layout.oid, pair.own_keys.clone());
+        let finding = TableDifference::find(
+            &states[0],
+            states.get(1),
+            &columns.projection,
+            marker,
+            builder,
+        );
+        let difference = Box::pin(finding)
+            .await?
+            .map_err(|mismatch| mismatch.message)?;
+        pair.check_counts(difference.counts)
+            .map_or(Ok((columns, difference)), |why| Err(why.into()))
+    }
+
+    async fn add_up_steps(
+        &self,
+        steps: &TableSteps<'_>,
+        live: &LiveTable,
+        labels: &LabelChanges,
+    ) -> Result<(ColumnMatch, TableDifference), Obstacle> {
+        let stretches = &steps.stretches.0;
+        let [first, last] = [&stretches[0], &stretches[stretches.len() - 1]];
+        let layouts = [first, last].map(TableStretch::layout);
+        let mut columns = self.match_columns(layouts, live, steps.expected).await?;
+        columns.follow_labels(self.session, labels).await?;
+        let has_key = first.layout().is_tracked();
+        if !has_key {
+            columns.forget_key();
+        }
+        let chain = first.history.chain;
+        let scratch = chain.scratch_dirs.take().await?;
+        let values = SameValues::of(&columns.columns, last.history.newest());
+        let mut net = scratch
+            .blocking(move |it| NetSteps::new(&it, has_key, values))
+            .await?;
+        for stretch in stretches {
+            let projection = columns.project_between(layouts, stretch.layout());
+            let projection = projection
+                .ok_or_else(|| "its key or its types were changed in that time".to_owned())?;
+            let commits = self.commits.clone();
+            let trails = stretch.read(Arc::new(move |it| commits.has(it))).await??;
+            net = scratch
+                .blocking(move |_| net.add(&trails, &projection).map(|()| net))
+                .await?;
+        }
+        let found = net.counts;
+        let fits = |own: RowCounts| {
+            if has_key {
+                (own.inserted, own.updated, own.deleted)
+                    == (found.inserted, found.updated, found.deleted)
+            } else {
+                own.inserted + found.deleted == own.deleted + found.inserted
+                    && own.inserted <= found.inserted
+            }
+        };
+        if !steps.expected.is_none_or(fits) {
+            let why =
+                "its stored rows do not match the numbers that the log has for the transactions";
+            return Err(why.to_owned().into());
+        }
+        let builder = columns.begin_difference(last.history).await?;
+        let moves = Arc::clone(&self.moves);
+        let departures = Arc::clone(&self.departures);
+        let table = first.layout().oid;
+        let on_conflict = self.on_conflict;
+        let finishing =
+            scratch.blocking(move |_| net.finish(on_conflict, table, &moves, &departures, builder));
+        Ok((columns, finishing.await?))
+    }
+
+    async fn read_dropped(
+        &self,
+        dropped: &DroppedColumns<'_>,
+        live: &LiveTable,
+        labels: &LabelChanges,
+        lost_rows: &mut u64,
+    ) -> Result<(ColumnMatch, TableDifference), Obstacle> {
+        let layout = dropped.layout();
+        if layout.key.is_empty() || layout.is_multiset() {
+            return Err("it has no key by which its rows could be found"
+                .to_owned()
+                .into());
+        }
+        let mut additions = Vec::new();
+        for column in &dropped.columns {
+            if live.is_original
+                && live
+                    .columns
+                    .iter()
+                    .any(|it| it.column.attnum == column.attnum)
+            {
+                return Err(Obstacle::NotDropped(column.name.clone()));
+            }
+            if live.columns.iter().all(|it| it.column.name != column.name) {
+                additions
+                    .push(DroppedColumns::write_addition(self.session, live.oid, column).await?);
+            }
+        }
+        if !additions.is_empty() {
+            return Err(Obstacle::MissingColumns(additions));
+        }
+        let mut columns = ColumnMatch::of_dropped(layout, &dropped.columns, live)?;
+        columns.follow_labels(self.session, labels).await?;
+        let with_columns = |columns| Layout {
+            oid: live.oid,
+            columns,
+            ..layout.clone()
+        };
+        let mut new = columns.columns[layout.key.len()..].to_vec();
+        new.retain(|it| !it.as_text);
+        let added = self
+            .read_added_values(&with_columns(Vec::new()), &with_columns(new))
+            .await?;
+        let sides = [
+            columns.projection.clone(),
+            columns.project_added(&added.unwrap_or_default()),
+        ];
+        let mut builder = columns.begin_difference(dropped.history).await?;
+        let trails = dropped.read().await??;
+        let table = layout.oid;
+        let moves = Arc::clone(&self.moves);
+        let departures = Arc::clone(&self.departures);
+        let last = WalPosition(dropped.end().0.saturating_sub(1));
+        let comparing = move || {
+            let mut lost = 0;
+            trails.pass_rows(&mut |keyed| {
+                // It was inserted after the drop, or came from another partition then.
+                if !sides[0].has_values(&keyed.row) {
+                    lost += u64::from(moves.find_group(table, &keyed.key) > 0);
+                    return Ok(());
+                }
+                let departure = departures.find_last(table, &keyed.key)?;
+                let marks = RowMarks {
+                    group: 0,
+                    other_change: departure.judge(last, last),
+                };
+                for (side, projection) in Side::BOTH.into_iter().zip(&sides) {
+                    builder.add(side, projection.apply(Side::Before, &keyed.row)?, marks)?;
+                }
+                Ok(())
+            })?;
+            Ok::<_, Fault>((builder.finish()?, lost))
+        };
+        let env = dropped.history.chain.scratch_dirs.env();
+        let (difference, lost) = env.blocking(comparing).await?;
+        *lost_rows = lost;
+        Ok((columns, difference))
+    }
+}

@@ -1,0 +1,155 @@
+//! The statements that keep the rows of a [group](super::moves) together.
+//!
+//! The tables and aliases are those of [`super::checks`].
+
+use holdfast_postgres_server::identifier::quote;
+use holdfast_types::undo::OnConflict;
+
+use super::checks::{has_other_change, join_all};
+use super::staging::text_of;
+use super::{UndoTable, UndoWork};
+use crate::difference::{OtherChange, Side};
+
+/// The groups that have a conflict.
+const GROUPS: &str = "pg_temp.holdfast_groups";
+
+const CHANGED: &str =
+    "it got another key or partition, and it or a row that moved with it was changed since";
+const LEFT: &str =
+    "it got another key or partition, and a conflict keeps it or a row that moved with it there";
+
+impl UndoWork {
+    fn grouped_tables(&self) -> impl Iterator<Item = &UndoTable> + Clone {
+        self.tables
+            .iter()
+            .filter(|it| it.difference.has_groups && it.columns.has_key())
+    }
+}
+
+/// Builds the statements that make a conflict of each group whose live rows are not as the changes left
+/// them. They need the target tables.
+pub(super) fn check_live_rows(work: &UndoWork) -> String {
+    let tables = work.grouped_tables();
+    if tables.clone().next().is_none() {
+        return String::new();
+    }
+    let mut sql = vec![format!(
+        "CREATE TEMPORARY TABLE {GROUPS} (number int8) ON COMMIT DROP;\n"
+    )];
+    sql.extend(
+        tables
+            .clone()
+            .map(|it| format!("INSERT INTO {GROUPS} {};\n", it.select_changed_groups(work))),
+    );
+    sql.push(format!("ANALYZE {GROUPS};\n"));
+    for table in tables {
+        sql.push(format!(
+            "UPDATE {} SET holdfast_conflict = '{CHANGED}', holdfast_applies = {} WHERE holdfast_conflict IS NULL AND holdfast_group IN (TABLE {GROUPS});\n",
+            table.target(),
+            work.on_conflict == OnConflict::Overwrite
+        ));
+        sql.extend(table.pairs_keys(work).then(|| table.pair_keys()));
+    }
+    sql.concat()
+}
+
+/// Builds the statements that leave a whole group alone if one of its rows is. Each ends with the
+/// update of one target table.
+pub(super) fn spread_conflicts(work: &UndoWork) -> Vec<String> {
+    let selects = work.grouped_tables().map(|it| {
+        format!(
+            "SELECT holdfast_group FROM {} WHERE holdfast_group > 0 AND NOT holdfast_applies",
+            it.target()
+        )
+    });
+    let selects = Vec::from_iter(selects).join("\nUNION ALL ");
+    let mut filling = Some(format!(
+        "TRUNCATE {GROUPS};\nINSERT INTO {GROUPS} {selects};\nANALYZE {GROUPS};\n"
+    ));
+    let block = |table: &UndoTable| {
+        filling.take().unwrap_or_default()
+            + &table.block(LEFT, &format!("t.holdfast_group IN (TABLE {GROUPS})"))
+    };
+    work.grouped_tables().map(block).collect()
+}
+
+impl UndoTable {
+    fn is_key(&self, name: &String) -> bool {
+        self.key_names().any(|key| key == name)
+    }
+
+    /// Selects the groups with a row that was changed or deleted since. Where a row has taken the key
+    /// of another, that one would also get its newer values and its new children.
+    fn select_changed_groups(&self, work: &UndoWork) -> String {
+        let keys = work.foreign_keys.iter();
+        let keys = keys.filter(|key| {
+            self.is_at(&key.parent) && key.parent.columns.iter().all(|it| self.is_key(it))
+        });
+        let has_new_child = keys.map(|key| {
+            let children = work.tables_at(&key.child).filter(|it| it.columns.has_key());
+            let is_new = children.map(|child| {
+                format!(
+                    "NOT (l.tableoid = {} AND EXISTS (SELECT FROM {} s WHERE {}))",
+                    child.live.regclass(),
+                    child.staged(Side::After),
+                    child.match_key(|name| format!("s.{name}"))
+                )
+            });
+            let conditions = join_all([key.connect("a", "l")].into_iter().chain(is_new));
+            format!(
+                "EXISTS (SELECT FROM {} l WHERE {conditions})",
+                key.child.rows
+            )
+        });
+        let has_newer_value = self
+            .newer_columns()
+            .map(|it| format!("({})", self.has_written_value(it)));
+        let would_pass_on = String::from_iter(
+            has_newer_value
+                .chain(has_new_child)
+                .map(|it| format!(" OR {it}")),
+        );
+        format!(
+            "SELECT a.holdfast_group FROM {} a LEFT JOIN {} b USING (holdfast_row) LEFT JOIN ONLY {} l ON {}
+  WHERE a.holdfast_group > 0 AND (l.ctid IS NULL OR {} OR {} <> {} OR b.holdfast_copies IS NOT NULL AND (false{would_pass_on}))",
+            self.staged(Side::After),
+            self.staged(Side::Before),
+            self.live.quoted,
+            self.match_key(|name| format!("a.{name}")),
+            has_other_change(OtherChange::ChangedBetween),
+            self.text_of_live(),
+            text_of("a.", self.names()),
+        )
+    }
+
+    /// Whether a row whose key was changed must be updated. Removing it and putting it back would lose
+    /// its newer columns, or the rows that refer to its other columns.
+    pub(super) fn pairs_keys(&self, work: &UndoWork) -> bool {
+        let mut columns = self.live.columns.iter();
+        let has_fixed_key = columns.any(|it| it.is_fixed && self.is_key(&it.column.name));
+        let mut referred = work.foreign_keys.iter().map(|key| &key.parent);
+        let is_referred =
+            referred.any(|end| self.is_at(end) && !end.columns.iter().any(|it| self.is_key(it)));
+        self.columns.has_key()
+            && self.difference.has_groups
+            && self.difference.counts.deleted > 0
+            && !has_fixed_key
+            && (is_referred || self.newer_columns().next().is_some())
+    }
+
+    /// Makes one update of a group that is one deletion and one insertion.
+    fn pair_keys(&self) -> String {
+        let target = self.target();
+        let newer = self
+            .newer_columns()
+            .map(|it| format!(", {0} = r.{0}", quote(&it.column.name)));
+        format!(
+            "WITH pairs AS (SELECT min(holdfast_row) FILTER (WHERE holdfast_action = 'delete') AS gone, min(holdfast_row) FILTER (WHERE holdfast_action = 'insert') AS back
+  FROM {target} WHERE holdfast_group > 0 GROUP BY holdfast_group
+  HAVING count(*) = 2 AND count(holdfast_conflict) = 0 AND count(DISTINCT nullif(holdfast_action, 'update')) = 2),
+removed AS (DELETE FROM {target} t USING pairs p WHERE t.holdfast_row = p.gone RETURNING p.back AS holdfast_back, t.*)
+UPDATE {target} t SET holdfast_action = 'update', holdfast_group = 0, holdfast_place = r.holdfast_place{} FROM removed r WHERE t.holdfast_row = r.holdfast_back;\n",
+            String::from_iter(newer)
+        )
+    }
+}

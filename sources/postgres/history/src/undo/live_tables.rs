@@ -1,0 +1,163 @@
+//! Reads the present definitions of the tables that an undo writes to.
+
+use holdfast_postgres_server::identifier::{literal, qualified};
+use holdfast_postgres_server::layout::{Column, FileNode, Layout, Oid};
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+
+use super::live_constraints::{RowRule, RuleIndex, read_indexes, read_row_rules};
+
+/// Prefers the table with the OID. Without a key to a constraint, an internal trigger is a partition's
+/// copy of a user's.
+const TABLE: &str = "SELECT c.oid, n.nspname::text, c.relname::text,
+    ARRAY(SELECT c.oid UNION SELECT relid::oid FROM pg_partition_ancestors(c.oid)),
+    ARRAY(SELECT tgenabled::text FROM pg_trigger WHERE tgrelid = c.oid AND (NOT tgisinternal OR tgconstraint = 0)
+        UNION SELECT ev_enabled::text FROM pg_rewrite WHERE ev_class = c.oid),
+    ARRAY(SELECT it FROM unnest(ARRAY['INSERT', 'UPDATE', 'DELETE']) it WHERE NOT has_table_privilege(c.oid, it)),
+    c.relfilenode
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.relkind = 'r' AND (c.oid = $1 OR n.nspname = $2 AND c.relname = $3) ORDER BY c.oid <> $1 LIMIT 1";
+
+/// A default that uses a sequence or a user's function has no expression here, because evaluating it may
+/// have effects.
+const COLUMNS: &str = "SELECT attnum, attname::text, atttypid, atttypmod, format_type(atttypid, atttypmod), attnotnull,
+    attgenerated <> '', attidentity = 'a',
+    atthasdef OR attidentity <> '' OR (SELECT typdefault IS NOT NULL FROM pg_type WHERE oid = atttypid),
+    (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef d WHERE (adrelid, adnum) = (attrelid, attnum)
+        AND (attgenerated <> '' OR NOT EXISTS (SELECT FROM pg_depend WHERE classid = d.tableoid AND objid = d.oid
+            AND refclassid IN ('pg_proc'::regclass, 'pg_class'::regclass) AND refobjid <> adrelid))),
+    CASE WHEN atthasmissing THEN array_to_string(attmissingval, '') END,
+    (WITH RECURSIVE bases(oid, typmod, depth) AS (SELECT atttypid, atttypmod, 0
+        UNION ALL SELECT typbasetype, typtypmod, depth + 1 FROM bases JOIN pg_type USING (oid) WHERE typtype = 'd')
+        SELECT format_type(oid, typmod) FROM bases WHERE depth > 0 ORDER BY depth DESC LIMIT 1)
+    FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
+
+const SEQUENCES: &str = "SELECT a.attname::text, s.seqrelid::regclass::text, s.seqincrement
+    FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.refobjid, d.refobjsubid)
+    WHERE d.classid = 'pg_class'::regclass AND d.refclassid = d.classid AND d.refobjid = ANY ($1) AND d.deptype IN ('a', 'i')
+    AND a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype)";
+
+#[derive(Debug)]
+pub(super) struct LiveColumn {
+    pub(super) column: Column,
+    pub(super) is_generated: bool,
+    /// `GENERATED ALWAYS AS IDENTITY`, which no update may set.
+    pub(super) is_fixed: bool,
+    pub(super) has_default: bool,
+    /// What generates it, or else its default.
+    pub(super) expression: Option<String>,
+    /// The text of the value that the table's rows got when it was added.
+    pub(super) added_value: Option<String>,
+    /// If its type is a domain, the type below all domains.
+    pub(super) base_type: Option<String>,
+}
+
+impl LiveColumn {
+    /// Returns its expression as a value of its type.
+    pub(super) fn evaluate(&self) -> Option<String> {
+        let expression = self.expression.as_ref()?;
+        Some(format!("({expression})::{}", self.column.type_name))
+    }
+}
+
+/// A sequence that a column owns.
+#[derive(Debug)]
+pub(super) struct OwnedSequence {
+    pub(super) column: String,
+    /// Quoted and qualified.
+    pub(super) name: String,
+    pub(super) increment: i64,
+}
+
+/// A table or partition of the live database.
+#[derive(Debug)]
+pub(super) struct LiveTable {
+    pub(super) oid: Oid,
+    /// Whether it is the table of the backup itself, so that its columns have kept their numbers.
+    pub(super) is_original: bool,
+    /// For messages.
+    pub(super) name: String,
+    /// For statements.
+    pub(super) quoted: String,
+    /// The table itself, and those that it is a partition of.
+    pub(super) ancestors: Vec<u32>,
+    pub(super) columns: Vec<LiveColumn>,
+    pub(super) file_node: FileNode,
+    pub(super) indexes: Vec<RuleIndex>,
+    pub(super) row_rules: Vec<RowRule>,
+    pub(super) sequences: Vec<OwnedSequence>,
+    /// Whether it has triggers or rules that fire for the application's changes.
+    pub(super) has_triggers: bool,
+    /// Whether it has any that fire although triggers are silenced.
+    pub(super) has_replica_triggers: bool,
+    pub(super) missing_privileges: Vec<String>,
+}
+
+impl LiveTable {
+    /// Finds a table by its OID if the database is the same, and otherwise by its name.
+    pub(super) async fn read(
+        session: &Session,
+        layout: &Layout,
+        is_same: bool,
+    ) -> Result<Option<Self>, Fault> {
+        let original = if is_same { layout.oid.0 } else { 0 };
+        let Some(row) = session
+            .query(TABLE, &[&original, &layout.schema, &layout.name])
+            .await?
+            .pop()
+        else {
+            return Ok(None);
+        };
+        let (oid, schema, name): (u32, &str, &str) = (row.get(0), row.get(1), row.get(2));
+        let (ancestors, triggers): (Vec<u32>, Vec<&str>) = (row.get(3), row.get(4));
+        let columns = session
+            .query(COLUMNS, &[&oid])
+            .await?
+            .into_iter()
+            .map(|row| LiveColumn {
+                column: Column {
+                    attnum: row.get(0),
+                    name: row.get(1),
+                    type_oid: Oid(row.get(2)),
+                    typmod: row.get(3),
+                    type_name: row.get(4),
+                    collation: None,
+                    not_null: row.get(5),
+                    as_text: false,
+                },
+                is_generated: row.get(6),
+                is_fixed: row.get(7),
+                has_default: row.get(8),
+                expression: row.get(9),
+                added_value: row.get(10),
+                base_type: row.get(11),
+            });
+        let sequences = session.query(SEQUENCES, &[&ancestors]).await?.into_iter();
+        Ok(Some(Self {
+            oid: Oid(oid),
+            is_original: oid == original,
+            name: format!("{schema}.{name}"),
+            quoted: qualified(schema, name),
+            columns: columns.collect(),
+            file_node: FileNode(row.get(6)),
+            indexes: read_indexes(session, oid).await?,
+            row_rules: read_row_rules(session, oid).await?,
+            sequences: sequences
+                .map(|row| OwnedSequence {
+                    column: row.get(0),
+                    name: row.get(1),
+                    increment: row.get(2),
+                })
+                .collect(),
+            ancestors,
+            has_triggers: triggers.contains(&"O"),
+            has_replica_triggers: triggers.contains(&"A") || triggers.contains(&"R"),
+            missing_privileges: row.get(5),
+        }))
+    }
+
+    /// Returns an expression for its OID that stays right in a script.
+    pub(super) fn regclass(&self) -> String {
+        format!("{}::regclass", literal(&self.quoted))
+    }
+}

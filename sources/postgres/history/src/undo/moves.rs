@@ -1,0 +1,248 @@
+//! Finds the rows that got another key or partition.
+//!
+//! An undo knows a row by its key, so such a row counts as a removed and an added one. Undoing only one
+//! of them would lose or double it. The keys that moves connect are therefore a *group*, which is
+//! undone as a whole or not at all.
+
+use holdfast_postgres_log::changes::{ChangePosition, Event, Transaction};
+use holdfast_postgres_log::key::Key;
+use holdfast_postgres_server::layout::{Oid, WalPosition};
+use holdfast_types::changes::{ChangeFilter, ChangeScope};
+use holdfast_types::{Fault, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::chains::JoinedHistory;
+use crate::lines::{ChangeSink, CommitTest, LineRequest, Reshaped};
+use crate::transaction_test::TransactionTest;
+
+/// The number of keys that are told apart. Beyond it, all rows of the tables with moves are one group.
+const MAX_KEYS: usize = 1_000_000;
+
+/// The transactions of an undo.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Commits {
+    pub(super) range: Range<WalPosition>,
+    /// `None` for all in the range.
+    only: Option<Arc<BTreeSet<u64>>>,
+}
+
+impl Commits {
+    pub(super) fn of(commits: Arc<BTreeSet<u64>>) -> Self {
+        let ends = commits.first().zip(commits.last());
+        Self {
+            range: ends
+                .map(|(first, last)| WalPosition(*first)..WalPosition(last + 1))
+                .unwrap_or_default(),
+            only: Some(commits),
+        }
+    }
+
+    pub(super) fn all_in(range: Range<WalPosition>) -> Self {
+        Self { range, only: None }
+    }
+
+    pub(super) async fn of_period(
+        history: &JoinedHistory<'_>,
+        since: Timestamp,
+        until: Timestamp,
+    ) -> Result<Self, Fault> {
+        let filter = ChangeFilter::of(ChangeScope {
+            database: None,
+            tables: Vec::new(),
+            since,
+            until,
+        });
+        let mut range: Option<Range<WalPosition>> = None;
+        let test = TransactionTest::new(history, &filter)?;
+        test.pass_all(history, &mut |it| {
+            if let Some(commit) = it.commit.map(WalPosition) {
+                let known = range.take().unwrap_or(commit..commit);
+                range = Some(known.start.min(commit)..known.end.max(commit.plus(1)));
+            }
+        })
+        .await?;
+        Ok(Self::all_in(range.unwrap_or_default()))
+    }
+
+    pub(super) fn has(&self, commit: WalPosition) -> bool {
+        self.range.contains(&commit) && self.only.as_ref().is_none_or(|it| it.contains(&commit.0))
+    }
+}
+
+/// A key of a table.
+pub(super) type TableKey = (Oid, Key);
+
+/// What makes rows leave their keys.
+pub(super) enum Leaving {
+    Move { from: TableKey, to: TableKey },
+    Deletion(TableKey),
+    Truncation(Oid),
+}
+
+/// Takes those, each with its commit, off the event loop.
+pub(super) trait LeavingSink: Send + 'static {
+    fn take(&mut self, leaving: Leaving, commit: WalPosition) -> Result<(), Fault>;
+}
+
+struct LeavingFinder<S> {
+    /// The top parent of each partition.
+    roots: BTreeMap<Oid, Oid>,
+    last_deletion: Option<(ChangePosition, TableKey)>,
+    sink: S,
+}
+
+/// Passes on how some transactions make rows leave their keys, in some tables and in their siblings.
+pub(super) async fn read_leavings<S: LeavingSink>(
+    history: &JoinedHistory<'_>,
+    tables: &BTreeSet<Oid>,
+    range: &Range<WalPosition>,
+    is_wanted: CommitTest<'_>,
+    mut sink: S,
+) -> Result<S, Fault> {
+    if tables.is_empty() {
+        return Ok(sink);
+    }
+    for own in history.list_windows(range) {
+        let catalog = own.history.catalog(own.window.place);
+        let parents = BTreeMap::from_iter(catalog.partitions.iter().copied());
+        let find_root = |table: Oid| {
+            let path = std::iter::successors(Some(table), |it| parents.get(it).copied());
+            path.take(parents.len() + 1).last().unwrap_or(table)
+        };
+        let roots = BTreeSet::from_iter(tables.iter().copied().map(find_root));
+        let layouts = catalog.relations.iter().map(|entry| &entry.layout);
+        let layouts = layouts.filter(|it| it.is_tracked() && roots.contains(&find_root(it.oid)));
+        let request = LineRequest {
+            layouts: layouts.cloned().map(Arc::new).collect(),
+            commits: own.commits,
+            is_wanted,
+            reshaped: Reshaped::Key,
+        };
+        let finder = LeavingFinder {
+            roots: parents.keys().map(|it| (*it, find_root(*it))).collect(),
+            last_deletion: None,
+            sink,
+        };
+        sink = own
+            .history
+            .read_lines(own.window, &request, finder)
+            .await?
+            .sink;
+    }
+    Ok(sink)
+}
+
+impl<S: LeavingSink> ChangeSink for LeavingFinder<S> {
+    /// The log shows a move to another partition as a deletion and the insertion right after it.
+    fn take(&mut self, event: Event) -> Result<(), Fault> {
+        let deletion = self.last_deletion.take();
+        let change = match event {
+            Event::Row(change) => change,
+            Event::Truncate(it) => {
+                let mut tables = it.relations.into_iter();
+                return tables.try_for_each(|table| {
+                    self.sink
+                        .take(Leaving::Truncation(table), it.position.commit)
+                });
+            }
+            _ => return Ok(()),
+        };
+        let table = change.relation;
+        let position = change.position;
+        let root = self.roots.get(&table);
+        let is_start = |(at, (from, key)): &(ChangePosition, TableKey)| {
+            let is_next = at.commit == position.commit && at.ordinal + 1 == position.ordinal;
+            // A move changes a part of a longer key, and not all of it.
+            let mut parts = key.parts().zip(change.key.parts());
+            let is_alike = key.parts().count() == 1 || parts.any(|(old, new)| old == new);
+            is_next && is_alike && *from != table && root.is_some() && self.roots.get(from) == root
+        };
+        let deletion = deletion.filter(is_start);
+        let own = (table, change.key);
+        let leaving = match (change.new, change.old_key, deletion) {
+            (None, ..) => {
+                self.last_deletion = Some((position, own.clone()));
+                Leaving::Deletion(own)
+            }
+            (_, Some(old), _) => Leaving::Move {
+                from: (table, old),
+                to: own,
+            },
+            (_, None, Some((_, from))) => Leaving::Move { from, to: own },
+            (_, None, None) => return Ok(()),
+        };
+        self.sink.take(leaving, position.commit)
+    }
+}
+
+/// The groups of the keys that the undone transactions connect.
+#[derive(Debug, Default)]
+pub(super) struct RowMoves {
+    /// The number of each place that a row has left or taken.
+    numbers: BTreeMap<TableKey, usize>,
+    /// For each number, another one of its group, or itself if it stands for the group.
+    leaders: Vec<usize>,
+    tables: BTreeSet<Oid>,
+    has_too_many: bool,
+}
+
+impl RowMoves {
+    pub(super) async fn find(
+        history: &JoinedHistory<'_>,
+        tables: &BTreeSet<Oid>,
+        commits: &Commits,
+    ) -> Result<Self, Fault> {
+        let is_own = |it: &Transaction| commits.has(it.commit);
+        let mut moves =
+            read_leavings(history, tables, &commits.range, &is_own, Self::default()).await?;
+        for number in 0..moves.leaders.len() {
+            moves.leaders[number] = moves.find_leader(number);
+        }
+        Ok(moves)
+    }
+
+    fn find_leader(&mut self, mut number: usize) -> usize {
+        while self.leaders[number] != number {
+            self.leaders[number] = self.leaders[self.leaders[number]];
+            number = self.leaders[number];
+        }
+        number
+    }
+
+    pub(super) fn has_any(&self, table: Oid) -> bool {
+        self.tables.contains(&table)
+    }
+
+    /// Returns the group of a key, or zero.
+    pub(super) fn find_group(&self, table: Oid, key: &Key) -> u64 {
+        if self.has_too_many {
+            return u64::from(self.has_any(table));
+        }
+        let number = self.numbers.get(&(table, key.clone()));
+        number.map_or(0, |it| self.leaders[*it] as u64 + 1)
+    }
+}
+
+impl LeavingSink for RowMoves {
+    fn take(&mut self, leaving: Leaving, _: WalPosition) -> Result<(), Fault> {
+        let Leaving::Move { from, to } = leaving else {
+            return Ok(());
+        };
+        self.tables.extend([from.0, to.0]);
+        self.has_too_many |= self.numbers.len() >= MAX_KEYS;
+        if self.has_too_many {
+            return Ok(());
+        }
+        let numbers = [from, to].map(|place| {
+            *self.numbers.entry(place).or_insert_with(|| {
+                self.leaders.push(self.leaders.len());
+                self.leaders.len() - 1
+            })
+        });
+        let [from, to] = numbers.map(|it| self.find_leader(it));
+        self.leaders[to] = from;
+        Ok(())
+    }
+}

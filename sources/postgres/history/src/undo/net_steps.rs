@@ -1,0 +1,382 @@
+//! Adds up what the chosen transactions did to each row of a table.
+//!
+//! Only their own changes are read. Whatever differs between the row after one of them and the row
+//! before the next, other transactions have written. The earlier state gets those writes too, so that
+//! it is the row as it would have been without the chosen ones.
+
+use holdfast_postgres_log::changes::ChangePosition;
+use holdfast_postgres_log::fold::{Entry, Fold, KeepVersions, Op, Version};
+use holdfast_postgres_log::key::Key;
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
+use holdfast_postgres_server::layout::{Oid, WalPosition};
+use holdfast_postgres_server::tuple::Tuple;
+use holdfast_postgres_state::new_fold;
+use holdfast_types::Fault;
+use holdfast_types::changes::RowCounts;
+use holdfast_types::undo::OnConflict;
+
+use super::departures::Departures;
+use super::moves::RowMoves;
+use crate::difference::{
+    DifferenceBuilder, OtherChange, Projection, RowMarks, Side, TableDifference,
+};
+use crate::same_values::SameValues;
+use crate::trails::{KeyedRow, RowStep, RowTrails};
+
+/// The chosen changes of one table, by key and in their order.
+///
+/// With a key, each is two entries: the row before it, and the row after it. Without one, it is the
+/// row, with the numbers of its copies before and after as the origin.
+pub(super) struct NetSteps {
+    fold: Fold,
+    has_key: bool,
+    values: SameValues,
+    /// Orders the changes of a table without a key.
+    count: u64,
+    /// Those that a truncation removed do not count.
+    pub(super) counts: RowCounts,
+}
+
+impl NetSteps {
+    pub(super) fn new(
+        scratch: &ScratchDir,
+        has_key: bool,
+        values: SameValues,
+    ) -> Result<Self, Fault> {
+        Ok(Self {
+            fold: new_fold(scratch, KeepVersions::All, "steps")?,
+            has_key,
+            values,
+            count: 0,
+            counts: RowCounts::default(),
+        })
+    }
+
+    /// Adds the changes of a stretch, whose rows `projection` takes as earlier ones. Blocking.
+    pub(super) fn add(&mut self, trails: &RowTrails, projection: &Projection) -> Result<(), Fault> {
+        trails.pass_steps(&mut |mut step| {
+            let count = match (&step.old, &step.new) {
+                (None, None) => return Ok(()),
+                _ if step.is_truncation => &mut self.counts.truncations,
+                (None, Some(_)) => &mut self.counts.inserted,
+                (Some(_), None) => &mut self.counts.deleted,
+                (Some(_), Some(_)) => &mut self.counts.updated,
+            };
+            *count += 1;
+            for keyed in step.old.iter_mut().chain(&mut step.new) {
+                keyed.row = projection.apply(Side::Before, &keyed.row)?;
+            }
+            if self.has_key {
+                self.add_keyed(step)
+            } else {
+                self.add_keyless(step)
+            }
+        })
+    }
+
+    fn put(&mut self, key: Key, position: ChangePosition, op: Op) -> Result<(), Fault> {
+        let version = Version {
+            relation: Oid(0),
+            key,
+            position,
+        };
+        self.fold.put(Entry { version, op })
+    }
+
+    fn add_keyed(&mut self, step: RowStep) -> Result<(), Fault> {
+        let mut changes = Vec::with_capacity(2);
+        match (step.old, step.new) {
+            (Some(old), Some(new)) if old.row == new.row => {}
+            (Some(old), Some(new)) if old.key == new.key => {
+                changes.push((new.key, [Some(old.row), Some(new.row)]))
+            }
+            (old, new) => {
+                changes.extend(old.map(|it| (it.key, [Some(it.row), None])));
+                changes.extend(new.map(|it| (it.key, [None, Some(it.row)])));
+            }
+        }
+        for (key, rows) in changes {
+            for (side, row) in (0..).zip(rows) {
+                let position = ChangePosition {
+                    ordinal: 2 * step.position.ordinal + side,
+                    ..step.position
+                };
+                let op = row.map_or(Op::Delete, |row| Op::Put { row, origin: None });
+                self.put(key.clone(), position, op)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_keyless(&mut self, step: RowStep) -> Result<(), Fault> {
+        let before = if step.new.is_some() {
+            step.copies - 1
+        } else {
+            step.copies + 1
+        };
+        let Some(KeyedRow { key, row }) = step.new.or(step.old) else {
+            return Ok(());
+        };
+        self.count += 1;
+        let position = ChangePosition {
+            ordinal: self.count,
+            ..step.position
+        };
+        let origin = Some(Key::join(&[
+            Some(&before.to_be_bytes()),
+            Some(&step.copies.to_be_bytes()),
+        ])?);
+        self.put(key, position, Op::Put { row, origin })
+    }
+
+    /// Blocking.
+    pub(super) fn finish(
+        self,
+        on_conflict: OnConflict,
+        table: Oid,
+        moves: &RowMoves,
+        departures: &Departures,
+        mut builder: DifferenceBuilder,
+    ) -> Result<TableDifference, Fault> {
+        builder.has_new_base = self.counts.truncations > 0;
+        let history = self.fold.finish_history()?;
+        let mut entries = history.versions();
+        let mut next = entries.next_entry()?;
+        while let Some(key) = next.as_ref().map(|it| it.version.key.clone()) {
+            let mut commits = None;
+            let mut read = || -> Result<Option<(WalPosition, Op)>, Fault> {
+                let Some(entry) = next.take_if(|it| it.version.key == key) else {
+                    return Ok(None);
+                };
+                next = entries.next_entry()?;
+                let commit = entry.version.position.commit;
+                commits.get_or_insert([commit; 2])[1] = commit;
+                Ok(Some((commit, entry.op)))
+            };
+            let departure = departures.find_last(table, &key)?;
+            let mut net = if self.has_key {
+                add_up_row(&mut read, &self.values, on_conflict, departure.deleted)?
+            } else {
+                add_up_copies(&mut read)?
+            };
+            let [first, last] = commits.unwrap_or_default();
+            let group = moves.find_group(table, &key);
+            // A row has only passed through this key, and its group must learn of the conflict.
+            if group > 0 && net.sides[1].is_none() && net.sides[0].is_none() {
+                net.sides[1] = net.contested.take().map(|row| (row, 1));
+            }
+            let other_change = match departure.judge(first, last) {
+                OtherChange::MovedSince if group == 0 => OtherChange::MovedSince,
+                OtherChange::DeletedSince if net.sides[1].is_some() => OtherChange::DeletedSince,
+                _ if net.was_changed_between => OtherChange::ChangedBetween,
+                _ => OtherChange::None,
+            };
+            for (side, rows) in Side::BOTH.into_iter().zip(net.sides) {
+                let Some((row, copies)) = rows else { continue };
+                (0..copies).try_for_each(|_| {
+                    builder.add(
+                        side,
+                        row.clone(),
+                        RowMarks {
+                            group,
+                            other_change,
+                        },
+                    )
+                })?;
+            }
+        }
+        builder.finish()
+    }
+}
+
+/// The sum of the changes under one key.
+#[derive(Debug, PartialEq)]
+struct NetStep {
+    /// The row before and after, with the number of its copies.
+    sides: [Option<(Tuple, u64)>; 2],
+    /// Whether the writes of others are a conflict.
+    was_changed_between: bool,
+    /// A row that was under the key at such a conflict.
+    contested: Option<Tuple>,
+}
+
+/// Reads the next entry of a key, with its commit.
+type NextOp<'a> = &'a mut dyn FnMut() -> Result<Option<(WalPosition, Op)>, Fault>;
+
+/// The sum of the changes of a row so far.
+struct NetRow {
+    before: Option<Tuple>,
+    after: Option<Tuple>,
+    /// See [`NetStep::contested`].
+    contested: Option<Tuple>,
+}
+
+impl NetRow {
+    /// Adds what other transactions have made of the row.
+    fn add_others(&mut self, theirs: Option<Tuple>, on_conflict: OnConflict) -> Result<(), Fault> {
+        if theirs == self.after {
+            return Ok(());
+        }
+        let overwrites = on_conflict == OnConflict::Overwrite;
+        let after = std::mem::replace(&mut self.after, theirs.clone());
+        // A merge cannot keep a row that others have written beside one that comes back or goes.
+        let is_mergeable = theirs.is_none() || self.before.is_some() == after.is_some();
+        if self.before != after && !(on_conflict == OnConflict::Merge && is_mergeable) {
+            self.contested = theirs.clone().or_else(|| after.clone());
+        }
+        self.before = match (self.before.take(), after, theirs) {
+            (Some(before), Some(after), Some(theirs)) => {
+                Some(add_writes(&before, &after, &theirs, overwrites)?)
+            }
+            (before, after, theirs) if before == after => theirs,
+            (before, ..) if overwrites => before,
+            (None, Some(_), _) => None,
+            (.., theirs) => theirs,
+        };
+        Ok(())
+    }
+}
+
+/// `deleted` is the last commit with which others have deleted the row.
+fn add_up_row(
+    read: NextOp<'_>,
+    values: &SameValues,
+    on_conflict: OnConflict,
+    deleted: WalPosition,
+) -> Result<NetStep, Fault> {
+    let mut read_row = || {
+        Ok::<_, Fault>(read()?.map(|(commit, op)| match op {
+            Op::Put { row, .. } => (commit, Some(row)),
+            Op::Delete => (commit, None),
+        }))
+    };
+    let (mut last, before) = read_row()?.unwrap_or_default();
+    let mut sum = NetRow {
+        before,
+        after: read_row()?.and_then(|(_, row)| row),
+        contested: None,
+    };
+    while let Some((commit, theirs)) = read_row()? {
+        if (last..commit).contains(&deleted) {
+            sum.add_others(None, on_conflict)?;
+        }
+        // Each stretch has the forms of its own base.
+        if let Some(theirs) = &theirs {
+            for row in [&mut sum.before, &mut sum.after] {
+                let respelt = row.take().map(|it| values.spell_like(it, theirs));
+                *row = respelt.transpose()?;
+            }
+        }
+        sum.add_others(theirs, on_conflict)?;
+        sum.after = read_row()?.and_then(|(_, row)| row);
+        last = commit;
+    }
+    Ok(NetStep {
+        sides: [sum.before, sum.after].map(|row| row.map(|row| (row, 1))),
+        was_changed_between: sum.contested.is_some(),
+        contested: sum.contested,
+    })
+}
+
+/// Gives `before` the values that others have written to `after`. With `overwrites`, a column that
+/// the chosen transactions have changed gets none.
+fn add_writes(
+    before: &Tuple,
+    after: &Tuple,
+    theirs: &Tuple,
+    overwrites: bool,
+) -> Result<Tuple, Fault> {
+    let fields = before.fields().zip(after.fields()).zip(theirs.fields());
+    let chosen = fields.map(|((before, after), theirs)| {
+        if theirs == after || overwrites && before != after {
+            before
+        } else {
+            theirs
+        }
+    });
+    Tuple::build(Vec::from_iter(chosen).into_iter())
+}
+
+fn add_up_copies(read: NextOp<'_>) -> Result<NetStep, Fault> {
+    let mut content = None;
+    let mut added = 0;
+    let mut after = 0;
+    while let Some((
+        _,
+        Op::Put {
+            row,
+            origin: Some(numbers),
+        },
+    )) = read()?
+    {
+        let numbers = numbers.parts().filter_map(<[u8]>::first_chunk);
+        if let [old, new] = Vec::from_iter(numbers.map(|it| i64::from_be_bytes(*it)))[..] {
+            added += new - old;
+            after = new;
+        }
+        content = Some(row);
+    }
+    let before = after - added;
+    Ok(NetStep {
+        sides: [before.max(0), after]
+            .map(|copies| content.clone().zip(Some(copies.unsigned_abs()))),
+        // Others have removed copies that the chosen transactions added.
+        was_changed_between: before < 0,
+        contested: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_postgres_server::tuple::Field;
+
+    /// Adds up changes, each a pair of words. A word has a letter for each column, and `-` is no row.
+    fn add_up(changes: &str, on_conflict: OnConflict) -> String {
+        let mut ops = changes.split([' ', '>']).map(|word| match word {
+            "-" => Op::Delete,
+            _ => Op::Put {
+                row: Tuple::build(word.as_bytes().chunks(1).map(Field::Value)).expect("a row"),
+                origin: None,
+            },
+        });
+        let net = add_up_row(
+            &mut || Ok(ops.next().map(|op| (WalPosition(1), op))),
+            &SameValues::default(),
+            on_conflict,
+            WalPosition::ZERO,
+        )
+        .expect("a sum");
+        let show = |row: &Tuple| {
+            String::from_iter(row.fields().map(|field| match field {
+                Field::Value(value) => char::from(value[0]),
+                _ => '?',
+            }))
+        };
+        let [before, after] = net
+            .sides
+            .map(|it| it.map_or("-".to_owned(), |(row, _)| show(&row)));
+        format!(
+            "{before}>{after}{}",
+            if net.was_changed_between { "!" } else { "" }
+        )
+    }
+
+    #[test]
+    fn the_earlier_row_has_what_others_wrote_in_between() {
+        // The changes, and their sums for `merge`, `skip` and `overwrite`.
+        let cases = [
+            ("aa>Xa Xa>Ya", ["aa>Ya", "aa>Ya", "aa>Ya"]),
+            ("aa>Xa Xb>Yb", ["ab>Yb", "ab>Yb!", "ab>Yb!"]),
+            ("aa>Xa ba>Ya", ["ba>Ya", "ba>Ya!", "aa>Ya!"]),
+            ("aa>Xa ->Ya", ["->Ya", "->Ya!", "aa>Ya!"]),
+            ("->Xa Xb>Yb", ["->Yb!", "->Yb!", "->Yb!"]),
+            ("aa>- bb>Yb", ["bb>Yb!", "bb>Yb!", "aa>Yb!"]),
+            ("->Xa Xa>- bb>Yb", ["bb>Yb", "bb>Yb", "bb>Yb"]),
+        ];
+        for (changes, sums) in cases {
+            let ways = [OnConflict::Merge, OnConflict::Skip, OnConflict::Overwrite];
+            assert_eq!(ways.map(|it| add_up(changes, it)), sums, "{changes}");
+        }
+    }
+}

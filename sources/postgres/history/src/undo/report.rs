@@ -1,0 +1,447 @@
+//! Tells the user what an undo does. Only a plan has values, because more people may see a job.
+
+use holdfast_postgres_layer::catalog::from_json;
+use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::{LONG_DEADLINE, TextRow, ask_within};
+use holdfast_source::Notes;
+use holdfast_types::changes::{ChangeKind, ColumnChange, RowCounts, RowDifference};
+use holdfast_types::undo::{Conflict, OnConflict, TableUndo, UndoPlan};
+use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
+
+use super::live_constraints::RuleIndex;
+use super::staging::text_of;
+use super::writes::UndoAction;
+use super::{CONTEXT, UndoTable, UndoWork};
+use crate::values::{MAX_SHOWN, shorten};
+
+/// The number of conflicts that a plan lists.
+const MAX_CONFLICTS: usize = 1000;
+
+/// The number of sample rows for each action on a table, and for a whole plan.
+const SAMPLES_PER_ACTION: usize = 3;
+const MAX_SAMPLES: usize = 60;
+
+/// Adds what follows from the definitions of the tables alone.
+pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
+    for table in &work.tables {
+        let live = &table.live;
+        if !table.columns.dropped.is_empty() {
+            plan.notes.push(format!(
+                "{} no longer has these columns: {}",
+                live.name,
+                table.columns.dropped.join(", ")
+            ));
+        }
+        if !table.has_whole_rows {
+            plan.notes.push(format!(
+                "only the values of {} come back: afterwards, give their column its default, constraints and indexes again",
+                live.name
+            ));
+        }
+        if live.has_triggers {
+            let fire = if work.fires_triggers {
+                "fire"
+            } else {
+                "do not fire, because what they wrote is undone too"
+            };
+            plan.notes
+                .push(format!("the triggers and rules of {} {fire}", live.name));
+        }
+        if live.has_replica_triggers && !work.fires_triggers {
+            plan.notes.push(format!(
+                "{} has triggers or rules that are enabled ALWAYS or for REPLICA, and may fire",
+                live.name
+            ));
+        }
+        if table.needs_lock(work) {
+            plan.notes.push(format!(
+                "all writes to {} wait while the undo runs, because it has a deferrable constraint and triggers do not fire",
+                live.name
+            ));
+        }
+        if table.may(UndoAction::Insert, work) {
+            describe_new_columns(table, work, plan);
+        }
+    }
+    if work.silences_triggers() {
+        for key in work.foreign_keys.iter().filter(|key| key.has_period) {
+            plan.blockers.push(format!(
+                "the foreign key of {} has a period, and can only be checked if triggers fire: let them",
+                key.child.name
+            ));
+        }
+    }
+}
+
+/// Describes the columns for which the rows that come back have no values.
+fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan) {
+    let own = &table.live.name;
+    for new in table.newer_columns() {
+        let name = &new.column.name;
+        let mut keys = work
+            .foreign_keys
+            .iter()
+            .filter(|key| table.is_at(&key.child));
+        let is_deferred = |index: &RuleIndex| {
+            index.is_deferrable
+                && index
+                    .parts
+                    .iter()
+                    .any(|it| [0, new.column.attnum].contains(&it.attnum))
+        };
+        let needs_triggers = keys.any(|key| key.child.columns.contains(name))
+            || table.live.indexes.iter().any(is_deferred);
+        if new.has_default && needs_triggers && work.silences_triggers() {
+            plan.blockers.push(format!("a constraint on the new column {name} of {own} can only be checked if triggers fire: let them"));
+        } else if new.column.not_null && !new.has_default {
+            plan.blockers.push(format!("column {name} of {own} is new, and has neither a default nor nulls: give it a default"));
+        } else {
+            plan.notes.push(format!(
+                "column {name} of {own} is new: rows that come back get its default"
+            ));
+        }
+    }
+}
+
+async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fault> {
+    ask_within(LONG_DEADLINE, session, CONTEXT, sql).await
+}
+
+/// Counts the target rows of each table.
+pub(super) async fn count_rows(
+    session: &Session,
+    work: &UndoWork,
+) -> Result<Vec<TableUndo>, Fault> {
+    let mut tables = Vec::new();
+    for table in &work.tables {
+        let counts = ["insert", "update", "delete"].map(|it| {
+            format!("count(*) FILTER (WHERE holdfast_applies AND holdfast_action = '{it}')")
+        });
+        let sql = format!(
+            "SELECT {}, count(holdfast_conflict) FROM {}",
+            counts.join(", "),
+            table.target()
+        );
+        for row in ask(session, &sql).await? {
+            let rows = RowCounts {
+                inserted: row.number(0)?,
+                updated: row.number(1)?,
+                deleted: row.number(2)?,
+                truncations: 0,
+            };
+            tables.push(TableUndo {
+                table: table.live.name.clone(),
+                rows,
+                conflicts: row.number(3)?,
+                samples: Vec::new(),
+            });
+        }
+    }
+    Ok(tables)
+}
+
+/// Whether an undo writes anything to a table, or has a conflict there.
+pub(super) fn has_rows(table: &TableUndo) -> bool {
+    table.rows.weight() + table.conflicts > 0
+}
+
+/// Describes the later writes that a merge keeps.
+pub(super) async fn describe_kept(
+    session: &Session,
+    work: &UndoWork,
+) -> Result<Vec<String>, Fault> {
+    let mut notes = Vec::new();
+    let merged = work.tables.iter().filter(|table| {
+        work.on_conflict == OnConflict::Merge
+            && table.difference.counts.updated > 0
+            && table.has_whole_rows
+    });
+    for table in merged {
+        let name = &table.live.name;
+        for row in ask(session, &table.count_later_writes()).await? {
+            if let deleted @ 1.. = row.number(0)? {
+                notes.push(format!(
+                    "{name}: deleted since, and not put back: {}",
+                    count_of(deleted, "row")
+                ));
+            }
+            if let written @ 1.. = row.number(1)? {
+                notes.push(format!(
+                    "{name}: later values are kept in {}; one that was computed from a wrong value, as a counter is, stays wrong",
+                    count_of(written, "row")
+                ));
+            }
+        }
+    }
+    Ok(notes)
+}
+
+/// How values are sent to a plan.
+#[derive(Debug, Clone, Copy)]
+enum ValueTransfer {
+    Plain,
+    /// Bytes outside ASCII are escaped, because the connection's encoding may lack their characters.
+    Escaped,
+}
+
+impl ValueTransfer {
+    fn spell(self, text: &str) -> String {
+        let text = format!("left({text}, {})", MAX_SHOWN + 1);
+        match self {
+            Self::Plain => text,
+            Self::Escaped => format!("encode(convert_to({text}, getdatabaseencoding()), 'escape')"),
+        }
+    }
+}
+
+impl UndoTable {
+    /// Returns the text that names the target row `t`.
+    pub(super) fn row_name(&self) -> String {
+        let parts = self
+            .key_names()
+            .map(|name| format!("format('%s=%s', {}, t.{})", literal(name), quote(name)));
+        if self.columns.has_key() {
+            format!("concat_ws(', ', {})", Vec::from_iter(parts).join(", "))
+        } else {
+            text_of("t.", self.names())
+        }
+    }
+
+    async fn read_samples(
+        &self,
+        session: &Session,
+        kind: ChangeKind,
+        spelling: ValueTransfer,
+    ) -> Result<Vec<RowDifference>, Fault> {
+        let values = |alias: &str| {
+            let value = |name: &String| {
+                format!(
+                    "CASE WHEN num_nulls({alias}.{0}) = 0 THEN format('%s', {alias}.{0}) END",
+                    quote(name)
+                )
+            };
+            format!(
+                "to_json(ARRAY[{}])",
+                Vec::from_iter(self.names().map(|name| spelling.spell(&value(name)))).join(", ")
+            )
+        };
+        let sql = format!(
+            "SELECT {}, {}, {} FROM (SELECT * FROM {} WHERE holdfast_applies AND holdfast_action = '{}' ORDER BY holdfast_row LIMIT {SAMPLES_PER_ACTION}) t
+            LEFT JOIN ONLY {} l ON l.ctid = t.holdfast_place ORDER BY holdfast_row",
+            spelling.spell(&self.row_name()),
+            values("l"),
+            values("t"),
+            self.target(),
+            kind.as_str(),
+            self.live.quoted
+        );
+        let read = |row: TextRow| {
+            let [live, target]: [Vec<Option<String>>; 2] = [
+                from_json(row.text(1).as_bytes())?,
+                from_json(row.text(2).as_bytes())?,
+            ];
+            let columns = self
+                .names()
+                .zip(live)
+                .zip(target)
+                .map(|((name, before), after)| ColumnChange {
+                    name: name.clone(),
+                    before: before.map(shorten),
+                    after: after.filter(|_| kind != ChangeKind::Delete).map(shorten),
+                });
+            Ok(RowDifference {
+                kind,
+                key: shorten(row.text(0)),
+                columns: columns.filter(|it| it.before != it.after).collect(),
+            })
+        };
+        ask(session, &sql).await?.into_iter().map(read).collect()
+    }
+}
+
+/// Adds the tables to a plan, with their samples and conflicts.
+pub(super) async fn add_rows(
+    session: &Session,
+    work: &UndoWork,
+    plan: &mut UndoPlan,
+) -> Result<(), Fault> {
+    plan.tables = count_rows(session, work).await?;
+    plan.notes.extend(describe_kept(session, work).await?);
+    let is_encoded = session.info().server_encoding != "SQL_ASCII";
+    let mut spellings = is_encoded
+        .then_some(ValueTransfer::Plain)
+        .into_iter()
+        .chain([ValueTransfer::Escaped]);
+    loop {
+        let Some(spelling) = spellings.next() else {
+            plan.notes.push(
+                "no rows are listed, because the server cannot print some of their values"
+                    .to_owned(),
+            );
+            break;
+        };
+        let mut with_values = plan.clone();
+        match session
+            .attempt(add_values(session, work, &mut with_values, spelling))
+            .await
+        {
+            Ok(Ok(())) => {
+                *plan = with_values;
+                break;
+            }
+            Err(fault) if fault.code != ErrorCode::Corrupted => return Err(fault),
+            _ => {}
+        }
+    }
+    plan.tables.retain(has_rows);
+    Ok(())
+}
+
+async fn add_values(
+    session: &Session,
+    work: &UndoWork,
+    plan: &mut UndoPlan,
+    spelling: ValueTransfer,
+) -> Result<(), Fault> {
+    let mut samples = 0;
+    for (counted, table) in plan.tables.iter_mut().zip(&work.tables) {
+        let kinds = [
+            (ChangeKind::Insert, counted.rows.inserted),
+            (ChangeKind::Update, counted.rows.updated),
+            (ChangeKind::Delete, counted.rows.deleted),
+        ];
+        for (kind, _) in kinds
+            .into_iter()
+            .filter(|(_, rows)| *rows > 0 && samples < MAX_SAMPLES)
+        {
+            counted
+                .samples
+                .extend(table.read_samples(session, kind, spelling).await?);
+        }
+        samples += counted.samples.len();
+        let sql = format!(
+            "SELECT {}, holdfast_conflict, holdfast_applies FROM {} t WHERE holdfast_conflict IS NOT NULL ORDER BY holdfast_row LIMIT {}",
+            spelling.spell(&table.row_name()),
+            table.target(),
+            MAX_CONFLICTS - plan.conflicts.len()
+        );
+        let conflict = |row: TextRow| Conflict {
+            table: counted.table.clone(),
+            key: shorten(row.text(0)),
+            reason: row.text(1),
+            is_overwritten: row.flag(2),
+        };
+        plan.conflicts
+            .extend(ask(session, &sql).await?.into_iter().map(conflict));
+    }
+    Ok(())
+}
+
+/// What one attempt of a job is about to write.
+pub(super) struct AttemptPlan {
+    tables: Vec<TableUndo>,
+    /// The conflicts by table and reason, each with whether they are overwritten.
+    conflicts: Vec<(String, bool)>,
+    /// See [`describe_kept`].
+    kept: Vec<String>,
+    /// Whether some rows need nothing.
+    is_partly_done: bool,
+}
+
+impl AttemptPlan {
+    pub(super) async fn read(session: &Session, work: &UndoWork) -> Result<Self, Fault> {
+        let mut tables = count_rows(session, work).await?;
+        tables.retain(has_rows);
+        let mut conflicts = Vec::new();
+        for table in &work.tables {
+            let sql = format!(
+                "SELECT holdfast_conflict, holdfast_applies, count(*) FROM {} WHERE holdfast_conflict IS NOT NULL GROUP BY 1, 2 ORDER BY 1",
+                table.target()
+            );
+            let describe = |row: TextRow| {
+                (
+                    format!(
+                        "{} of {} ({})",
+                        count_of(row.number::<u64>(2).unwrap_or_default(), "row"),
+                        table.live.name,
+                        row.text(0)
+                    ),
+                    row.flag(1),
+                )
+            };
+            conflicts.extend(ask(session, &sql).await?.into_iter().map(describe));
+        }
+        let changed: u64 = work
+            .tables
+            .iter()
+            .map(|table| table.difference.counts.weight())
+            .sum();
+        let is_partly_done = tables
+            .iter()
+            .map(|it| it.rows.weight() + it.conflicts)
+            .sum::<u64>()
+            < changed;
+        Ok(Self {
+            tables,
+            conflicts,
+            kept: describe_kept(session, work).await?,
+            is_partly_done,
+        })
+    }
+
+    pub(super) fn refuse_conflicts(&self) -> Result<(), Fault> {
+        if self.conflicts.is_empty() {
+            return Ok(());
+        }
+        let conflicts = Vec::from_iter(
+            self.conflicts
+                .iter()
+                .take(20)
+                .map(|(text, _)| text.as_str()),
+        )
+        .join(", ");
+        let done = if self.is_partly_done {
+            "; other rows were already as before, perhaps by an earlier attempt"
+        } else {
+            ""
+        };
+        Err(Fault::precondition(format!(
+            "conflicts have stopped the undo: {conflicts}{done}"
+        ))
+        .hint("its plan lists them; merge, skip or overwrite them"))
+    }
+
+    /// Reports what was committed, and returns the number of rows.
+    pub(super) fn note(self, notes: &Notes) -> Result<RowCount, Fault> {
+        for TableUndo { table, rows, .. } in self.tables.iter().filter(|it| it.rows.weight() > 0) {
+            let parts = [
+                (rows.inserted, "put back"),
+                (rows.updated, "set back"),
+                (rows.deleted, "removed"),
+            ];
+            let parts = parts
+                .into_iter()
+                .filter(|(count, _)| *count > 0)
+                .map(|(count, what)| format!("{} {what}", count_of(count, "row")));
+            notes.add(format!("{table}: {}", Vec::from_iter(parts).join(", ")));
+        }
+        self.kept.iter().for_each(|note| notes.add(note));
+        if self.tables.is_empty() && self.kept.is_empty() {
+            notes.add("every row is already as it was before the changes");
+        }
+        for (conflicts, is_overwritten) in self.conflicts {
+            if is_overwritten {
+                notes.add(format!("overwritten: {conflicts}"));
+            } else {
+                notes.problem(
+                    format!("not undone: {conflicts}"),
+                    Some("a new plan lists each"),
+                )?;
+            }
+        }
+        Ok(RowCount(
+            self.tables.iter().map(|it| it.rows.weight()).sum(),
+        ))
+    }
+}

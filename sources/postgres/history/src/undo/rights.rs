@@ -1,0 +1,42 @@
+//! Finds the rights that the session's role lacks for an undo.
+
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::run;
+use holdfast_types::Fault;
+
+use super::writes::UndoAction;
+use super::{CONTEXT, SILENCE_TRIGGERS, UndoWork};
+
+/// Describes each missing right, with its remedy.
+pub(super) async fn list_missing(session: &Session, work: &UndoWork) -> Result<Vec<String>, Fault> {
+    let role = &session.info().user;
+    let mut all = Vec::new();
+    for table in &work.tables {
+        // Locking a row needs the right to update it.
+        let is_needed = |name: &&String| {
+            let mut actions = [UndoAction::Insert, UndoAction::Delete].into_iter();
+            *name == UndoAction::Update.privilege()
+                || actions.any(|it| *name == it.privilege() && table.may(it, work))
+        };
+        let missing = table.live.missing_privileges.iter().filter(is_needed);
+        let missing = Vec::from_iter(missing.map(String::as_str)).join(", ");
+        if !missing.is_empty() {
+            all.push(format!(
+                "role {role} lacks {missing} on {}: grant that, or use other credentials",
+                table.live.name
+            ));
+        }
+    }
+    if work.silences_triggers() {
+        let silenced = run(session, CONTEXT, &format!("BEGIN; {SILENCE_TRIGGERS}")).await;
+        run(session, CONTEXT, "ROLLBACK").await?;
+        if silenced.is_err() {
+            all.push(format!(
+                "role {role} may not keep triggers from firing: let them fire, use other credentials, or GRANT SET ON PARAMETER session_replication_role TO {}",
+                quote(role)
+            ));
+        }
+    }
+    Ok(all)
+}

@@ -1,0 +1,439 @@
+//! Chooses, for each table, the two states between which its changes are undone.
+//!
+//! Where the log has the table's rows, those lie exactly around the transaction or the period. Other
+//! tables are only known in whole states. For a period, the nearest ones serve, and the plan says so.
+//! For a transaction, they only serve for the rows that nothing else has changed in between.
+
+use holdfast_postgres_layer::lineage::broken;
+use holdfast_postgres_log::summary::OtherTransactions;
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_state::moment::TableStates;
+use holdfast_postgres_state::{DatabaseState, SelectedRelation};
+use holdfast_types::changes::{ChangeFilter, RowCounts, TransactionId, TransactionSummary};
+use holdfast_types::undo::Undo;
+use holdfast_types::{Fault, Millis, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::moves::Commits;
+use super::own_keys::OwnKeys;
+use super::transaction_set::TableSteps;
+use super::undone_changes::{TableChanges, UndoneChanges, list};
+use crate::listing;
+use crate::states::{Cut, WholeState};
+use crate::transaction_test::is_in_period;
+use crate::walk::{Part, Visitor};
+use crate::windows::DatabaseHistory;
+
+/// By how much whole states may widen a period at either end.
+const MAX_WIDENING: Millis = Millis(5 * 60_000);
+
+/// How long a commit may stay invisible, for example while it waits for a standby.
+const MAX_COMMIT_DELAY: Millis = Millis(60_000);
+
+/// A state, and the chain that it is of.
+pub(super) struct ChainState<'a> {
+    pub(super) history: &'a DatabaseHistory<'a>,
+    pub(super) state: DatabaseState,
+}
+
+/// A table, and the states to compare.
+pub(super) struct TablePair<'a> {
+    pub(super) name: String,
+    oid: Oid,
+    pub(super) states: Arc<[ChainState<'a>; 2]>,
+    /// The only rows to compare, if others were changed by other transactions.
+    pub(super) own_keys: Option<Arc<OwnKeys>>,
+    /// Whether the later state counts as empty.
+    pub(super) is_emptied: bool,
+    /// Whether the rows that it gained are those of other transactions.
+    pub(super) only_deleted: bool,
+    /// What the log says that the transaction did.
+    pub(super) expected: Option<RowCounts>,
+    /// Whether the states lie exactly around the changes.
+    is_exact: bool,
+}
+
+impl TablePair<'_> {
+    /// Says why a difference cannot be that of the transaction alone, if so.
+    pub(super) fn check_counts(&self, found: RowCounts) -> Option<String> {
+        let own = self.expected?;
+        let fits = match own.truncations {
+            0 if self.only_deleted => found.deleted == own.deleted && found.updated == 0,
+            0 => {
+                found.updated + found.deleted <= own.updated + own.deleted
+                    && found.inserted + own.deleted == found.deleted + own.inserted
+            }
+            _ => true,
+        };
+        let why = if self.is_exact {
+            "its stored rows do not match the numbers that the log has for the transaction"
+        } else {
+            "the log lacks its rows, and other changes at about that time hide which they were"
+        };
+        (!fits).then(|| why.to_owned())
+    }
+
+    /// Returns the table in both states.
+    pub(super) fn relations(&self) -> Result<[&SelectedRelation; 2], Fault> {
+        let [before, after] = self.states.each_ref().map(|it| it.state.relation(self.oid));
+        before
+            .zip(after)
+            .map(Into::into)
+            .ok_or_else(|| broken("a table is missing"))
+    }
+}
+
+impl<'a> UndoneChanges<'a> {
+    /// Pairs those of some tables that both states have. The others are refused for now.
+    fn pair_states(
+        &mut self,
+        histories: [&'a DatabaseHistory<'a>; 2],
+        [before, after]: [TableStates; 2],
+        names: &BTreeSet<String>,
+    ) -> Vec<TablePair<'a>> {
+        // A dot in a name can make two tables print alike.
+        let find_oids = |states: &TableStates| {
+            let mut oids: BTreeMap<String, Vec<Oid>> = BTreeMap::new();
+            for layout in states.state.relations.iter().map(|it| &it.layout) {
+                oids.entry(layout.display_name())
+                    .or_default()
+                    .push(layout.oid);
+            }
+            oids
+        };
+        let [earlier, later] = [&before, &after].map(find_oids);
+        let mut gaps = after.gaps;
+        gaps.extend(before.gaps);
+        let sides = [(histories[0], before.state), (histories[1], after.state)];
+        let states = Arc::new(sides.map(|(history, state)| ChainState { history, state }));
+        let mut pairs = Vec::new();
+        self.refused.clear();
+        for name in names {
+            let why = match (earlier.get(name), later.get(name)) {
+                (Some(oids), Some(same)) if oids == same && !gaps.contains_key(name) => {
+                    pairs.extend(oids.iter().map(|oid| TablePair {
+                        name: name.clone(),
+                        oid: *oid,
+                        states: Arc::clone(&states),
+                        own_keys: None,
+                        is_emptied: false,
+                        only_deleted: false,
+                        expected: None,
+                        is_exact: false,
+                    }));
+                    continue;
+                }
+                (Some(_), Some(_)) => "another table has taken its name",
+                (Some(_), None) => "it was dropped or renamed at about that time",
+                (None, Some(_)) => "it was created or renamed at about that time",
+                (None, None) => "the backup does not have it",
+            };
+            let why = gaps.get(name).map_or(why, String::as_str);
+            self.refused.insert(name.clone(), why.to_owned());
+        }
+        pairs
+    }
+
+    /// Pairs the tables whose rows are known at both cuts.
+    async fn pair_exactly(
+        &mut self,
+        histories: [&'a DatabaseHistory<'a>; 2],
+        cuts: [Cut; 2],
+        names: &BTreeSet<String>,
+    ) -> Result<Vec<TablePair<'a>>, Fault> {
+        let is_wanted = |layout: &Layout| names.contains(&layout.display_name());
+        let before = histories[0].select_at(cuts[0], &is_wanted).await?;
+        let after = histories[1].select_at(cuts[1], &is_wanted).await?;
+        let Some(states) = before.zip(after) else {
+            let why = "the chain has not kept its changes of that time";
+            self.refused = names
+                .iter()
+                .map(|name| (name.clone(), why.to_owned()))
+                .collect();
+            return Ok(Vec::new());
+        };
+        Ok(self.pair_states(histories, states.into(), names))
+    }
+
+    /// Pairs the refused tables that two whole states have.
+    async fn pair_whole(
+        &mut self,
+        histories: [&'a DatabaseHistory<'a>; 2],
+        states: [&WholeState; 2],
+    ) -> Result<Vec<TablePair<'a>>, Fault> {
+        let names = BTreeSet::from_iter(self.refused.keys().cloned());
+        let is_wanted = |layout: &Layout| names.contains(&layout.display_name());
+        let before = histories[0].select_whole(states[0], &is_wanted).await?;
+        let after = histories[1].select_whole(states[1], &is_wanted).await?;
+        Ok(self.pair_states(histories, [before, after], &names))
+    }
+
+    pub(super) async fn pair_transaction(&mut self, undo: &Undo, commit: u64) -> Result<(), Fault> {
+        let history = self.history.first();
+        let transaction = find_transaction(history, undo, commit).await?;
+        let names = self.choose(transaction.tables.keys().cloned().collect());
+        if names.is_empty() {
+            let changed = list(transaction.tables.keys().cloned());
+            return Err(Fault::not_found(format!(
+                "the transaction changed none of the chosen tables, but only {changed}"
+            )));
+        }
+        self.commits = Commits::of(Arc::new([commit].into()));
+        Box::pin(self.find_unlogged_changes(&transaction, &transaction)).await?;
+        let cuts = [commit, commit + 1].map(|at| Cut::Position(WalPosition(at)));
+        let mut pairs = self.pair_exactly([history; 2], cuts, &names).await?;
+        // The layers of release 0.2.0 have no numbers, and count insertions as updates.
+        if transaction.number.is_some() {
+            for pairs in pairs.chunk_by_mut(|one, next| one.name == next.name) {
+                if let [pair] = pairs {
+                    pair.expected = transaction.tables.get(&pair.name).copied();
+                    pair.is_exact = true;
+                }
+            }
+        }
+        self.tables
+            .extend(pairs.into_iter().map(TableChanges::States));
+        // After DDL, the changes of a table continue a complete point.
+        for name in Vec::from_iter(self.refused.keys().cloned()) {
+            let finding = TableSteps::find(&self.history, &name, &self.commits.range);
+            if let Ok(mut steps) = Box::pin(finding).await?
+                && steps.stretches.has(commit)
+                && steps.stretches.0[0].layout().is_tracked()
+            {
+                steps.expect(&transaction);
+                self.refused.remove(&name);
+                self.tables.push(TableChanges::Steps(steps));
+            }
+        }
+        if self.refused.is_empty() {
+            return Ok(());
+        }
+        Box::pin(self.pair_around(&transaction)).await
+    }
+
+    /// Pairs the refused tables in the whole states around a transaction.
+    async fn pair_around(&mut self, transaction: &TransactionSummary) -> Result<(), Fault> {
+        let history = self.history.first();
+        let [before, after] = history
+            .find_whole_states(&|state| state.has(transaction))
+            .await?;
+        let (Some(before), Some(after)) = (before, after) else {
+            self.refused.values_mut().for_each(|why| {
+                why.push_str("; no complete point or backup follows the transaction yet")
+            });
+            return Ok(());
+        };
+        self.around = Some([before.time, after.time]);
+        let mut others = OtherChanges {
+            transaction,
+            states: [&before, &after],
+            tables: self
+                .refused
+                .keys()
+                .map(|it| (it.clone(), [RowCounts::default(); 2]))
+                .collect(),
+        };
+        let is_known = history.walk(&mut others).await?.is_empty()
+            && history.describe_holes(before.time, after.time).is_empty();
+        for mut pair in self.pair_whole([history; 2], [&before, &after]).await? {
+            let own = transaction
+                .tables
+                .get(&pair.name)
+                .copied()
+                .unwrap_or_default();
+            let [earlier, later] = others.tables.get(&pair.name).copied().unwrap_or_default();
+            let all = earlier.zip(later, u64::saturating_add);
+            pair.expected = Some(own);
+            pair.is_emptied = own.truncations > 0 && own.inserted == 0 && earlier.weight() == 0;
+            pair.only_deleted = own.weight() == own.deleted && all.weight() == all.inserted;
+            let mut is_clear =
+                is_known && (all.weight() == 0 || pair.is_emptied || pair.only_deleted);
+            if is_known && !is_clear {
+                let layout = &pair.relations()?[0].layout;
+                let finding =
+                    OwnKeys::find(history, layout, [&before, &after], transaction, [own, all]);
+                if let Some(keys) = Box::pin(finding).await? {
+                    if keys.shared > 0 {
+                        pair.expected = None;
+                        self.lacks.push(format!(
+                            "{} was altered at about that time, and other transactions changed {} of the same rows, whose values in between are unknown: compare those with a restore as of {}",
+                            pair.name, keys.shared, before.time
+                        ));
+                    }
+                    pair.own_keys = Some(Arc::new(keys));
+                    is_clear = true;
+                }
+            }
+            if is_clear {
+                self.tables.push(TableChanges::States(pair));
+            } else {
+                let why =
+                    "the log lacks its rows, and other transactions changed it at about that time";
+                self.refused.insert(pair.name, why.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn pair_period(
+        &mut self,
+        since: Timestamp,
+        until: Timestamp,
+    ) -> Result<(), Fault> {
+        self.check_period(since, until)?;
+        let histories = [self.history.first(), self.history.reaching(until)];
+        let mut changed = ChangedTables {
+            since,
+            until,
+            names: BTreeSet::new(),
+        };
+        let is_known = self.history.walk(&mut changed).await?.is_empty()
+            && self.history.describe_holes(since, until).is_empty();
+        let mut names = changed.names;
+        for catalog in self
+            .history
+            .list_catalogs()
+            .filter(|it| it.ended_at <= until)
+        {
+            let all = catalog
+                .relations
+                .iter()
+                .map(|entry| &entry.layout)
+                .filter(|it| !is_known && it.handling.has_rows());
+            names.extend(
+                all.chain(catalog.unlogged_tables())
+                    .map(Layout::display_name),
+            );
+        }
+        let names = self.choose(names);
+        let pairs = self
+            .pair_exactly(histories, [since, until].map(Cut::Time), &names)
+            .await?;
+        self.tables
+            .extend(pairs.into_iter().map(TableChanges::States));
+        self.commits = Commits::of_period(&self.history, since, until).await?;
+        if self.refused.is_empty() {
+            return Ok(());
+        }
+        let [before, _] = histories[0]
+            .find_whole_states(&|state| state.time > since)
+            .await?;
+        let [_, after] = histories[1]
+            .find_whole_states(&|state| state.time >= until)
+            .await?;
+        let Some((before, after)) = before.zip(after) else {
+            self.refused.values_mut().for_each(|why| {
+                why.push_str("; no complete point or backup follows the period yet")
+            });
+            return Ok(());
+        };
+        self.around = Some([before.time, after.time]);
+        if since.since(before.time).max(after.time.since(until)) > MAX_WIDENING {
+            return Ok(());
+        }
+        self.around = None;
+        let pairs = self.pair_whole(histories, [&before, &after]).await?;
+        let widened = list(pairs.iter().map(|pair| pair.name.clone()));
+        self.tables
+            .extend(pairs.into_iter().map(TableChanges::States));
+        if !widened.is_empty() && (before.time, after.time) != (since, until) {
+            self.notes.push(format!("the log lacks the rows of {widened}, so all their changes from {} to {} are undone", before.time, after.time));
+        }
+        Ok(())
+    }
+}
+
+async fn find_transaction(
+    history: &DatabaseHistory<'_>,
+    undo: &Undo,
+    commit: u64,
+) -> Result<TransactionSummary, Fault> {
+    let id = TransactionId::Commit(commit);
+    let mut filter = ChangeFilter {
+        transaction: Some(id),
+        ..ChangeFilter::of(undo.scope.clone())
+    };
+    filter.scope.tables.clear();
+    let found = listing::list(std::slice::from_ref(history), &filter, None)
+        .await?
+        .transactions
+        .pop();
+    found
+        .map(|it| it.summary)
+        .ok_or_else(|| Fault::not_found(format!("the chain has no transaction {id}")))
+}
+
+/// Counts what other transactions did to some tables between two whole states.
+struct OtherChanges<'a> {
+    transaction: &'a TransactionSummary,
+    states: [&'a WholeState; 2],
+    /// Before the transaction, and after it.
+    tables: BTreeMap<String, [RowCounts; 2]>,
+}
+
+impl Visitor for OtherChanges<'_> {
+    fn needs(&self, part: &Part) -> bool {
+        part.overlaps(
+            self.states[0].time.minus(MAX_COMMIT_DELAY),
+            self.states[1].time,
+        )
+    }
+
+    fn take_others(
+        &mut self,
+        others: &OtherTransactions,
+        _: &[TransactionSummary],
+        _: &Part,
+    ) -> bool {
+        !self
+            .tables
+            .keys()
+            .any(|table| others.maxima.contains_key(table))
+    }
+
+    fn take(&mut self, other: TransactionSummary) {
+        if other.commit == self.transaction.commit
+            || self.states[0].has(&other)
+            || !self.states[1].has(&other)
+        {
+            return;
+        }
+        for (table, counts) in other.tables {
+            if let Some(sides) = self.tables.get_mut(&table) {
+                sides[usize::from(other.commit > self.transaction.commit)].add(counts);
+            }
+        }
+    }
+}
+
+/// Finds the tables that the log shows to have changed in a period.
+struct ChangedTables {
+    since: Timestamp,
+    until: Timestamp,
+    names: BTreeSet<String>,
+}
+
+impl Visitor for ChangedTables {
+    fn needs(&self, part: &Part) -> bool {
+        part.overlaps(self.since, self.until)
+    }
+
+    fn take_others(
+        &mut self,
+        others: &OtherTransactions,
+        _: &[TransactionSummary],
+        part: &Part,
+    ) -> bool {
+        let is_inside = self.since <= part.since && part.until <= self.until;
+        self.names
+            .extend(others.maxima.keys().filter(|_| is_inside).cloned());
+        is_inside
+    }
+
+    fn take(&mut self, transaction: TransactionSummary) {
+        if is_in_period(&transaction, self.since, self.until) {
+            self.names.extend(transaction.tables.into_keys());
+        }
+    }
+}

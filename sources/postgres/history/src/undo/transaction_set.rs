@@ -1,0 +1,245 @@
+//! Chooses the transactions of an undo by a list or by filters.
+
+use holdfast_postgres_server::layout::WalPosition;
+use holdfast_types::Fault;
+use holdfast_types::changes::{ChangeScope, RowCounts, TransactionSummary};
+use holdfast_types::undo::TransactionChoice;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::moves::Commits;
+use super::undone_changes::{TableChanges, UndoneChanges};
+use crate::chains::JoinedHistory;
+use crate::live_database::LiveDatabase;
+use crate::row_filter::find_matches;
+use crate::stretches::TableStretches;
+use crate::transaction_test::{ChangedRanges, TransactionTally, TransactionTest};
+
+/// The number of the first transactions that a plan lists, and of the last.
+const LISTED: usize = 3;
+
+/// A table whose changes are undone one by one.
+pub(super) struct TableSteps<'a> {
+    pub(super) name: String,
+    /// Never empty.
+    pub(super) stretches: TableStretches<'a>,
+    /// What the log has counted, if its counts can be compared.
+    pub(super) expected: Option<RowCounts>,
+}
+
+impl<'a> TableSteps<'a> {
+    /// The inner error says why none of the table's changes are known.
+    pub(super) async fn find(
+        history: &JoinedHistory<'a>,
+        name: &str,
+        commits: &Range<WalPosition>,
+    ) -> Result<Result<Self, &'static str>, Fault> {
+        let windows = history.list_windows(commits);
+        let catalogs = windows.iter().flat_map(|it| {
+            let place = it.window.place;
+            it.history
+                .layers
+                .iter()
+                .skip(place)
+                .take(2)
+                .map(|layer| &layer.catalog)
+        });
+        let layouts = catalogs.flat_map(|it| &it.relations).map(|it| &it.layout);
+        let oids = BTreeSet::from_iter(
+            layouts
+                .filter(|it| it.display_name() == name)
+                .map(|it| it.oid),
+        );
+        let mut found = Vec::new();
+        for oid in oids {
+            let mut stretches = TableStretches::find(history, oid, commits).await?;
+            stretches.0.retain(|it| it.layout().display_name() == name);
+            found.extend(Some(stretches).filter(|it| !it.0.is_empty()));
+        }
+        Ok(match (found.pop(), found.is_empty()) {
+            (None, _) => Err("the log lacks its rows of that time"),
+            (Some(_), false) => Err("several tables had its name"),
+            (Some(stretches), true) => Ok(Self {
+                name: name.to_owned(),
+                stretches,
+                expected: Some(RowCounts::default()),
+            }),
+        })
+    }
+
+    /// Adds what a transaction did to the table.
+    pub(super) fn expect(&mut self, transaction: &TransactionSummary) {
+        // The layers of release 0.2.0 have no numbers, and count insertions as updates.
+        self.expected = self.expected.filter(|_| transaction.number.is_some());
+        if let Some((sum, own)) = self
+            .expected
+            .as_mut()
+            .zip(transaction.tables.get(&self.name))
+        {
+            sum.add(*own);
+        }
+    }
+}
+
+/// Joins the changes that a table had under several names.
+fn join_renamed(mut tables: Vec<TableSteps<'_>>) -> Vec<TableSteps<'_>> {
+    let identify = |it: &TableSteps<'_>| it.stretches.0[0].layout().oid;
+    tables.sort_by_key(|it| (identify(it), it.stretches.0[0].commits.start));
+    tables.dedup_by(|later, first| {
+        let is_same = identify(later) == identify(first);
+        if is_same {
+            first.stretches.0.append(&mut later.stretches.0);
+            first.stretches.0.sort_by_key(|it| it.commits.start);
+            let both = first.expected.zip(later.expected);
+            first.expected = both.map(|(one, other)| one.zip(other, u64::saturating_add));
+        }
+        is_same
+    });
+    tables.sort_by(|one, other| one.name.cmp(&other.name));
+    tables
+}
+
+/// The transactions that an undo has chosen.
+#[derive(Default)]
+pub(super) struct ChosenTransactions {
+    commits: BTreeSet<u64>,
+    pub(super) count: u64,
+    /// The first and the last few, by their commits.
+    pub(super) listed: BTreeMap<u64, TransactionSummary>,
+}
+
+impl ChosenTransactions {
+    fn add(&mut self, commit: u64, transaction: TransactionSummary) {
+        self.commits.insert(commit);
+        self.count += 1;
+        self.listed.insert(commit, transaction);
+        if self.listed.len() > 2 * LISTED
+            && let Some(middle) = self.listed.keys().nth(LISTED).copied()
+        {
+            self.listed.remove(&middle);
+        }
+    }
+}
+
+impl UndoneChanges<'_> {
+    pub(super) async fn choose_set(
+        &mut self,
+        scope: &ChangeScope,
+        choice: &TransactionChoice,
+        live: LiveDatabase<'_>,
+    ) -> Result<(), Fault> {
+        let history = self.history.clone();
+        self.included.follow_renames(&history);
+        self.excluded.follow_renames(&history);
+        let filter = choice.filter(scope);
+        let mut test = TransactionTest::new(&history, &filter)?;
+        if choice.commits.is_empty() {
+            let first = history.first().catalog(0).ended_at;
+            self.check_period(scope.since.max(first), scope.until)?;
+            self.lacks = history.describe_holes(scope.since, scope.until);
+            if scope.since < first {
+                self.lacks.push(format!(
+                    "the collection has no changes before {first}, where the period should begin"
+                ));
+            }
+        }
+        if !choice.rows.is_empty() {
+            let found = Box::pin(find_matches(&history, &test, Some(live))).await?;
+            if let Some(misfit) = found.misfit {
+                return Err(Fault::invalid(misfit).hint("check the names in the filter"));
+            }
+            test.narrow_to(&found.commits);
+            self.lacks.extend(found.unread);
+        }
+        let mut ranges = ChangedRanges::default();
+        let mut count = 0;
+        let mut add = |it: TransactionSummary| {
+            ranges.add(&it);
+            count += 1;
+        };
+        if choice.commits.is_empty() {
+            test.pass_all(&history, &mut add).await?;
+        } else {
+            let mut unnarrowed = filter.clone();
+            unnarrowed.scope.tables.clear();
+            TransactionTest::new(&history, &unnarrowed)?
+                .pass_all(&history, &mut add)
+                .await?;
+        }
+        if count < choice.commits.len() {
+            let message =
+                "the named transactions are not all of one database that was backed up throughout";
+            return Err(
+                Fault::precondition(message).hint("undo them one after another, the latest first")
+            );
+        }
+        let mut tables = Vec::new();
+        for name in self.choose(ranges.0.keys().cloned().collect()) {
+            match Box::pin(TableSteps::find(&history, &name, &ranges.0[&name])).await? {
+                Ok(steps) => tables.push(steps),
+                Err(why) => drop(self.refused.insert(name, why.to_owned())),
+            }
+        }
+        let advice = "exclude them, or undo each transaction by itself, the latest first";
+        self.refuse(&self.refused)
+            .map_err(|fault| fault.hint(advice))?;
+        let mut chosen = self.keep_known(&test, &mut tables).await?;
+        let Some((first, last)) = chosen
+            .listed
+            .values()
+            .next()
+            .zip(chosen.listed.values().next_back())
+        else {
+            let lacks = String::from_iter(self.lacks.iter().map(|it| format!("; {it}")));
+            return Err(Fault::not_found(format!(
+                "no transaction that changed the chosen tables matches{lacks}"
+            ))
+            .hint("try the filters with `holdfast changes`"));
+        };
+        Box::pin(self.find_unlogged_changes(first, last)).await?;
+        self.commits = Commits::of(Arc::new(std::mem::take(&mut chosen.commits)));
+        self.chosen = Some(chosen);
+        self.tables = join_renamed(tables)
+            .into_iter()
+            .map(TableChanges::Steps)
+            .collect();
+        Ok(())
+    }
+
+    /// Chooses the transactions that pass a test, and whose rows are known in all their tables. None is
+    /// undone in part.
+    async fn keep_known(
+        &mut self,
+        test: &TransactionTest<'_>,
+        tables: &mut [TableSteps<'_>],
+    ) -> Result<ChosenTransactions, Fault> {
+        let places = BTreeMap::from_iter(tables.iter().map(|it| it.name.clone()).zip(0..));
+        let mut chosen = ChosenTransactions::default();
+        let mut unknown: BTreeMap<usize, TransactionTally> = BTreeMap::new();
+        let mut take = |transaction: TransactionSummary| {
+            let own = Vec::from_iter(
+                transaction
+                    .tables
+                    .keys()
+                    .filter_map(|name| places.get(name).copied()),
+            );
+            let Some(commit) = transaction.commit.filter(|_| !own.is_empty()) else {
+                return;
+            };
+            if let Some(place) = own.iter().find(|it| !tables[**it].stretches.has(commit)) {
+                unknown.entry(*place).or_default().add(&transaction);
+                return;
+            }
+            own.into_iter()
+                .for_each(|it| tables[it].expect(&transaction));
+            chosen.add(commit, transaction);
+        };
+        test.pass_all(&self.history, &mut take).await?;
+        self.lacks.extend(unknown.into_iter().map(|(place, tally)| {
+            let name = &tables[place].name;
+            format!("{name} was altered at about the time of {tally}: undo each of those by itself afterwards")
+        }));
+        Ok(chosen)
+    }
+}

@@ -1,0 +1,258 @@
+//! Finds the changes that an undo takes back, and the tables that they are in.
+
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_layer::fingerprint::RowForms;
+use holdfast_postgres_server::layout::Layout;
+use holdfast_postgres_server::value_shape::ValueShape;
+use holdfast_types::changes::TransactionSummary;
+use holdfast_types::undo::{Undo, UndoPart};
+use holdfast_types::{ErrorCode, Fault, RowSum, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::dropped_columns::DroppedColumns;
+use super::moves::Commits;
+use super::state_pairs::TablePair;
+use super::transaction_set::{ChosenTransactions, TableSteps};
+use crate::chains::JoinedHistory;
+use crate::live_database::LiveDatabase;
+use crate::patterns::TablePatterns;
+use crate::states::WholeState;
+use crate::windows::DatabaseHistory;
+
+/// The number of tables that a message names.
+const MAX_NAMED: usize = 20;
+
+/// What has a table's rows before and after the changes.
+pub(super) enum TableChanges<'a> {
+    States(TablePair<'a>),
+    Steps(TableSteps<'a>),
+    Columns(Box<DroppedColumns<'a>>),
+}
+
+impl TableChanges<'_> {
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Self::States(pair) => &pair.name,
+            Self::Steps(steps) => &steps.name,
+            Self::Columns(columns) => &columns.name,
+        }
+    }
+}
+
+/// The changes to undo in one database.
+pub(super) struct UndoneChanges<'a> {
+    pub(super) history: JoinedHistory<'a>,
+    pub(super) tables: Vec<TableChanges<'a>>,
+    /// The transactions, as far as the log has them.
+    pub(super) commits: Commits,
+    /// What a list or filters have chosen.
+    pub(super) chosen: Option<ChosenTransactions>,
+    /// The tables that cannot be undone, each with the reason.
+    pub(super) refused: BTreeMap<String, String>,
+    /// The changes that were meant too, or may have been, and are not undone.
+    pub(super) lacks: Vec<String>,
+    pub(super) notes: Vec<String>,
+    pub(super) included: TablePatterns,
+    pub(super) excluded: TablePatterns,
+    /// All tables that were or may have been changed.
+    pub(super) changed: BTreeSet<String>,
+    /// Those of them that the request neither chooses nor excludes.
+    pub(super) left_out: BTreeSet<String>,
+    /// For a transaction, the tables that the log cannot show and that it may have changed, unless they
+    /// are excluded.
+    pub(super) unlogged: BTreeSet<String>,
+    /// The times of the whole states around a transaction.
+    pub(super) around: Option<[Timestamp; 2]>,
+}
+
+impl<'a> UndoneChanges<'a> {
+    /// `live` evaluates a condition.
+    pub(super) async fn find(
+        history: JoinedHistory<'a>,
+        undo: &Undo,
+        live: LiveDatabase<'_>,
+    ) -> Result<Self, Fault> {
+        let mut own = Self {
+            tables: Vec::new(),
+            commits: Commits::default(),
+            chosen: None,
+            refused: BTreeMap::new(),
+            lacks: Vec::new(),
+            notes: Vec::new(),
+            included: TablePatterns::new(&history, &undo.scope.tables)?,
+            excluded: TablePatterns::new(&history, &undo.exclude_tables)?,
+            changed: BTreeSet::new(),
+            left_out: BTreeSet::new(),
+            unlogged: BTreeSet::new(),
+            around: None,
+            history,
+        };
+        let scope = &undo.scope;
+        match (undo.commit, &undo.part) {
+            (Some(commit), _) => Box::pin(own.pair_transaction(undo, commit)).await?,
+            (None, UndoPart::Whole) => Box::pin(own.pair_period(scope.since, scope.until)).await?,
+            (None, UndoPart::Transactions(choice)) => {
+                Box::pin(own.choose_set(scope, choice, live)).await?
+            }
+            (None, UndoPart::DroppedColumns(names)) => Box::pin(own.find_dropped(names)).await?,
+        }
+        Ok(own)
+    }
+
+    /// Refuses a period that the chains do not reach.
+    pub(super) fn check_period(&self, since: Timestamp, until: Timestamp) -> Result<(), Fault> {
+        let first = self.history.first().catalog(0).ended_at;
+        let last = self.history.reaching(until).kept_until();
+        if since < first || last < until {
+            let name = &self.history.last().name;
+            let message = format!(
+                "the collection has the changes of database {name} only from {first} to {last}"
+            );
+            return Err(
+                Fault::new(ErrorCode::NotCovered, message).hint("choose a period within that time")
+            );
+        }
+        Ok(())
+    }
+
+    /// Records the tables that were changed, and returns those to undo.
+    pub(super) fn choose(&mut self, mut changed: BTreeSet<String>) -> BTreeSet<String> {
+        // The truncation of a partitioned table names it too, but only its partitions have rows.
+        let layouts = self.history.list_layouts();
+        let (stored, empty): (Vec<_>, Vec<_>) = layouts.partition(|it| it.handling.has_rows());
+        let stored = BTreeSet::from_iter(stored.into_iter().map(Layout::display_name));
+        for name in empty
+            .into_iter()
+            .map(Layout::display_name)
+            .filter(|it| !stored.contains(it))
+        {
+            changed.remove(&name);
+        }
+        let names = changed.iter().filter(|it| !self.excluded.has(it)).cloned();
+        let (chosen, left_out) = names.partition(|it| self.included.selects(it));
+        self.left_out = left_out;
+        self.changed = changed;
+        chosen
+    }
+
+    /// Fails with one error that names the tables that cannot be undone.
+    pub(super) fn refuse(&self, refused: &BTreeMap<String, String>) -> Result<(), Fault> {
+        if refused.is_empty() {
+            return Ok(());
+        }
+        let named = list(
+            refused
+                .iter()
+                .map(|(table, why)| format!("{table} ({why})")),
+        );
+        let period = self.around.map_or(String::new(), |[since, until]| {
+            format!(", or undo all their changes since {since} and until {until}")
+        });
+        Err(Fault::new(
+            ErrorCode::NotCovered,
+            format!("cannot undo the changes of these tables exactly: {named}"),
+        )
+        .hint(format!(
+            "exclude them and restore them beside the live ones{period}"
+        )))
+    }
+
+    /// Finds the unlogged tables that differ between the whole states around some transactions, or that
+    /// those lack.
+    pub(super) async fn find_unlogged_changes(
+        &mut self,
+        first: &TransactionSummary,
+        last: &TransactionSummary,
+    ) -> Result<(), Fault> {
+        let catalogs = self.history.histories().iter().map(|it| it.newest());
+        let unlogged = catalogs
+            .flat_map(DatabaseCatalog::unlogged_tables)
+            .map(Layout::display_name);
+        self.unlogged = unlogged.filter(|it| !self.excluded.has(it)).collect();
+        if self.unlogged.is_empty() {
+            return Ok(());
+        }
+        let [older, newer] = [first, last].map(|it| self.history.reaching(it.time));
+        let [before, _] = older.find_whole_states(&|state| state.has(first)).await?;
+        let [_, after] = newer.find_whole_states(&|state| state.has(last)).await?;
+        let Some((before, after)) = before.zip(after) else {
+            return Ok(());
+        };
+        let before = self.sum_unlogged(older, &before).await?;
+        let after = self.sum_unlogged(newer, &after).await?;
+        self.unlogged.retain(|name| {
+            before
+                .get(name)
+                .is_none_or(|sum| after.get(name) != Some(sum))
+        });
+        Ok(())
+    }
+
+    async fn sum_unlogged(
+        &self,
+        history: &DatabaseHistory<'_>,
+        whole: &WholeState,
+    ) -> Result<BTreeMap<String, RowSum>, Fault> {
+        let is_wanted = |layout: &Layout| self.unlogged.contains(&layout.display_name());
+        let state = history.select_whole(whole, &is_wanted).await?.state;
+        let mut sums = BTreeMap::new();
+        for relation in &state.relations {
+            let table = history.open_table(&state, relation).await?;
+            let forms = RowForms::new(&relation.layout, |it| ValueShape::of_column(it, None));
+            if let Ok(sum) = table.sum(forms, history.chain.layer_reader).await? {
+                sums.insert(relation.layout.display_name(), sum.stored);
+            }
+        }
+        Ok(sums)
+    }
+}
+
+/// Joins the first items, and counts the others.
+pub(super) fn list(items: impl Iterator<Item = String>) -> String {
+    let mut items = Vec::from_iter(items);
+    if let Some(more @ 1..) = items.len().checked_sub(MAX_NAMED) {
+        items.splice(MAX_NAMED.., [format!("and {more} more")]);
+    }
+    items.join(", ")
+}
+
+/// Chooses the only database in the scope, or the only one with a matching table. It leaves out the chains
+/// that begin after the changes.
+pub(super) fn choose_database<'a>(
+    chains: &'a [Vec<DatabaseHistory<'a>>],
+    undo: &Undo,
+) -> Result<JoinedHistory<'a>, Fault> {
+    let has_begun = |chain: &Vec<DatabaseHistory<'_>>| {
+        chain
+            .iter()
+            .any(|it| it.catalog(0).ended_at <= undo.scope.until)
+    };
+    let chains = &chains[..chains
+        .iter()
+        .rposition(has_begun)
+        .map_or(chains.len(), |last| last + 1)];
+    // A database that was dropped and made again is another one.
+    let mut matching = BTreeMap::new();
+    for history in chains.iter().flatten() {
+        let patterns = TablePatterns::new(&JoinedHistory::of(history), &undo.scope.tables)?;
+        let mut layouts = history.list_layouts();
+        if undo.scope.database.is_some() || layouts.any(|it| patterns.selects(&it.display_name())) {
+            matching.insert(history.name.clone(), history);
+        }
+    }
+    match Vec::from_iter(matching.values()).as_slice() {
+        [only] => Ok(JoinedHistory::join(only, chains).starting_at(undo.scope.since)),
+        [] => Err(Fault::not_found(format!(
+            "the backup has no table {}",
+            undo.scope.tables.join(", ")
+        ))
+        .hint("list its tables with `holdfast backups show`")),
+        _ => {
+            let names = list(matching.into_keys());
+            Err(
+                Fault::invalid(format!("several databases have such tables: {names}"))
+                    .hint("name one of them"),
+            )
+        }
+    }
+}

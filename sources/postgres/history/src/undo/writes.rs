@@ -1,0 +1,268 @@
+//! The statement that writes the target rows to the live tables.
+//!
+//! All tables are written by one query. The server checks foreign keys when that has ended, so neither
+//! their order nor a cycle matters.
+
+use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_types::{fail_point, undo::OnConflict};
+
+use super::checks::make_block;
+use super::constraint_checks::WRITTEN;
+use super::live_tables::OwnedSequence;
+use super::staging::{list_columns, text_of};
+use super::{UndoTable, UndoWork};
+
+/// Up to this distance, a sequence is advanced by taking its values, which can never set it back.
+const MAX_SEQUENCE_STEPS: u32 = 100_000;
+
+/// Without these, an update finds each live row by its address, in the order of the target rows. `jit`
+/// would take the cost of a disabled scan for real.
+const UNORDERED_PLANS: [&str; 4] = [
+    "enable_hashjoin",
+    "enable_mergejoin",
+    "enable_seqscan",
+    "jit",
+];
+
+/// What an undo may do to a table. The order frees keys before it takes them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum UndoAction {
+    Delete,
+    Update,
+    Insert,
+}
+
+impl UndoAction {
+    const ALL: [Self; 3] = [Self::Delete, Self::Update, Self::Insert];
+
+    /// The privilege that it needs.
+    pub(super) fn privilege(self) -> &'static str {
+        match self {
+            Self::Delete => "DELETE",
+            Self::Update => "UPDATE",
+            Self::Insert => "INSERT",
+        }
+    }
+}
+
+impl UndoTable {
+    /// Whether a target row can have an action. No statement needs a privilege without a reason.
+    pub(super) fn may(&self, action: UndoAction, work: &UndoWork) -> bool {
+        let counts = self.difference.counts;
+        let overwrites = work.on_conflict == OnConflict::Overwrite;
+        match action {
+            UndoAction::Delete => counts.inserted > 0 || overwrites && !self.columns.has_key(),
+            UndoAction::Update => {
+                self.columns.has_key() && (counts.updated > 0 || self.replaces_rows(work))
+            }
+            UndoAction::Insert => {
+                let revives = counts.updated > 0 && self.has_whole_rows;
+                counts.deleted > 0 || overwrites && (revives || !self.columns.has_key())
+            }
+        }
+    }
+
+    /// Whether an update may set any column.
+    fn replaces_rows(&self, work: &UndoWork) -> bool {
+        let overwrites = work.on_conflict == OnConflict::Overwrite;
+        overwrites && self.difference.counts.deleted > 0 || self.pairs_keys(work)
+    }
+
+    /// Whether an update sets a column, which is given by its index.
+    pub(super) fn sets(&self, place: usize, work: &UndoWork) -> bool {
+        self.difference.updated_columns.contains(&place) || self.replaces_rows(work)
+    }
+
+    /// Returns the statement for an action, which returns the addresses of the new rows.
+    fn write(&self, action: UndoAction, work: &UndoWork) -> Option<String> {
+        let table = &self.live.quoted;
+        let target = self.target();
+        let is_own = format!(
+            "t.holdfast_applies AND t.holdfast_action = '{}'",
+            action.privilege().to_lowercase()
+        );
+        Some(match action {
+            UndoAction::Delete => format!(
+                "DELETE FROM ONLY {table} l USING {target} t WHERE {is_own} AND l.ctid = t.holdfast_place RETURNING l.tableoid, NULL::tid"
+            ),
+            UndoAction::Update => {
+                let is_fixed = |name: &String| {
+                    self.live
+                        .columns
+                        .iter()
+                        .any(|it| it.is_fixed && it.column.name == *name)
+                };
+                let set = self
+                    .names()
+                    .enumerate()
+                    .filter(|(place, name)| self.sets(*place, work) && !is_fixed(name));
+                let mut set =
+                    Vec::from_iter(set.map(|(_, name)| format!("{0} = t.{0}", quote(name))));
+                if fail_point::is_active("undo-sets-one-column") {
+                    set.truncate(1);
+                }
+                let set = Some(set.join(", ")).filter(|it| !it.is_empty())?;
+                let order = if self.orders_updates(work) {
+                    " ORDER BY holdfast_wave"
+                } else {
+                    ""
+                };
+                format!(
+                    "UPDATE ONLY {table} l SET {set} FROM (SELECT * FROM {target} t WHERE {is_own}{order}) t WHERE l.ctid = t.holdfast_place RETURNING l.tableoid, l.ctid"
+                )
+            }
+            UndoAction::Insert => format!(
+                "INSERT INTO {table} AS l ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {target} t WHERE {is_own} RETURNING l.tableoid, l.ctid",
+                list_columns("", self.names()),
+                list_columns("t.", self.names())
+            ),
+        })
+    }
+
+    fn orders_updates(&self, work: &UndoWork) -> bool {
+        self.ordering_indexes(work).next().is_some()
+    }
+
+    /// Returns the statements that fail if the rows are not as planned at the end.
+    fn check_result(&self, work: &UndoWork) -> Vec<String> {
+        let live = &self.live;
+        let target = self.target();
+        let written = format!(
+            "pg_temp.holdfast_written w WHERE w.relation = {}",
+            live.regclass()
+        );
+        let fail_on = |rows: &str, message: &str| fail_if(&format!("EXISTS ({rows})"), message);
+        let unplanned = format!(
+            "rows of {} would not be as planned, because a cascade or a trigger changes them",
+            live.name
+        );
+        if !work.fires_triggers && !live.has_replica_triggers {
+            let differing = format!(
+                "SELECT {} FROM {target} t WHERE {WRITTEN}\n  EXCEPT ALL SELECT {} FROM ONLY {} l, {written} AND l.ctid = w.place",
+                text_of("t.", self.names()),
+                text_of("l.", self.names()),
+                live.quoted
+            );
+            return vec![fail_on(&differing, &unplanned)];
+        }
+        // Its own triggers may set columns or write a row again, but the row must be there.
+        let mut checks = Vec::new();
+        if self.columns.has_key() {
+            let is_own = self.match_key(|name| format!("t.{name}"));
+            let missing = format!(
+                "SELECT FROM {target} t WHERE {WRITTEN} AND NOT EXISTS (SELECT FROM ONLY {} l WHERE {is_own})",
+                live.quoted
+            );
+            checks.push(fail_on(&missing, &unplanned));
+        }
+        let mut others = work.tables.iter().filter(|it| it.number != self.number);
+        if others
+            .any(|it| work.fires_triggers && it.live.has_triggers || it.live.has_replica_triggers)
+        {
+            let rewritten = format!(
+                "SELECT FROM {written} AND w.place IS NOT NULL AND NOT EXISTS (SELECT FROM ONLY {} l WHERE l.ctid = w.place)",
+                live.quoted
+            );
+            let message = format!(
+                "a trigger writes rows of {} that the undo sets back too, which would count twice: exclude that table",
+                live.name
+            );
+            checks.push(fail_on(&rewritten, &message));
+        }
+        checks
+    }
+
+    /// Moves a sequence past the rows that come back, because `TRUNCATE` may have restarted it.
+    fn advance(&self, sequence: &OwnedSequence) -> String {
+        let name = format!("{}::regclass", literal(&sequence.name));
+        let increment = sequence.increment;
+        let (furthest, is_past) = if increment > 0 {
+            ("max", ">=")
+        } else {
+            ("min", "<=")
+        };
+        format!(
+            "SELECT {furthest}({}) INTO holdfast_count FROM {} WHERE holdfast_applies AND holdfast_action = 'insert';
+IF holdfast_count IS NOT NULL AND (pg_sequence_last_value({name}) {is_past} holdfast_count) IS NOT TRUE THEN
+  IF (holdfast_count - nextval({name})) / {increment} > {MAX_SEQUENCE_STEPS} THEN PERFORM setval({name}, holdfast_count);
+  ELSE PERFORM nextval({name}) FROM generate_series(1, (holdfast_count - currval({name})) / {increment}); END IF;
+END IF;\n",
+            quote(&sequence.column),
+            self.target()
+        )
+    }
+}
+
+/// Returns a statement of PL/pgSQL that fails if a condition holds.
+pub(super) fn fail_if(condition: &str, message: &str) -> String {
+    format!(
+        "IF {condition} THEN\n  RAISE EXCEPTION USING ERRCODE = '55000', MESSAGE = {};\nEND IF;\n",
+        literal(message)
+    )
+}
+
+/// Builds the statement, which begins with `guards`. It fails unless every row was written as planned.
+pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
+    let actions = UndoAction::ALL
+        .into_iter()
+        .flat_map(|action| work.tables.iter().map(move |table| (action, table)));
+    let writes = actions.filter(|(action, table)| table.may(*action, work));
+    let writes = Vec::from_iter(writes.filter_map(|(action, table)| table.write(action, work)));
+    if writes.is_empty() {
+        return String::new();
+    }
+    let steps = writes
+        .iter()
+        .enumerate()
+        .map(|(number, write)| format!("step_{number} AS ({write})"));
+    let results = (0..writes.len()).map(|number| format!("TABLE step_{number}"));
+    let mut body = vec![guards.to_owned()];
+    let keeps_order = work.tables.iter().any(|table| table.orders_updates(work));
+    let set_joins = |value: &str| {
+        let settings = UNORDERED_PLANS.map(|name| format!("SET LOCAL {name} TO {value};"));
+        keeps_order.then(|| settings.join(" ") + "\n")
+    };
+    body.extend(set_joins("off"));
+    body.push(format!(
+        "CREATE TEMPORARY TABLE holdfast_written (relation oid, place tid) ON COMMIT DROP;\nWITH {}\nINSERT INTO pg_temp.holdfast_written {};\n",
+        Vec::from_iter(steps).join(",\n"),
+        Vec::from_iter(results).join(" UNION ALL ")
+    ));
+    // A trigger may skip a row, or write it again.
+    if !work.fires_triggers {
+        let planned = work.tables.iter().map(|table| {
+            format!(
+                "(SELECT count(*) FROM {} WHERE holdfast_applies)",
+                table.target()
+            )
+        });
+        body.push(format!(
+            "GET DIAGNOSTICS holdfast_count = ROW_COUNT;\nIF holdfast_count <> {} THEN
+  RAISE EXCEPTION USING ERRCODE = '40001', MESSAGE = 'some rows were changed during the undo';\nEND IF;\n",
+            Vec::from_iter(planned).join(" + ")
+        ));
+    }
+    body.extend(set_joins("DEFAULT"));
+    // Deferred triggers fire here.
+    body.push("SET CONSTRAINTS ALL IMMEDIATE;\nANALYZE pg_temp.holdfast_written;\n".to_owned());
+    body.extend(
+        work.tables
+            .iter()
+            .flat_map(|table| table.check_result(work)),
+    );
+    // A sequence stays advanced, so nothing may fail after it.
+    for table in work
+        .tables
+        .iter()
+        .filter(|table| table.difference.has_new_base)
+    {
+        body.extend(
+            table
+                .live
+                .sequences
+                .iter()
+                .map(|sequence| table.advance(sequence)),
+        );
+    }
+    make_block(&body.concat())
+}

@@ -1,0 +1,378 @@
+//! Passes a database's transactions to a visitor, from the newest backwards. Rows are only read where
+//! a summary does not satisfy it.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use holdfast_postgres_layer::catalog::{CommitTimes, from_json};
+use holdfast_postgres_layer::description::Details;
+use holdfast_postgres_layer::lineage::LayerCatalog;
+use holdfast_postgres_layer::rows::relation_range;
+use holdfast_postgres_layer::schema_changes::NamedMarks;
+use holdfast_postgres_log::changes::CollectedMessages;
+use holdfast_postgres_log::summary::{OtherTransactions, Rollup, Summary, TransactionCounter};
+use holdfast_postgres_server::layout::WalPosition;
+use holdfast_source::Change;
+use holdfast_types::changes::{RowCounts, TransactionSummary};
+use holdfast_types::{Fault, Position, SegmentId, Timestamp};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::windows::{CLOCK_SLACK, DatabaseHistory, Window};
+
+/// The number of segments that are read at once.
+const AT_ONCE: usize = 16;
+
+/// A part of the history.
+#[derive(Debug, Clone)]
+pub(crate) struct Part {
+    pub(crate) commits: Range<WalPosition>,
+    pub(crate) since: Timestamp,
+    pub(crate) until: Timestamp,
+    /// Whether it consists of several segments, which have summaries too.
+    pub(crate) is_rollup: bool,
+}
+
+/// Receives transactions and stand-ins, each once. Those of one part come in any order.
+pub(crate) trait Visitor: Send {
+    /// Whether anything in a part can still matter.
+    fn needs(&self, part: &Part) -> bool;
+
+    /// Takes the transactions beside those that a summary has `named`, which follow. Returns `false`
+    /// to get each transaction of the part instead.
+    fn take_others(
+        &mut self,
+        others: &OtherTransactions,
+        named: &[TransactionSummary],
+        part: &Part,
+    ) -> bool;
+
+    fn take(&mut self, transaction: TransactionSummary);
+}
+
+impl Part {
+    /// Whether it may have a change in a period.
+    pub(crate) fn overlaps(&self, since: Timestamp, until: Timestamp) -> bool {
+        since <= self.until.plus(CLOCK_SLACK) && self.since <= until.plus(CLOCK_SLACK)
+    }
+
+    /// Passes a transaction on if it is in this part. A replicated one gets the part's times.
+    fn pass(&self, mut transaction: TransactionSummary, visitor: &mut dyn Visitor) {
+        if transaction.time == Timestamp::default() {
+            (transaction.since, transaction.time) = (Some(self.since), self.until);
+        }
+        if transaction
+            .commit
+            .is_none_or(|it| self.commits.contains(&WalPosition(it)))
+        {
+            visitor.take(transaction);
+        }
+    }
+
+    /// Passes on the summary of exactly this part. Returns `false` instead if it does not suffice.
+    fn pass_summary(&self, summary: &Summary, visitor: &mut dyn Visitor) -> bool {
+        let suffices = summary
+            .others
+            .as_ref()
+            .is_none_or(|others| visitor.take_others(others, &summary.largest, self));
+        let named = summary
+            .largest
+            .iter()
+            .chain(&summary.stand_ins)
+            .filter(|_| suffices);
+        named.for_each(|transaction| self.pass(transaction.clone(), visitor));
+        suffices
+    }
+}
+
+/// A segment, and the part that it adds to those before it.
+type SegmentPart = (SegmentId, Part);
+
+impl DatabaseHistory<'_> {
+    /// Visits the windows. Returns notes on what their counts lack.
+    pub(crate) async fn walk(&self, visitor: &mut dyn Visitor) -> Result<Vec<String>, Fault> {
+        let mut notes = Vec::new();
+        for window in self.join_windows().iter().rev() {
+            let part = Part {
+                commits: window.commits.clone(),
+                since: window.since,
+                until: window.until,
+                is_rollup: false,
+            };
+            match &window.segments {
+                Some(segments) => self.walk_log(&split(window, segments), visitor).await?,
+                None if visitor.needs(&part) => {
+                    notes.extend(self.walk_layer(window.place + 1, &part, visitor).await?)
+                }
+                None => {}
+            }
+        }
+        Ok(notes)
+    }
+
+    /// Joins the windows that share a run of segments, because layers end inside segments and rollups.
+    fn join_windows(&self) -> Vec<Window> {
+        let mut joined: Vec<Window> = Vec::new();
+        for window in &self.windows {
+            let last = joined
+                .last_mut()
+                .filter(|last| last.commits.end == window.commits.start);
+            match (last, &window.segments) {
+                (
+                    Some(Window {
+                        commits,
+                        until,
+                        segments: Some(run),
+                        ..
+                    }),
+                    Some(next),
+                ) => {
+                    let reached = run.last().copied();
+                    run.extend(next.iter().filter(|id| Some(**id) > reached));
+                    (commits.end, *until) = (window.commits.end, window.until);
+                }
+                _ => joined.push(window.clone()),
+            }
+        }
+        joined
+    }
+
+    async fn walk_log(
+        &self,
+        segments: &[SegmentPart],
+        visitor: &mut dyn Visitor,
+    ) -> Result<(), Fault> {
+        let mut blocks = split_at_rollups(segments);
+        while !blocks.is_empty() {
+            blocks.retain(|(_, part)| visitor.needs(part));
+            let batch = blocks.split_off(blocks.len().saturating_sub(AT_ONCE));
+            let ends = batch
+                .iter()
+                .filter_map(|(block, _)| block.last())
+                .map(|(id, _)| *id);
+            let details = self.read_details(ends.collect()).await?;
+            for ((block, part), details) in batch.iter().zip(details).rev() {
+                // Its writer may have started later, or earlier than the window.
+                let rollup = details
+                    .rollup
+                    .filter(|it| it.window == part.commits && it.since == part.since);
+                if !rollup.is_some_and(|it| part.pass_summary(&it.summary, visitor)) {
+                    self.walk_segments(block, visitor).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn walk_segments(
+        &self,
+        segments: &[SegmentPart],
+        visitor: &mut dyn Visitor,
+    ) -> Result<(), Fault> {
+        for batch in segments.rchunks(AT_ONCE) {
+            let batch = Vec::from_iter(batch.iter().filter(|(_, part)| visitor.needs(part)));
+            let details = self
+                .read_details(batch.iter().map(|(id, _)| *id).collect())
+                .await?;
+            for ((id, part), details) in batch.into_iter().zip(details).rev() {
+                let is_whole = part.commits == (WalPosition(id.start)..WalPosition(id.end));
+                let summary = details.summary;
+                if !visitor.needs(part)
+                    || is_whole
+                        && summary
+                            .as_ref()
+                            .is_some_and(|it| part.pass_summary(it, visitor))
+                {
+                    continue;
+                }
+                summary
+                    .into_iter()
+                    .flat_map(|it| it.stand_ins)
+                    .for_each(|it| visitor.take(it));
+                self.count_segment(*id, part, visitor).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_details(&self, segments: Vec<SegmentId>) -> Result<Vec<Details>, Fault> {
+        let log = self.chain.log;
+        let database = self.id;
+        let reading = stream::iter(segments)
+            .map(|id| async move { from_json(&log.details(database, id).await?) });
+        reading.buffered(AT_ONCE).try_collect().await
+    }
+
+    async fn count_segment(
+        &self,
+        id: SegmentId,
+        part: &Part,
+        visitor: &mut dyn Visitor,
+    ) -> Result<(), Fault> {
+        let layer = self
+            .layers
+            .iter()
+            .rfind(|it| it.catalog.end <= part.commits.start);
+        let layouts = layer
+            .into_iter()
+            .flat_map(|it| &it.catalog.relations)
+            .map(|entry| &entry.layout);
+        let mut counter = TransactionCounter::knowing(layouts);
+        let stored = self.chain.log.changes(self.id, vec![id]);
+        let mut messages = CollectedMessages::new(stored, part.commits.clone(), Timestamp::MAX);
+        while let Some(message) = messages.next().await? {
+            if let Some(transaction) = counter.count(&message)? {
+                part.pass(transaction, visitor);
+            }
+        }
+        Ok(())
+    }
+
+    async fn walk_layer(
+        &self,
+        place: usize,
+        whole: &Part,
+        visitor: &mut dyn Visitor,
+    ) -> Result<Option<String>, Fault> {
+        let layer = &self.layers[place];
+        if let Some(stand_in) = self.find_layer_changes(place) {
+            visitor.take(stand_in);
+        }
+        for stored in layer.catalog.transactions.iter().rev() {
+            let part = Part {
+                commits: stored.window.clone(),
+                ..whole.clone()
+            };
+            if visitor.needs(&part) && !part.pass_summary(&stored.summary, visitor) {
+                let transactions = stored.read(layer.layer, self.chain.layer_reader).await?;
+                transactions
+                    .into_iter()
+                    .for_each(|it| part.pass(it, visitor));
+            }
+        }
+        if !layer.catalog.transactions.is_empty() || layer.catalog.commit_times.is_empty() {
+            return Ok(None);
+        }
+        for times in layer.catalog.commit_times.iter().rev() {
+            let counted = self.count_versions(layer, times).await?.into_values();
+            counted
+                .filter(|it| !it.tables.is_empty())
+                .for_each(|it| whole.pass(it, visitor));
+        }
+        Ok(Some(format!(
+            "an earlier release wrote the backup of database {} that ends at {}: its insertions are counted as updates",
+            self.name, whole.until
+        )))
+    }
+
+    /// Returns a stand-in for the definitions that differ between a layer and the one before.
+    fn find_layer_changes(&self, place: usize) -> Option<TransactionSummary> {
+        let then = self.catalog(place - 1);
+        let now = self.catalog(place);
+        let schema = NamedMarks::of_layer(now)?.changes_since(&NamedMarks::of_layer(then)?);
+        (!schema.is_empty()).then(|| TransactionSummary {
+            time: now.ended_at,
+            since: Some(then.ended_at),
+            schema,
+            ..TransactionSummary::default()
+        })
+    }
+
+    /// Counts the changes of some commits in a layer that has no list of its transactions.
+    async fn count_versions(
+        &self,
+        layer: &LayerCatalog,
+        times: &CommitTimes,
+    ) -> Result<BTreeMap<u64, TransactionSummary>, Fault> {
+        let layer_reader = self.chain.layer_reader;
+        let catalog = &layer.catalog;
+        let entries = layer_reader.blob(layer.layer, &times.object).await?;
+        let begin = |(commit, time): (WalPosition, Option<Timestamp>)| {
+            (
+                commit.0,
+                TransactionSummary {
+                    commit: Some(commit.0),
+                    time: time.unwrap_or_default(),
+                    ..TransactionSummary::default()
+                },
+            )
+        };
+        let mut transactions = BTreeMap::from_iter(CommitTimes::decode(&entries).map(begin));
+        for layout in catalog.relations.iter().map(|entry| &entry.layout) {
+            let name = layout.display_name();
+            let mut count = |commit: u64, counts: RowCounts| {
+                if let Some(transaction) = transactions.get_mut(&commit) {
+                    transaction
+                        .tables
+                        .entry(name.clone())
+                        .or_default()
+                        .add(counts);
+                }
+            };
+            let none = RowCounts::default();
+            for (_, position) in catalog
+                .truncations
+                .iter()
+                .filter(|(oid, _)| *oid == layout.oid)
+            {
+                count(
+                    position.commit.0,
+                    RowCounts {
+                        truncations: 1,
+                        ..none
+                    },
+                );
+            }
+            let mut batches =
+                layer_reader.rows(layer.layer, &catalog.versions, relation_range(layout.oid));
+            while let Some(batch) = batches.try_next().await? {
+                for row in &batch {
+                    match (row.position, &row.change) {
+                        (Position::Lsn(at), Change::Delete) => {
+                            count(at.lsn, RowCounts { deleted: 1, ..none })
+                        }
+                        (Position::Lsn(at), Change::Put(_)) => {
+                            count(at.lsn, RowCounts { updated: 1, ..none })
+                        }
+                        _ => {}
+                    }
+                }
+            }
+        }
+        Ok(transactions)
+    }
+}
+
+/// Gives each segment the part of a window that no earlier one has.
+fn split(window: &Window, segments: &[SegmentId]) -> Vec<SegmentPart> {
+    let mut start = window.commits.start;
+    let mut since = window.since;
+    let part = |id: &SegmentId| {
+        let end = WalPosition(id.end).clamp(start, window.commits.end);
+        let part = Part {
+            commits: start..end,
+            since: since.min(id.until),
+            until: id.until,
+            is_rollup: false,
+        };
+        (start, since) = (end, id.until);
+        (*id, part)
+    };
+    segments.iter().map(part).collect()
+}
+
+/// Splits segments after each one that may have a rollup.
+fn split_at_rollups(segments: &[SegmentPart]) -> Vec<(&[SegmentPart], Part)> {
+    let blocks = segments
+        .split_inclusive(|(_, part)| Rollup::period_of(part.until) > Rollup::period_of(part.since));
+    let join = |block: &[SegmentPart]| {
+        let ((_, first), (_, last)) = block.first().zip(block.last())?;
+        Some(Part {
+            commits: first.commits.start..last.commits.end,
+            since: first.since,
+            until: last.until,
+            is_rollup: true,
+        })
+    };
+    blocks
+        .filter_map(|block| Some((block, join(block)?)))
+        .collect()
+}

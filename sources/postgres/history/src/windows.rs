@@ -1,0 +1,207 @@
+//! Finds what has a database's changes after each of its layers.
+
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_layer::lineage::{LayerCatalog, read_all};
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_state::moment::ChainReader;
+use holdfast_types::changes::ChangeScope;
+use holdfast_types::{Fault, Millis, RelationId, SegmentId, Timestamp};
+use std::ops::Range;
+
+/// How long before a scope the log is listed. The complete point before it may be that old.
+const LOOK_BACK: Millis = Millis(15 * 60_000);
+
+/// How far behind a time a log may be for anybody to wait for it.
+const MAX_LAG: Millis = Millis(60_000);
+
+/// How much the time of a commit may differ from that of its segment or layer.
+pub(crate) const CLOCK_SLACK: Millis = Millis(1000);
+
+/// The layers of one database, and the changes between them.
+pub(crate) struct DatabaseHistory<'a> {
+    pub(crate) chain: ChainReader<'a>,
+    pub(crate) id: RelationId,
+    pub(crate) name: String,
+    /// Oldest first.
+    pub(crate) layers: Vec<LayerCatalog>,
+    /// One for each layer from about the scope's start on, oldest first.
+    pub(crate) windows: Vec<Window>,
+    /// The names of the chain's other databases.
+    pub(crate) others: Vec<String>,
+}
+
+/// The changes from the end of one layer to the end of the next, as far as they were kept.
+#[derive(Debug, Clone)]
+pub(crate) struct Window {
+    /// The index of the layer that it follows.
+    pub(crate) place: usize,
+    pub(crate) commits: Range<WalPosition>,
+    pub(crate) since: Timestamp,
+    /// It has every commit until this time.
+    pub(crate) until: Timestamp,
+    /// The segments that have it. `None` if the next layer's history has it.
+    pub(crate) segments: Option<Vec<SegmentId>>,
+}
+
+impl Window {
+    /// Whether it may have a commit in a period.
+    pub(crate) fn overlaps(&self, since: Timestamp, until: Timestamp) -> bool {
+        since <= self.until.plus(CLOCK_SLACK) && self.since <= until.plus(CLOCK_SLACK)
+    }
+}
+
+impl<'a> DatabaseHistory<'a> {
+    /// Opens the databases in a scope.
+    pub(crate) async fn open_all(
+        chain: ChainReader<'a>,
+        scope: &ChangeScope,
+    ) -> Result<Vec<Self>, Fault> {
+        let all = read_all(chain.layer_reader).await?;
+        let name = |layers: &Vec<LayerCatalog>| Some(layers.last()?.catalog.facts.name.clone());
+        let names = Vec::from_iter(all.values().filter_map(name));
+        let mut databases = Vec::new();
+        for layers in all.into_values() {
+            let Some(newest) = layers.last().map(|it| &it.catalog) else {
+                continue;
+            };
+            let id = newest.relation_id(Oid(0));
+            let name = newest.facts.name.clone();
+            if scope
+                .database
+                .as_ref()
+                .is_some_and(|wanted| *wanted != name)
+            {
+                continue;
+            }
+            let others = names.iter().filter(|it| **it != name).cloned().collect();
+            let mut database = Self {
+                chain,
+                id,
+                name,
+                layers,
+                windows: Vec::new(),
+                others,
+            };
+            database.find_windows(scope.since.minus(LOOK_BACK)).await?;
+            databases.push(database);
+        }
+        Ok(databases)
+    }
+
+    pub(crate) fn catalog(&self, place: usize) -> &DatabaseCatalog {
+        &self.layers[place].catalog
+    }
+
+    pub(crate) fn newest(&self) -> &DatabaseCatalog {
+        self.catalog(self.layers.len() - 1)
+    }
+
+    /// Lists the relations of each layer that a window follows.
+    pub(crate) fn list_layouts(&self) -> impl Iterator<Item = &Layout> {
+        let catalogs = self.windows.iter().map(|window| self.catalog(window.place));
+        catalogs
+            .flat_map(|it| &it.relations)
+            .map(|entry| &entry.layout)
+    }
+
+    /// Whether its log is about to reach a time.
+    pub(crate) fn will_reach(&self, time: Timestamp) -> bool {
+        self.windows.last().is_some_and(|last| {
+            let is_followed = last.segments.as_ref().is_some_and(|it| !it.is_empty());
+            is_followed && last.until < time && time.since(last.until) < MAX_LAG
+        })
+    }
+
+    async fn find_windows(&mut self, since: Timestamp) -> Result<(), Fault> {
+        let first = self
+            .layers
+            .iter()
+            .rposition(|it| it.catalog.ended_at <= since);
+        let mut run: Vec<SegmentId> = Vec::new();
+        for place in first.unwrap_or_default()..self.layers.len() {
+            let layer = self.catalog(place);
+            let next = self.layers.get(place + 1).map(|it| &it.catalog);
+            let has_end =
+                |last: &SegmentId| last.timeline == layer.timeline && last.end >= layer.end.0;
+            if !run.last().is_some_and(has_end) {
+                run = self
+                    .chain
+                    .log
+                    .segments(self.id, layer.timeline, layer.end.0)
+                    .await?;
+            }
+            let window = choose_window(place, layer, next, &run);
+            self.windows.push(window);
+        }
+        Ok(())
+    }
+
+    /// Describes the parts of a period between the layers whose changes were not kept.
+    pub(crate) fn describe_holes(&self, since: Timestamp, until: Timestamp) -> Vec<String> {
+        let mut holes: Vec<(Timestamp, Timestamp)> = Vec::new();
+        for (window, next) in self.windows.iter().zip(self.windows.iter().skip(1)) {
+            if window.commits.end >= next.commits.start
+                || next.since <= since
+                || until <= window.until
+            {
+                continue;
+            }
+            match holes.last_mut().filter(|last| last.1 == window.until) {
+                Some(last) => last.1 = next.since,
+                None => holes.push((window.until, next.since)),
+            }
+        }
+        let holes = holes.into_iter();
+        holes
+            .map(|(since, until)| self.describe_hole(since, until))
+            .collect()
+    }
+
+    pub(crate) fn describe_hole(&self, since: Timestamp, until: Timestamp) -> String {
+        format!(
+            "the changes of database {} from {since} to {until} were not kept: it was neither followed, nor backed up with revision history",
+            self.name
+        )
+    }
+}
+
+/// Prefers the log, which has complete points. `run` continues the log from the layer's end or before.
+fn choose_window(
+    place: usize,
+    layer: &DatabaseCatalog,
+    next: Option<&DatabaseCatalog>,
+    run: &[SegmentId],
+) -> Window {
+    let limit = next.map_or(WalPosition(u64::MAX), |next| next.end);
+    let mut segments = &run[run.partition_point(|id| id.end < layer.end.0)..];
+    if let Some(next) = next {
+        // After a failover, the log may have commits that the promoted server never had.
+        let count =
+            segments.partition_point(|id| id.end < next.end.0 || id.until < next.ended_at) + 1;
+        segments = &segments[..if next.timeline == layer.timeline {
+            count.min(segments.len())
+        } else {
+            0
+        }];
+    }
+    let reached = segments
+        .last()
+        .map_or(layer.end, |last| WalPosition(last.end).min(limit));
+    let (end, until, segments) = match next {
+        Some(next) if reached == limit => (limit, next.ended_at, Some(segments.to_vec())),
+        Some(next) if next.history => (limit, next.ended_at, None),
+        _ => {
+            let until = segments
+                .last()
+                .map_or(layer.ended_at, |last| last.until.max(layer.ended_at));
+            (reached, until, Some(segments.to_vec()))
+        }
+    };
+    Window {
+        place,
+        commits: layer.end..end,
+        since: layer.ended_at,
+        until,
+        segments,
+    }
+}

@@ -1,0 +1,30 @@
+//! The change log: the row changes committed between two positions, in order.
+//!
+//! It is read through SQL (`pg_logical_slot_peek_binary_changes`), which costs the server a third
+//! as much as a walsender. Reading confirms nothing, so the same window can be read again and
+//! yields the same events at the same positions. Each event is passed on as soon as its position
+//! is known, so a consumer that stores events must tolerate duplicates.
+
+mod cell_map;
+mod event;
+mod reader;
+mod row_changes;
+mod signatures;
+mod stored_messages;
+mod text_decoder;
+mod time_cut;
+mod transaction_queue;
+mod translator;
+
+pub use cell_map::CarriedColumns;
+pub use event::{
+    ChangePosition, Event, RowChange, RowTally, Transaction, Truncation, UnplannedRelation,
+};
+pub use reader::{
+    CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, peek_statement,
+    wait_until_flushed, wait_until_free,
+};
+pub use stored_messages::{CollectedMessages, MessageFilter, begun_by, erase_time, frame};
+pub use text_decoder::{TextDecoder, has_origins};
+pub use time_cut::TimeCut;
+pub use translator::Translator;

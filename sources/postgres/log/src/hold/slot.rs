@@ -1,0 +1,266 @@
+//! The slot of a hold.
+
+use holdfast_postgres_server::layout::WalPosition;
+use holdfast_postgres_server::plugin::Plugin;
+use holdfast_postgres_server::replication::SystemIdentity;
+use holdfast_postgres_server::session::Session;
+use holdfast_types::{ErrorCode, Fault};
+use tokio_postgres::types::ToSql;
+
+use super::HoldNames;
+use crate::snapshot::parse_lsn;
+
+/// The availability of the WAL that a slot needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WalStatus {
+    /// Within `max_wal_size`.
+    Reserved,
+    /// Retained for the slot beyond `max_wal_size`.
+    Extended,
+    /// About to be removed. Advancing the slot can still save it.
+    Unreserved,
+    /// Removed.
+    Lost,
+}
+
+/// The state of a slot, as the server reports it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SlotState {
+    /// The database that the slot decodes.
+    pub database: Option<String>,
+    /// The slot's output plugin.
+    pub plugin: Option<String>,
+    /// The process that currently uses the slot.
+    pub active_pid: Option<i32>,
+    /// The start of the WAL that the slot retains.
+    pub restart: WalPosition,
+    /// The confirmed position. Transactions that committed before it are not returned again.
+    pub confirmed: WalPosition,
+    /// The size of the retained WAL, from `restart` to the end, in bytes.
+    pub retained_bytes: u64,
+    /// The bytes that can still be written before the slot is at risk. `None` without
+    /// `max_slot_wal_keep_size`.
+    pub safe_bytes: Option<u64>,
+    /// Whether the required WAL is available.
+    pub wal_status: WalStatus,
+    /// The reason that the server invalidated the slot, if it did (version 16 and later).
+    pub invalidated: Option<String>,
+    /// The age, in transactions, of the oldest catalog rows that the slot retains.
+    pub catalog_age: u64,
+    /// The age, in transactions, of the oldest snapshot of any session. That snapshot holds back
+    /// vacuum on the server.
+    pub oldest_snapshot_age: u64,
+}
+
+/// Returns a slot's state, or `None` if it does not exist.
+///
+/// # Errors
+/// The query fails.
+pub async fn state(session: &Session, slot: &str) -> Result<Option<SlotState>, Fault> {
+    let invalidated = match session.info().major() {
+        0..=15 => "NULL::text",
+        16 => "CASE WHEN s.conflicting THEN 'it conflicted with recovery' END",
+        _ => "s.invalidation_reason",
+    };
+    let rows = session
+        .query(
+            &format!(
+                "SELECT s.database::text, s.plugin::text, s.active_pid, s.restart_lsn::text, s.confirmed_flush_lsn::text,
+                    pg_catalog.pg_wal_lsn_diff(CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn()
+                        ELSE pg_catalog.pg_current_wal_lsn() END, s.restart_lsn)::int8,
+                    s.safe_wal_size, s.wal_status, {invalidated},
+                    coalesce(pg_catalog.age(s.catalog_xmin), 0),
+                    coalesce((SELECT max(pg_catalog.age(a.backend_xmin)) FROM pg_catalog.pg_stat_activity a), 0)
+                 FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $1"
+            ),
+            &[&slot],
+        )
+        .await?;
+    let Some(row) = rows.first() else {
+        return Ok(None);
+    };
+    let position =
+        |index: usize| parse_lsn(row.get::<_, Option<&str>>(index)).unwrap_or(WalPosition::ZERO);
+    let bytes = |index: usize| {
+        let bytes: Option<i64> = row.get(index);
+        bytes.map(|bytes| u64::try_from(bytes).unwrap_or(0))
+    };
+    let age = |index: usize| u64::try_from(row.get::<_, i32>(index)).unwrap_or(0);
+    Ok(Some(SlotState {
+        database: row.get(0),
+        plugin: row.get(1),
+        active_pid: row.get(2),
+        restart: position(3),
+        confirmed: position(4),
+        retained_bytes: bytes(5).unwrap_or(0),
+        safe_bytes: bytes(6),
+        wal_status: match row.get::<_, Option<&str>>(7) {
+            Some("reserved") => WalStatus::Reserved,
+            Some("extended") => WalStatus::Extended,
+            Some("unreserved") => WalStatus::Unreserved,
+            Some(_) | None => WalStatus::Lost,
+        },
+        invalidated: row.get(8),
+        catalog_age: age(9),
+        oldest_snapshot_age: age(10),
+    }))
+}
+
+/// Checks that a slot still yields every change from `from`. The slot must exist, belong to this
+/// hold, have all its WAL, and not have been advanced externally. The server and its timeline must
+/// be unchanged.
+///
+/// # Errors
+/// `HistoryGone`, with the reason that the chain is broken.
+pub fn verify(
+    state: Option<&SlotState>,
+    database: &str,
+    from: WalPosition,
+    then: &SystemIdentity,
+    now: &SystemIdentity,
+) -> Result<(), Fault> {
+    let broken = |why: String| {
+        Err(Fault::new(ErrorCode::HistoryGone, why)
+            .hint("take a full backup: it starts a new chain"))
+    };
+    if now.system_id != then.system_id {
+        return broken("this is not the server on which the chain was started".to_owned());
+    }
+    if now.timeline != then.timeline {
+        return broken(format!(
+            "the server's timeline changed (now {}, was {}): it was promoted or restored",
+            now.timeline, then.timeline
+        ));
+    }
+    let Some(slot) = state else {
+        return broken(
+            "the replication slot is gone: it was dropped, or the server was restored (Patroni drops the slots that its ignore_slots does not match)".to_owned(),
+        );
+    };
+    if let Some(reason) = &slot.invalidated {
+        return broken(format!(
+            "the server invalidated the replication slot: {reason}"
+        ));
+    }
+    if slot.wal_status == WalStatus::Lost {
+        return broken(
+            "the server removed WAL that the replication slot needed (max_slot_wal_keep_size)"
+                .to_owned(),
+        );
+    }
+    if slot.plugin.as_deref().and_then(Plugin::named).is_none()
+        || slot.database.as_deref() != Some(database)
+    {
+        return broken("another replication slot has the hold's name".to_owned());
+    }
+    if slot.confirmed > from {
+        return broken(format!(
+            "the replication slot starts at {}, but changes are needed from {from}: it was recreated, or another client read it",
+            slot.confirmed
+        ));
+    }
+    Ok(())
+}
+
+/// Reads the slot's current state and checks it with [`verify`].
+///
+/// # Errors
+/// `Unavailable` if the server is a standby, which cannot read even a synchronised slot. This is
+/// transient, because a primary's address may lead to a standby while the primary restarts.
+pub async fn verify_present(
+    session: &Session,
+    slot: &str,
+    database: &str,
+    from: WalPosition,
+    then: &SystemIdentity,
+    now: &SystemIdentity,
+) -> Result<(), Fault> {
+    let state = state(session, slot).await?;
+    let is_same = (now.system_id, now.timeline) == (then.system_id, then.timeline);
+    if is_same && session.info().in_recovery {
+        return Err(Fault::unavailable("the address currently points to a standby, but the required WAL is kept on the primary",
+        )
+        .hint("to back up the standby instead, take a full backup of it"));
+    }
+    verify(state.as_ref(), database, from, then, now)
+}
+
+/// Advances a slot, which lets the server discard the WAL before `upto`. Call this only when all
+/// earlier changes are durable and committed. Succeeds if the slot is already past that position.
+///
+/// # Errors
+/// `NotFound` if the slot does not exist, `Unavailable` while it is in use, or any other server
+/// error.
+pub async fn advance(
+    session: &Session,
+    slot: &str,
+    upto: WalPosition,
+) -> Result<WalPosition, Fault> {
+    if let Some(state) = state(session, slot).await?
+        && state.confirmed >= upto
+    {
+        return Ok(state.confirmed);
+    }
+    let upto = upto.to_string();
+    let parameters: [&(dyn ToSql + Sync); 2] = [&slot, &upto];
+    let statement = session.client().query_one(
+        "SELECT end_lsn::text FROM pg_catalog.pg_replication_slot_advance($1::text::pg_catalog.name, $2::text::pg_catalog.pg_lsn)",
+        &parameters,
+    );
+    let row = session.within(ADVANCE_DEADLINE, statement).await?;
+    parse_lsn(row.get(0))
+}
+
+/// The deadline for advancing a slot. The server rereads the WAL from the slot's restart point.
+const ADVANCE_DEADLINE: std::time::Duration = std::time::Duration::from_secs(1800);
+
+/// Drops a hold's slot, even if it is in use, and its publication. Succeeds if they do not exist.
+///
+/// # Errors
+/// `Unavailable` if the slot stays in use, or any other server error.
+pub async fn release(session: &Session, names: &HoldNames) -> Result<(), Fault> {
+    drop_slot(session, &names.slot).await?;
+    // Do not drop a publication that Holdfast did not create. Even dropping none would fire event
+    // triggers.
+    if super::publication::kind(session, &names.publication).await? != Some(true) {
+        return Ok(());
+    }
+    super::publication::remove(session, &names.publication).await
+}
+
+/// Whether the hold with this tag has a slot in any database.
+pub async fn has_slots(session: &Session, tag: &str) -> Result<bool, Fault> {
+    const SLOTS: &str = "SELECT FROM pg_catalog.pg_replication_slots
+        WHERE pg_catalog.starts_with(slot_name::text, $1)";
+    let rows = session
+        .query(SLOTS, &[&HoldNames::slot_prefix(tag)])
+        .await?;
+    Ok(!rows.is_empty())
+}
+
+/// Drops a Holdfast slot if it exists, even if it is in use.
+pub async fn drop_slot(session: &Session, name: &str) -> Result<(), Fault> {
+    let mut tries = 0;
+    while let Some(slot) = state(session, name).await? {
+        let sql = "SELECT pg_catalog.pg_drop_replication_slot($1::text::pg_catalog.name)";
+        match session.query(sql, &[&name]).await {
+            Ok(_) => return Ok(()),
+            Err(fault) if fault.code == ErrorCode::NotFound => return Ok(()),
+            Err(fault) if tries == RELEASE_TRIES => return Err(fault),
+            Err(_) => {}
+        }
+        if let Some(pid) = slot.active_pid {
+            // This is a leftover Holdfast session that reads or creates the slot. A role may always
+            // terminate its own sessions.
+            let sql = "SELECT pg_catalog.pg_terminate_backend($1)";
+            session.query(sql, &[&pid]).await?;
+        }
+        tries += 1;
+        tokio::time::sleep(RELEASE_PAUSE).await;
+    }
+    Ok(())
+}
+
+/// The maximum number of retries to drop a slot that is in use. `RELEASE_PAUSE` separates them.
+const RELEASE_TRIES: u32 = 20;
+const RELEASE_PAUSE: std::time::Duration = std::time::Duration::from_millis(250);

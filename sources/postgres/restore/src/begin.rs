@@ -1,0 +1,344 @@
+//! The start of a restore. It checks that everything can be restored, creates the target objects,
+//! and splits the load into spans.
+
+mod in_place;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures::FutureExt;
+use holdfast_postgres_schema::DumpTool;
+use holdfast_postgres_schema::globals::GlobalStatement;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::run;
+use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore, Notes};
+use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, Target};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::early_opening::note_opening;
+use crate::load::postponed_rows::postpone_generated;
+use crate::load::{NoProgress, OnRejection, absent_tables};
+use crate::plan::definitions::DatabaseSchema;
+use crate::plan::{OWN_DATABASES, PlannedContents, PlannedDatabase};
+use crate::select::{SelectedDatabase, SelectedRelation, Stage, skipped_objects};
+use crate::test_owners::note_untested;
+use crate::{DatabaseRestore, RestoreReporter, Restorer, is_rejection, usable_tablespaces};
+
+/// The minimum number of base objects per span, so that a span is worth a lease.
+const MIN_OBJECTS_PER_SPAN: usize = 2;
+
+/// The maximum number of base objects per span, so that workers can share a table.
+const MAX_OBJECTS_PER_SPAN: usize = 8;
+
+/// The target number of spans for a small database, so that no stream idles for long while the last
+/// ones are loaded.
+const MIN_SPANS_PER_DATABASE: usize = 16;
+
+/// The assumed size of a base object whose size is unknown, in bytes.
+const OBJECT_BYTES: u64 = 64 << 20;
+
+/// Encodes the span bound before a base object (`kind` 0) or a part of the changed rows (`kind` 1).
+pub(crate) fn bound(kind: u8, number: u32) -> Bytes {
+    let mut bytes = BytesMut::with_capacity(5);
+    bytes.put_u8(kind);
+    bytes.put_u32(number);
+    bytes.freeze()
+}
+
+impl Restorer {
+    /// See [`holdfast_source::LoggedSource::begin_restore`].
+    ///
+    /// # Errors
+    /// An error that names every object that cannot be restored, or any error from the server or
+    /// the layer reader.
+    pub async fn begin(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Vec<LoggedRelation>, Fault> {
+        // An earlier attempt may have ended before the notes of its selection reached the job.
+        self.forget(restore.job);
+        let selection = self.selection(restore, layer_reader).await?;
+        let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
+        let restore = fitted.as_deref().unwrap_or(restore);
+        note_untested(restore);
+        let maintenance = self.target.maintenance().await?;
+        let mut plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
+        plan.refuse()?;
+        plan.note(restore)?;
+        skipped_objects::note_unused(restore, &selection.databases);
+        make_globals(&maintenance, plan.globals, &restore.notes).await?;
+        // Check again, because creating the backup's tablespaces may have failed.
+        let tablespaces = usable_tablespaces(&maintenance).await?;
+        // Only the first database uses this session, so that it is not left idle for long.
+        let mut maintenance = Some(maintenance);
+        let mut relations = Vec::new();
+        // The others can wait until these are open.
+        plan.databases
+            .sort_by_key(|it| matches!(it.selected.stage, Stage::Only));
+        for PlannedDatabase {
+            selected,
+            mut definitions,
+            contents,
+        } in plan.databases
+        {
+            let mut skipped = BTreeSet::new();
+            match (contents, maintenance.take()) {
+                (PlannedContents::Database(new), maintenance) => {
+                    definitions.options.tablespaces.clone_from(&tablespaces);
+                    if matches!(selected.stage, Stage::First(_)) {
+                        drop(maintenance);
+                        let databases = (selected, selection.databases.as_slice());
+                        self.open_early(restore, databases, definitions, &new, layer_reader)
+                            .boxed()
+                            .await?;
+                        continue;
+                    }
+                    new.create(maintenance, restore.options.owners).await?;
+                    skipped = self
+                        .define(restore, selected, &definitions, &new, layer_reader)
+                        .boxed()
+                        .await?;
+                }
+                (PlannedContents::Tables(both), maintenance) => {
+                    drop(maintenance);
+                    let (tables, planned) = *both;
+                    let tool = self.tool(plan.target.major).await?;
+                    let reporter = RestoreReporter::of(restore, &selected.name);
+                    tables.prepare(&planned, &tool, &reporter).await?;
+                }
+            }
+            if restore.options.reads_rows() {
+                relations
+                    .extend(cut_all(selected, &skipped, restore.part_size, layer_reader).await?);
+            }
+        }
+        for rest in selection
+            .databases
+            .iter()
+            .filter(|it| matches!(it.stage, Stage::Rest))
+        {
+            if self
+                .has_opened_whole(restore, rest, &selection.databases)
+                .boxed()
+                .await?
+            {
+                continue;
+            }
+            note_opening(restore, rest);
+            relations
+                .extend(cut_all(rest, &BTreeSet::new(), restore.part_size, layer_reader).await?);
+        }
+        Ok(relations)
+    }
+
+    /// Creates the objects that precede a new database's rows. Returns the tables that get no spans.
+    pub(crate) async fn define(
+        &self,
+        restore: &LoggedRestore,
+        selected: &SelectedDatabase,
+        definitions: &DatabaseSchema,
+        new: &DatabaseRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<BTreeSet<Oid>, Fault> {
+        let steps = definitions.steps();
+        let reporter = RestoreReporter::of(restore, &selected.name);
+        match new.before(&steps, &reporter).await {
+            Err(fault) if is_rejection(&fault) && selected.chosen().is_none() => {
+                Box::pin(self.load_extension_tables(restore, selected, new, layer_reader)).await?;
+                new.before_leniently(&steps, &reporter).await?;
+            }
+            other => other?,
+        }
+        let mut skipped = absent_tables::find_absent(new, selected, &reporter).await?;
+        skipped.extend(postpone_generated(new, selected).await?);
+        Ok(skipped)
+    }
+
+    /// Loads the tables of the extensions that exist so far. A definition may need their rows, such
+    /// as a PostGIS column with a custom coordinate system.
+    async fn load_extension_tables(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        new: &DatabaseRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        if restore.options.schema_only {
+            return Ok(());
+        }
+        let session = new.session().await?;
+        for relation in &database.state.relations {
+            if absent_tables::is_of_extension(relation)
+                && absent_tables::is_present(&session, &relation.layout).await?
+            {
+                let all = (&KeyRange::all(), OnRejection::Postpone);
+                self.load_range(
+                    restore,
+                    database,
+                    relation,
+                    all,
+                    layer_reader,
+                    &mut NoProgress,
+                )
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the pg_dump that dumps tables under their new names.
+    pub(crate) async fn tool(&self, major: u32) -> Result<DumpTool, Fault> {
+        DumpTool::find(self.env(), major, self.tools.as_deref()).await
+    }
+}
+
+/// Returns the fallback name for a default database whose counterpart on the target is not empty.
+/// This applies only when restoring a whole source. Otherwise the user must choose a name. A strict
+/// job gets no fallback, because a different name counts as a problem.
+pub(crate) fn spare_name(restore: &LoggedRestore, name: &str) -> Option<String> {
+    let is_own = restore.target == Target::Source && OWN_DATABASES.contains(&name);
+    let may_differ = is_own && !restore.notes.is_strict();
+    may_differ.then(|| format!("{name}_restored_{}", restore.job))
+}
+
+/// Creates all roles in one transaction, then grants their privileges on parameters, and then creates
+/// each tablespace. If that fails, for example because its directory is missing, the default one is used.
+async fn make_globals(
+    session: &Session,
+    statements: Vec<GlobalStatement>,
+    notes: &Notes,
+) -> Result<(), Fault> {
+    let context = "cannot create roles";
+    let (parameters, statements): (Vec<_>, Vec<_>) = statements
+        .into_iter()
+        .partition(|statement| statement.is_of_parameter);
+    let (spaces, roles): (Vec<_>, Vec<_>) = statements
+        .into_iter()
+        .partition(|statement| statement.name.starts_with("tablespace "));
+    if !roles.is_empty() {
+        let sql: Vec<String> = roles.into_iter().map(|statement| statement.sql).collect();
+        run(session, context, &sql.join(";\n")).await?;
+    }
+    for statement in parameters {
+        let missing = format!("{} is missing", statement.name);
+        if let Err(fault) = run(session, &missing, &statement.sql).await {
+            run(session, context, "SELECT 1").await?;
+            notes.problem(fault.message, Some(&format!("{};", statement.sql)))?;
+        }
+    }
+    let mut failed = BTreeMap::new();
+    for statement in spaces {
+        if failed.contains_key(&statement.name) {
+            continue;
+        }
+        if let Err(fault) = run(session, &statement.name, &statement.sql).await {
+            // The directory may belong to another server. That "in use" error is not transient, so
+            // continue unless the session is lost.
+            run(session, context, "SELECT 1").await?;
+            notes.add(format!(
+                "cannot create a tablespace, so the default one is used: {fault}"
+            ));
+            failed.insert(statement.name, ());
+        }
+    }
+    Ok(())
+}
+
+/// Splits all of a database's relations into spans, except those in `skipped`.
+pub(crate) async fn cut_all(
+    database: &SelectedDatabase,
+    skipped: &BTreeSet<Oid>,
+    part_size: ByteCount,
+    layer_reader: &dyn LayerReader,
+) -> Result<Vec<LoggedRelation>, Fault> {
+    let groups = database.groups();
+    // A group skips such relations when it is loaded.
+    let together: BTreeSet<Oid> = groups
+        .iter()
+        .flat_map(|group| &group.relations)
+        .map(|relation| relation.layout.oid)
+        .collect();
+    let apart = database.state.relations.iter().filter(|relation| {
+        let oid = &relation.layout.oid;
+        !together.contains(oid) && !skipped.contains(oid)
+    });
+    let apart: Vec<&SelectedRelation> = apart.collect();
+    let mut objects = Vec::with_capacity(apart.len());
+    for relation in &apart {
+        objects.push(
+            database
+                .state
+                .base_objects(relation, layer_reader)
+                .await?
+                .1
+                .len(),
+        );
+    }
+    let per_span = objects_per_span(objects.iter().sum());
+    let relations = apart.into_iter().zip(objects);
+    let cut =
+        relations.map(|(relation, objects)| cut(database, relation, part_size, objects, per_span));
+    let together = database.cut_groups().transpose();
+    cut.chain(together).collect()
+}
+
+/// Returns the number of base objects per span, given the total number.
+fn objects_per_span(objects: usize) -> usize {
+    (objects / MIN_SPANS_PER_DATABASE).clamp(MIN_OBJECTS_PER_SPAN, MAX_OBJECTS_PER_SPAN)
+}
+
+/// Splits a relation with `objects` base objects into spans of `per_span` objects.
+fn cut(
+    database: &SelectedDatabase,
+    relation: &SelectedRelation,
+    part_size: ByteCount,
+    objects: usize,
+    per_span: usize,
+) -> Result<LoggedRelation, Fault> {
+    let newest = database.newest()?;
+    let oid = relation.layout.oid;
+    let known = newest.relation(oid).and_then(|entry| entry.sum.as_ref());
+    let each = match (known, objects as u64) {
+        (Some(sum), objects @ 1..) => (sum.bytes.0 / objects).max(1),
+        _ => OBJECT_BYTES,
+    };
+    let mut bounds: Vec<(Bytes, u64)> = (0..objects)
+        .step_by(per_span.max(1))
+        .map(|first| {
+            let count = per_span.min(objects - first);
+            let first = u32::try_from(first).unwrap_or(u32::MAX);
+            (bound(0, first), each * count as u64)
+        })
+        .collect();
+    if database.state.has_changes(relation) {
+        bounds.push((bound(1, 0), part_size.0.max(1)));
+    }
+    let mut spans = Vec::with_capacity(bounds.len());
+    for (number, (start, weight)) in bounds.iter().enumerate() {
+        let range = KeyRange {
+            start: if number == 0 {
+                Bytes::new()
+            } else {
+                start.clone()
+            },
+            end: bounds
+                .get(number + 1)
+                .map_or_else(Bytes::new, |(end, _)| end.clone()),
+        };
+        spans.push((range, ByteCount(*weight)));
+    }
+    Ok(LoggedRelation {
+        relation: Relation {
+            id: newest.catalog.relation_id(oid),
+            name: TableName {
+                database: database.source_name()?.to_owned(),
+                table: relation.layout.display_name(),
+            },
+            created_at: Position::Lsn(holdfast_types::Lsn::ZERO),
+            dropped_at: None,
+            definition: Vec::new(),
+        },
+        spans,
+        settles: false,
+    })
+}

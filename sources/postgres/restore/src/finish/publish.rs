@@ -1,0 +1,389 @@
+//! Publishes a restored database with its owner, settings, privileges and name, or discards it.
+
+use crate::destination::database::DatabaseRestore;
+use crate::destination::fallbacks::reason;
+use crate::destination::progress::RestoreProgress;
+use crate::plan::roles;
+use holdfast_postgres_schema::globals::GlobalStatement;
+use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::{query_rows, run};
+use holdfast_types::{ErrorCode, Fault};
+use std::time::Duration;
+
+/// The maximum number of rename attempts while a Holdfast session or autovacuum is still in the
+/// database.
+const RENAME_TRIES: u32 = 20;
+
+/// The pause between two attempts.
+const RENAME_PAUSE: Duration = Duration::from_millis(500);
+
+/// The maximum number of polls for a database to have no sessions. The rename is then tried anyway.
+const MAX_SESSION_POLLS: u32 = 100;
+
+/// The pause between two polls.
+const SESSION_POLL_PAUSE: Duration = Duration::from_millis(5);
+
+/// The databases that every server has. A session in one of them can rename any other.
+const ELSEWHERE: [&str; 2] = ["postgres", "template1"];
+
+/// The suffix that is added to a hidden database's name to rename the empty database that it
+/// replaces.
+pub(crate) const REPLACED: &str = "_replaced";
+
+impl DatabaseRestore {
+    /// Returns the name that the database gets: its own, or the fallback name if that is taken. An
+    /// empty database does not count as taking the name.
+    ///
+    /// # Errors
+    /// `AlreadyExists` if no name is free, or a server error.
+    pub(crate) async fn free_name(&self, session: &Session) -> Result<&str, Fault> {
+        let target = &self.work_db.target;
+        if !target.has_database(session, &self.name).await? || target.is_vacant(&self.name).await? {
+            return Ok(&self.name);
+        }
+        if let Some(spare) = &self.spare {
+            return Ok(spare);
+        }
+        Err(self.taken_error())
+    }
+
+    /// Describes anything special about the database's destination. Returns `None` if its name is
+    /// free.
+    ///
+    /// # Errors
+    /// The reason that there is no destination, or a server error.
+    pub(crate) async fn check_destination(
+        &self,
+        session: &Session,
+    ) -> Result<Option<String>, Fault> {
+        if self.is_test() {
+            return Ok(None);
+        }
+        if self.is_in_place() {
+            return self.check_in_place(session).await.map(Some);
+        }
+        if !self
+            .work_db
+            .target
+            .has_database(session, &self.name)
+            .await?
+        {
+            return Ok(None);
+        }
+        let name = self.free_name(session).await?;
+        Ok(Some(if name == self.name {
+            "replaces the empty database of that name".to_owned()
+        } else {
+            self.explain_name(name)
+        }))
+    }
+
+    /// Explains why the database gets the fallback name.
+    fn explain_name(&self, name: &str) -> String {
+        format!(
+            "every server has a database of that name, and this server's is not empty, so the backup's is restored as {}",
+            name.escape_debug()
+        )
+    }
+
+    pub(crate) fn taken_error(&self) -> Fault {
+        Fault::new(
+            ErrorCode::AlreadyExists,
+            format!(
+                "database {} already exists, and is either not empty or not owned by the role",
+                self.name.escape_debug()
+            ),
+        )
+        .hint("restore it under another name with new_db_name, or drop or rename the existing database")
+    }
+
+    /// Builds the error for a restored database that was dropped externally.
+    pub(crate) fn gone(&self) -> Fault {
+        Fault::not_found(format!(
+            "the partly restored database {} is gone",
+            self.name.escape_debug()
+        ))
+    }
+
+    /// Returns the name under which the database was published, if it was.
+    ///
+    /// # Errors
+    /// A query fails.
+    pub async fn published_name(&self, session: &Session) -> Result<Option<&str>, Fault> {
+        let target = &self.work_db.target;
+        if target.has_database(session, self.hidden()).await? {
+            return Ok(None);
+        }
+        for name in self.spare.iter().chain([&self.name]) {
+            if target.has_database(session, name).await? {
+                return Ok(Some(name));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Gives the database its owner, settings, privileges and name. Succeeds if it is already
+    /// published. An empty database with that name is dropped.
+    ///
+    /// # Errors
+    /// `AlreadyExists` if the name was taken meanwhile, `Unavailable` if a session stays connected,
+    /// or any other server error.
+    pub async fn publish(
+        &self,
+        rights: bool,
+        owners: bool,
+        progress: &dyn RestoreProgress,
+    ) -> Result<(), Fault> {
+        let target = &self.work_db.target;
+        let mut session = target.maintenance().await?;
+        if self.is_in_place() {
+            Box::pin(self.set_properties(&session, &self.name, rights, owners, progress)).await?;
+            return self.release_claim().await;
+        }
+        if session.info().database == self.name {
+            let elsewhere = ELSEWHERE.iter().find(|name| **name != self.name);
+            session = target
+                .local_session(elsewhere.unwrap_or(&"postgres"))
+                .await?;
+        }
+        if self.published_name(&session).await?.is_some() {
+            return self.drop_replaced(&session, progress).await;
+        }
+        if !target.has_database(&session, self.hidden()).await? {
+            return Err(self.gone());
+        }
+        let name = self.free_name(&session).await?;
+        Box::pin(self.set_properties(&session, self.hidden(), rights, owners, progress)).await?;
+        if name != self.name {
+            let remedy = format!("ALTER DATABASE {} RENAME TO …", quote(name));
+            progress.problem(&self.explain_name(name), Some(&remedy))?;
+        }
+        self.rename(&session, name).await?;
+        if let Err(fault) = self.start_timescale_jobs(name).await {
+            progress.warning(&format!(
+                "{fault}: its jobs start with the server's next start"
+            ));
+        }
+        self.drop_replaced(&session, progress).await
+    }
+
+    /// Gives the database that has this name at present its owner, settings and privileges.
+    async fn set_properties(
+        &self,
+        session: &Session,
+        name: &str,
+        rights: bool,
+        owners: bool,
+        progress: &dyn RestoreProgress,
+    ) -> Result<(), Fault> {
+        let roles = roles(session).await?;
+        let statements = self.facts.settings_statements(name, &roles, rights, owners);
+        let texts = self.facts.inside_statements(name, &roles);
+        let (inside, outside): (Vec<_>, Vec<_>) =
+            (statements.into_iter()).partition(|it| name.is_ascii() && texts.contains(&it.sql));
+        if !inside.is_empty() {
+            match self.work_db.target.local_session(name).await {
+                Ok(own) => self.set_all(&own, &inside, progress).await?,
+                // An earlier attempt has set everything, and so has closed the database.
+                Err(_) if is_closed(session, name).await? => {}
+                Err(fault) => return Err(fault),
+            }
+        }
+        self.set_all(session, &outside, progress).await
+    }
+
+    /// Runs the database's statements in one transaction. If the server permanently rejects one,
+    /// runs each separately and reports the failures as problems.
+    async fn set_all(
+        &self,
+        session: &Session,
+        statements: &[GlobalStatement],
+        progress: &dyn RestoreProgress,
+    ) -> Result<(), Fault> {
+        let name = self.name.escape_debug();
+        let context = format!("cannot publish database {name}");
+        let sql: Vec<&str> = statements
+            .iter()
+            .map(|statement| statement.sql.as_str())
+            .collect();
+        let sql = format!("BEGIN; {}; COMMIT", sql.join("; "));
+        match run(session, &context, &sql).await {
+            Err(fault) if !fault.is_retryable() => {}
+            other => return other,
+        }
+        run(session, &context, "ROLLBACK").await?;
+        for GlobalStatement { sql, .. } in statements {
+            let Err(fault) = run(session, "", sql).await else {
+                continue;
+            };
+            if fault.is_retryable() {
+                return Err(fault.context(&context));
+            }
+            let remedy = sql.replace(&quote(self.hidden()), &quote(&self.name));
+            let what = format!(
+                "a property of the database is missing: {}",
+                reason("", &fault)
+            );
+            progress.problem(&what, Some(without_secrets(&remedy)))?;
+        }
+        Ok(())
+    }
+
+    /// Renames the hidden database. In the same transaction, an empty database with that name is
+    /// renamed out of the way.
+    async fn rename(&self, session: &Session, name: &str) -> Result<(), Fault> {
+        let context = format!("cannot publish database {}", self.name.escape_debug());
+        let rename = |from: &str, to: &str| {
+            format!("ALTER DATABASE {} RENAME TO {};", quote(from), quote(to))
+        };
+        for tries in 1.. {
+            let mut sql = rename(self.hidden(), name);
+            end_sessions(session, self.hidden()).await?;
+            if self.work_db.target.has_database(session, name).await? {
+                end_sessions(session, name).await?;
+                sql = rename(name, &self.replaced()) + &sql;
+            }
+            match run(session, &context, &sql).await {
+                Err(fault) if fault.is_retryable() && tries < RENAME_TRIES => {
+                    tokio::time::sleep(RENAME_PAUSE).await;
+                }
+                other => return other,
+            }
+        }
+        Ok(())
+    }
+
+    fn replaced(&self) -> String {
+        format!("{}{REPLACED}", self.hidden())
+    }
+
+    /// Drops the replaced database. If objects were created in it at the last moment, it is kept
+    /// under another name.
+    async fn drop_replaced(
+        &self,
+        session: &Session,
+        progress: &dyn RestoreProgress,
+    ) -> Result<(), Fault> {
+        let replaced = self.replaced();
+        let target = &self.work_db.target;
+        if !target.has_database(session, &replaced).await? {
+            return Ok(());
+        }
+        if target.is_half_dropped(session, &replaced).await? || target.is_vacant(&replaced).await? {
+            return target.drop_hidden(session, &replaced).await;
+        }
+        let kept = format!("{}_before_restore", self.name);
+        let sql = format!(
+            "ALTER DATABASE {} RENAME TO {}",
+            quote(&replaced),
+            quote(&kept)
+        );
+        end_sessions(session, &replaced).await?;
+        run(session, "cannot preserve the existing database", &sql).await?;
+        progress.warning(&format!(
+            "objects were created in the empty database that had this name, so it was renamed to \
+             {}",
+            kept.escape_debug()
+        ));
+        Ok(())
+    }
+}
+
+impl crate::Target {
+    /// Drops a hidden database with all its contents. Subscriptions would prevent that, so they are
+    /// dropped first, without contacting their publishers.
+    ///
+    /// # Errors
+    /// The server returns an error.
+    pub(crate) async fn drop_hidden(&self, session: &Session, name: &str) -> Result<(), Fault> {
+        let context = "cannot drop the hidden database";
+        let open = format!(
+            "ALTER DATABASE {} WITH IS_TEMPLATE false ALLOW_CONNECTIONS true",
+            quote(name)
+        );
+        // A half-dropped database cannot be altered.
+        if !self.is_half_dropped(session, name).await? {
+            run(session, context, &open).await?;
+        }
+        let subscriptions = format!(
+            "SELECT s.subname FROM pg_catalog.pg_subscription AS s JOIN pg_catalog.pg_database AS d ON d.oid = s.subdbid WHERE d.datname = {}",
+            literal(name)
+        );
+        let subscriptions = query_rows(session, context, &subscriptions).await?;
+        if !subscriptions.is_empty() {
+            let inside = self.local_session(name).await?;
+            for row in subscriptions {
+                let subscription = quote(&row.text(0));
+                for sql in [
+                    format!("ALTER SUBSCRIPTION {subscription} DISABLE"),
+                    format!("ALTER SUBSCRIPTION {subscription} SET (slot_name = NONE)"),
+                    format!("DROP SUBSCRIPTION {subscription}"),
+                ] {
+                    run(&inside, context, &sql).await?;
+                }
+            }
+        }
+        let drop = format!("DROP DATABASE IF EXISTS {} WITH (FORCE)", quote(name));
+        run(session, context, &drop).await
+    }
+}
+
+/// Returns whether a database accepts no connections.
+async fn is_closed(session: &Session, name: &str) -> Result<bool, Fault> {
+    let sql = format!(
+        "SELECT 1 FROM pg_catalog.pg_database WHERE datname = {} AND (NOT datallowconn OR datconnlimit = 0)",
+        literal(name)
+    );
+    let rows = query_rows(session, "cannot read the database's settings", &sql).await?;
+    Ok(!rows.is_empty())
+}
+
+/// Terminates the sessions in a database that the role may terminate. This saves time, because a
+/// rename waits a tenth of a second between its checks for sessions.
+pub(crate) async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
+    let sql = format!(
+        "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity \
+         WHERE datname = {} AND pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker' \
+           AND (usesysid IS NULL AND pg_catalog.current_setting('is_superuser') = 'on' OR pg_catalog.pg_has_role(usesysid, 'USAGE'))",
+        literal(database)
+    );
+    let context = "cannot terminate sessions in a database of the restore";
+    for _ in 0..MAX_SESSION_POLLS {
+        if query_rows(session, context, &sql).await?.is_empty() {
+            break;
+        }
+        tokio::time::sleep(SESSION_POLL_PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Strips the value from a statement that sets a custom parameter, because applications store keys
+/// in those.
+pub(crate) fn without_secrets(sql: &str) -> &str {
+    match sql
+        .split_once(" SET ")
+        .and_then(|(_, rest)| rest.split_once(" TO "))
+    {
+        Some((name, value)) if name.contains("\".\"") => {
+            sql.strip_suffix(value).unwrap_or_default().trim_end()
+        }
+        _ => sql,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_secrets;
+
+    #[test]
+    fn values_of_own_settings_are_not_shown() {
+        let own = "ALTER DATABASE \"d\" SET \"app\".\"key\" TO 's3cret TO x'";
+        assert_eq!(
+            without_secrets(own),
+            "ALTER DATABASE \"d\" SET \"app\".\"key\" TO"
+        );
+        let common = "ALTER DATABASE \"d\" SET \"work_mem\" TO '8MB'";
+        assert_eq!(without_secrets(common), common);
+    }
+}

@@ -1,0 +1,495 @@
+//! Loads rows. Each part has its own transaction, which also records its mark.
+
+pub(crate) mod absent_tables;
+pub(crate) mod copy;
+pub(crate) mod group_copy;
+pub(crate) mod large_object_writer;
+pub(crate) mod large_objects;
+pub(crate) mod loadable_values;
+pub(crate) mod postponed_rows;
+pub(crate) mod rejected_rows;
+mod small_tables;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{StreamExt, stream};
+use holdfast_postgres_layer::catalog::{split_relation_id, to_json};
+use holdfast_postgres_layer::fingerprint::{RowForms, TableSum};
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::tuple::take;
+use holdfast_postgres_state::{ChangedParts, TableReader};
+use holdfast_source::{LayerReader, LoadProgress, LoggedRestore};
+use holdfast_types::{ByteCount, Fault, KeyRange, Relation, RowCount, RowSum};
+use parking_lot::Mutex;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use self::postponed_rows::{postpone, postponed};
+use crate::begin::bound;
+use crate::plan::condition::{check_condition, use_money_locale};
+use crate::select::{SelectedDatabase, SelectedRelation, Selection};
+use crate::{
+    Destination, LoadOutcome, LoadTarget, Restorer, RowBlock, is_check_violation, load_noted, lock,
+    prefer_fast_compression, verify_noted,
+};
+
+/// The base and the changes that a range of a relation covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct RangeContents {
+    /// The half-open range of base objects.
+    base: (u32, u32),
+    /// The half-open range of parts of changed rows.
+    changed: (u32, u32),
+}
+
+impl RangeContents {
+    fn of(range: &KeyRange) -> Result<Self, Fault> {
+        let start = if range.start.is_empty() {
+            (0, 0)
+        } else {
+            read_bound(&range.start)?
+        };
+        let end = if range.end.is_empty() {
+            (1, u32::MAX)
+        } else {
+            read_bound(&range.end)?
+        };
+        Ok(Self {
+            base: (
+                if start.0 == 0 { start.1 } else { u32::MAX },
+                if end.0 == 0 { end.1 } else { u32::MAX },
+            ),
+            changed: (
+                if start.0 == 0 { 0 } else { start.1 },
+                if end.0 == 0 { 0 } else { end.1 },
+            ),
+        })
+    }
+}
+
+fn read_bound(bytes: &[u8]) -> Result<(u8, u32), Fault> {
+    let mut rest = bytes;
+    let parsed = take::<1>(&mut rest).zip(take::<4>(&mut rest));
+    match parsed {
+        Some(([kind @ 0..=1], number)) if rest.is_empty() => Ok((kind, u32::from_be_bytes(number))),
+        _ => Err(Fault::invalid(
+            "the span's bounds are invalid for a restore",
+        )),
+    }
+}
+
+/// Returns the part name of a base object. `changed_part` names a part of changed rows, and
+/// `last_part` marks their end.
+fn base_part(oid: Oid, number: u32) -> String {
+    format!("{oid}/b/{number}")
+}
+
+fn changed_part(oid: Oid, number: u32) -> String {
+    format!("{oid}/c/{number}")
+}
+
+fn last_part(oid: Oid) -> String {
+    format!("{oid}/c/end")
+}
+
+/// Returns the table that a part belongs to, or `None` for a group's part.
+pub(crate) fn table_of(part: &str) -> Option<Oid> {
+    part.split_once('/')?.0.parse().ok().map(Oid)
+}
+
+/// What a load does if the server rejects rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnRejection {
+    /// It leaves their part to the end of the restore.
+    Postpone,
+    /// It loads all the rows that it can.
+    LeaveOut,
+}
+
+/// Discards the progress of rows that are loaded outside a span.
+pub(crate) struct NoProgress;
+
+#[async_trait]
+impl LoadProgress for NoProgress {
+    async fn advance(
+        &mut self,
+        _upto: Option<Bytes>,
+        _read: ByteCount,
+        _written: ByteCount,
+        _rows: RowCount,
+    ) -> Result<(), Fault> {
+        Ok(())
+    }
+}
+
+/// Loads parts of one relation.
+struct PartLoader<'a> {
+    restorer: &'a Restorer,
+    session: Session,
+    destination: Destination,
+    target: LoadTarget,
+    forms: Arc<RowForms>,
+    table: Arc<TableReader>,
+    oid: Oid,
+    /// Whether rows are written. Otherwise they are only read and summed.
+    writes: bool,
+    layer_reader: &'a dyn LayerReader,
+}
+
+/// The size and the row sum of a loaded part.
+#[derive(Debug, Clone, Copy, Default)]
+struct PartTotals {
+    read: u64,
+    sum: RowSum,
+}
+
+impl Restorer {
+    /// See [`holdfast_source::LoggedSource::load`].
+    ///
+    /// # Errors
+    /// Any error from the server or the layer reader, `Corrupted` if the layers contradict each
+    /// other, or a full or failing disk.
+    pub async fn load(
+        &self,
+        restore: &LoggedRestore,
+        relation: &Relation,
+        range: KeyRange,
+        layer_reader: &dyn LayerReader,
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        let selection = self.selection(restore, layer_reader).await?;
+        let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
+        let restore = fitted.as_deref().unwrap_or(restore);
+        let database = match selection.of_groups(relation) {
+            Some(database) => database,
+            None => find(&selection, relation)?,
+        };
+        self.load_span(restore, database, (relation, range), layer_reader, progress)
+            .await
+    }
+
+    /// Loads a span of a relation, or of the small tables, of one database.
+    pub(crate) async fn load_span(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        (relation, range): (&Relation, KeyRange),
+        layer_reader: &dyn LayerReader,
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        if database.groups_id() == Ok(relation.id) {
+            let loading = self.load_groups(restore, database, &range, layer_reader, progress);
+            return loading.await;
+        }
+        let relation = database
+            .state
+            .relation(split_relation_id(relation.id).1)
+            .ok_or_else(|| crate::select::broken("a span has no table"))?;
+        let range = (&range, OnRejection::Postpone);
+        self.load_range(restore, database, relation, range, layer_reader, progress)
+            .await
+    }
+
+    /// Loads a relation's parts in `range`. If a check constraint rejects a row, all checks are
+    /// deferred and the parts are retried. The violation is reported when the check is added back.
+    pub(crate) async fn load_range(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        relation: &SelectedRelation,
+        (range, on_rejection): (&KeyRange, OnRejection),
+        layer_reader: &dyn LayerReader,
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        let parts = (range, on_rejection);
+        let loaded = self.load_parts(restore, database, relation, parts, layer_reader, progress);
+        self.defer_checks(
+            restore,
+            database,
+            Some(relation.layout.oid),
+            range,
+            loaded.await,
+        )
+        .await
+    }
+
+    /// If a check constraint rejected a row, defers all checks and returns a retryable error.
+    /// `table` is `None` for groups of small tables.
+    pub async fn defer_checks(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        table: Option<Oid>,
+        range: &KeyRange,
+        loaded: Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        match loaded {
+            Err(fault) if is_check_violation(&fault) => {
+                let destination = self.destination(restore, database).await?;
+                let table = table.map_or(0, |oid| oid.0);
+                let load = format!("{table}/{:x}", range.start);
+                Err(if destination.defer_checks(&load, &fault).await? {
+                    Fault::unavailable(format!(
+                        "retrying without check constraints: {}",
+                        fault.message
+                    ))
+                } else {
+                    fault
+                })
+            }
+            other => other,
+        }
+    }
+
+    async fn load_parts(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        relation: &SelectedRelation,
+        (range, on_rejection): (&KeyRange, OnRejection),
+        layer_reader: &dyn LayerReader,
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        let covered = RangeContents::of(range)?;
+        let layout = &relation.layout;
+        let table = self
+            .open_table(restore.job, database, relation, layer_reader)
+            .await?;
+        let destination = self.destination(restore, database).await?;
+        let mut target = destination.load_target(database, layout)?;
+        target.is_lenient = on_rejection == OnRejection::LeaveOut;
+        let changed = table.changed_parts(restore.part_size.0);
+        let objects = table.base_objects();
+        target.freezes =
+            objects == 1 && changed.is_none() && matches!(destination, Destination::New(_));
+        let session = destination.session().await?;
+        use_money_locale(&session, database, layout).await?;
+        check_condition(&session, &target, &layout.display_name()).await?;
+        prefer_fast_compression(&session).await?;
+        let forms = RowForms::read(&session, layout, &target.schema, &target.table).await?;
+        let loader = PartLoader {
+            restorer: self,
+            session,
+            destination,
+            target,
+            forms: Arc::new(forms),
+            table,
+            oid: layout.oid,
+            writes: !restore.options.schema_only,
+            layer_reader,
+        };
+        let objects = u32::try_from(objects).unwrap_or(u32::MAX);
+        for number in covered.base.0..covered.base.1.min(objects) {
+            let done = loader.base(number).await?;
+            loader
+                .report_progress(progress, bound(0, number + 1), done)
+                .await?;
+        }
+        if let Some(parts) = changed
+            && covered.changed.0 < covered.changed.1
+        {
+            loader.changed(parts, covered.changed, progress).await?;
+        }
+        let nothing = (ByteCount(0), ByteCount(0), RowCount(0));
+        progress
+            .advance(None, nothing.0, nothing.1, nothing.2)
+            .await
+    }
+}
+
+fn find<'a>(selection: &'a Selection, relation: &Relation) -> Result<&'a SelectedDatabase, Fault> {
+    let (database, oid) = split_relation_id(relation.id);
+    selection
+        .databases
+        .iter()
+        .filter(|selected| {
+            let newest = selected.newest();
+            newest.is_ok_and(|newest| newest.catalog.database == database)
+        })
+        .find(|selected| selected.state.relation(oid).is_some())
+        .ok_or_else(|| {
+            Fault::not_found(format!(
+                "relation {} is not part of the restore",
+                relation.name.to_string().escape_debug()
+            ))
+        })
+}
+
+/// Returns the parts that must be loaded for a relation to be complete.
+pub(crate) async fn parts_of(
+    database: &SelectedDatabase,
+    relation: &SelectedRelation,
+    layer_reader: &dyn LayerReader,
+) -> Result<Vec<String>, Fault> {
+    let oid = relation.layout.oid;
+    let (_, objects) = database.state.base_objects(relation, layer_reader).await?;
+    let mut parts: Vec<String> = (0..objects.len())
+        .map(|number| base_part(oid, u32::try_from(number).unwrap_or(u32::MAX)))
+        .collect();
+    if database.state.has_changes(relation) {
+        parts.push(last_part(oid));
+    }
+    Ok(parts)
+}
+
+impl PartLoader<'_> {
+    async fn report_progress(
+        &self,
+        progress: &mut dyn LoadProgress,
+        upto: Bytes,
+        done: PartTotals,
+    ) -> Result<(), Fault> {
+        let written = if self.writes {
+            done.sum.bytes
+        } else {
+            ByteCount(0)
+        };
+        progress
+            .advance(Some(upto), ByteCount(done.read), written, done.sum.rows)
+            .await
+    }
+
+    /// Loads a part. Returns `None` if it was postponed.
+    async fn part(
+        &self,
+        part: &str,
+        rows: BoxStream<'_, Result<RowBlock, Fault>>,
+        sum: &Mutex<TableSum>,
+    ) -> Result<Option<LoadOutcome>, Fault> {
+        // Prepare the first rows before taking a stream.
+        let mut rows = rows.peekable();
+        Pin::new(&mut rows).peek().await;
+        let stream = self.restorer.stream().await?;
+        let note = || {
+            // All rows are sent, so release the stream. Only the commit remains.
+            drop(stream);
+            let json = to_json(&*lock(sum)).ok()?;
+            String::from_utf8(json.into()).ok()
+        };
+        let marks = self.destination.marks();
+        if !self.writes {
+            return verify_noted(&self.session, marks, part, rows, note)
+                .await
+                .map(Some);
+        }
+        match load_noted(&self.session, marks, &self.target, part, rows, note).await {
+            Err(fault)
+                if !self.target.is_lenient && marks.rejects_rows(&self.session, &fault).await? =>
+            {
+                postpone(marks, &self.session, &[self.oid].into()).await?;
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    /// Loads the rows of a base object that are still valid.
+    async fn base(&self, number: u32) -> Result<PartTotals, Fault> {
+        let sum = Arc::default();
+        let rows =
+            self.table
+                .read_base_object(number as usize, &self.forms, &sum, self.layer_reader);
+        let outcome = self.part(&base_part(self.oid, number), rows, &sum).await?;
+        Ok(loaded(outcome, &sum))
+    }
+
+    /// Loads the rows that changed, part by part.
+    async fn changed(
+        &self,
+        parts: ChangedParts,
+        covered: (u32, u32),
+        progress: &mut dyn LoadProgress,
+    ) -> Result<(), Fault> {
+        let parts = Arc::new(Mutex::new(parts));
+        let mut number = 0;
+        while lock(&parts).begin() {
+            if number >= covered.1 {
+                return Ok(());
+            }
+            let sum = Arc::new(Mutex::new(TableSum::default()));
+            if number >= covered.0 {
+                let rows = stream::try_unfold((), |()| async {
+                    let batch = self.batch(&parts, &sum).await?;
+                    Ok::<_, Fault>((batch.rows > 0).then_some((batch, ())))
+                });
+                let part = changed_part(self.oid, number);
+                let outcome = self.part(&part, rows.boxed(), &sum).await?;
+                let done = loaded(outcome, &sum);
+                self.report_progress(progress, bound(1, number + 1), done)
+                    .await?;
+            }
+            // Skip the rows that were loaded earlier or precede the range.
+            while self.batch(&parts, &sum).await?.rows > 0 {}
+            number += 1;
+        }
+        // The last part stands for all the earlier ones, so it must wait for postponed ones.
+        let postponed = postponed(self.destination.marks(), &self.session).await?;
+        if postponed.contains(&self.oid) && !self.target.is_lenient {
+            return Ok(());
+        }
+        let none = Mutex::new(self.table.start_sum());
+        let part = last_part(self.oid);
+        self.part(&part, stream::empty().boxed(), &none).await?;
+        Ok(())
+    }
+
+    async fn batch(
+        &self,
+        parts: &Arc<Mutex<ChangedParts>>,
+        sum: &Arc<Mutex<TableSum>>,
+    ) -> Result<RowBlock, Fault> {
+        let parts = Arc::clone(parts);
+        let sum = Arc::clone(sum);
+        let forms = Arc::clone(&self.forms);
+        let work = move || {
+            let mut own = TableSum::default();
+            let batch = lock(&parts).next_rows(&forms, &mut own)?;
+            lock(&sum).merge(&own);
+            Ok(batch)
+        };
+        self.restorer.env().blocking(work).await
+    }
+}
+
+fn loaded(outcome: Option<LoadOutcome>, sum: &Mutex<TableSum>) -> PartTotals {
+    let sent = lock(sum).stored;
+    match outcome {
+        // A condition keeps fewer rows than are sent.
+        Some(LoadOutcome::Loaded { rows }) => PartTotals {
+            read: sent.bytes.0,
+            sum: RowSum {
+                rows: RowCount(rows),
+                ..sent
+            },
+        },
+        Some(LoadOutcome::AlreadyLoaded) | None => PartTotals::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_of_objects_and_then_of_changed_rows() {
+        let of = |start: Bytes, end: Bytes| {
+            let covered = RangeContents::of(&KeyRange { start, end }).expect("bounds of ours");
+            (covered.base, covered.changed)
+        };
+        let open = Bytes::new;
+        assert_eq!(of(open(), open()), ((0, u32::MAX), (0, u32::MAX)));
+        assert_eq!(of(open(), bound(0, 8)), ((0, 8), (0, 0)));
+        assert_eq!(of(bound(0, 8), bound(1, 0)), ((8, u32::MAX), (0, 0)));
+        assert_eq!(of(bound(0, 3), open()), ((3, u32::MAX), (0, u32::MAX)));
+        assert_eq!(
+            of(bound(1, 2), open()),
+            ((u32::MAX, u32::MAX), (2, u32::MAX))
+        );
+        for bad in [&b"\x02\0\0\0\0"[..], b"\0", b"\0\0\0\0\0\0"] {
+            let start = Bytes::copy_from_slice(bad);
+            assert!(RangeContents::of(&KeyRange { start, end: open() }).is_err());
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Handles the tables that the server refuses to create, or whose extension it lacks. Their rows
+//! are skipped, and everything else is restored.
+
+use holdfast_postgres_server::identifier::qualified;
+use holdfast_postgres_server::layout::{Handling, Layout, Oid, WholeReason};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::run;
+use holdfast_types::Fault;
+use std::collections::BTreeSet;
+
+use crate::reporter::RestoreReporter;
+use crate::select::{SelectedDatabase, SelectedRelation, broken};
+use crate::{DatabaseRestore, Marks, RestoreProgress, exists};
+
+/// The prefix of the marks for absent tables. The table's OID at the source follows it.
+const ABSENT: &str = "absent/";
+
+/// Whether an extension creates the table.
+pub(crate) fn is_of_extension(relation: &SelectedRelation) -> bool {
+    relation.layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration)
+}
+
+/// Whether a table exists under its own name.
+pub(crate) async fn is_present(session: &Session, layout: &Layout) -> Result<bool, Fault> {
+    exists(
+        session,
+        "to_regclass",
+        &qualified(&layout.schema, &layout.name),
+    )
+    .await
+}
+
+/// Finds the tables that were not created, reports each as a problem, and records it in the marks.
+pub(crate) async fn find_absent(
+    new: &DatabaseRestore,
+    database: &SelectedDatabase,
+    reporter: &RestoreReporter,
+) -> Result<BTreeSet<Oid>, Fault> {
+    let session = new.session().await?;
+    let has_left_out = new.has_left_out(&session).await?;
+    for relation in &database.state.relations {
+        let layout = &relation.layout;
+        let cause = match (is_of_extension(relation), has_left_out) {
+            (true, _) => "extension",
+            (false, true) => "table",
+            (false, false) => continue,
+        };
+        if is_present(&session, layout).await? {
+            continue;
+        }
+        let name = layout.display_name();
+        let what = format!(
+            "the rows of {} are missing, because the {cause} is missing",
+            name.escape_debug()
+        );
+        let remedy = format!("restore the database again once the {cause} can be created");
+        reporter.problem(&what, Some(&remedy))?;
+        let mark = new.marks().once(&format!("{ABSENT}{}", layout.oid));
+        run(&session, "cannot mark a table as missing", &mark).await?;
+    }
+    absent(new.marks(), &session).await
+}
+
+/// Returns the tables that are marked as absent.
+pub(crate) async fn absent(marks: &Marks, session: &Session) -> Result<BTreeSet<Oid>, Fault> {
+    marked_tables(marks, session, ABSENT).await
+}
+
+/// Returns the tables whose OID follows `prefix` in a mark.
+pub(super) async fn marked_tables(
+    marks: &Marks,
+    session: &Session,
+    prefix: &str,
+) -> Result<BTreeSet<Oid>, Fault> {
+    let marks = marks.with_prefix(session, prefix).await?;
+    let numbers = marks.iter().map(|mark| {
+        let number = mark.strip_prefix(prefix).and_then(|it| it.parse().ok());
+        number
+            .map(Oid)
+            .ok_or_else(|| broken("the restore's progress records are damaged"))
+    });
+    numbers.collect()
+}

@@ -1,0 +1,185 @@
+//! Restores large objects, or only reads them for verification. Each list of descriptions has its
+//! own transaction and mark.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use holdfast_env::Env;
+use holdfast_postgres_layer::catalog::from_json;
+use holdfast_postgres_layer::large_object_chunks::{COLUMNS, Chunks, chunk, merge};
+use holdfast_postgres_layer::point::PG_LARGEOBJECT;
+use holdfast_postgres_log::fold::{FoldedRows, KeepVersions, Op};
+use holdfast_postgres_log::scratch_dirs::ScratchDirs;
+use holdfast_postgres_schema::globals::of_roles;
+use holdfast_postgres_schema::large_objects::{LargeObject, LargeObjectChunk, offset};
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::tuple::take;
+use holdfast_postgres_state::new_fold;
+use holdfast_postgres_state::point::RowOrder;
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{Fault, RestoreOptions};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::large_object_writer::load_large_objects;
+use crate::select::SelectedDatabase;
+use crate::{Marks, Restorer};
+
+/// The number of pages that are read from disk at once.
+const PAGES_AT_ONCE: usize = 512;
+
+/// An ordered stream of chunks with one chunk of lookahead.
+struct PeekedChunks<'a> {
+    chunks: Chunks<'a>,
+    next: Option<LargeObjectChunk>,
+}
+
+impl PeekedChunks<'_> {
+    /// Returns the next chunk if its OID is at most `last`.
+    async fn upto(&mut self, last: Oid) -> Result<Option<LargeObjectChunk>, Fault> {
+        if self.next.is_none() {
+            self.next = self.chunks.try_next().await?;
+        }
+        Ok(self.next.take_if(|chunk| chunk.oid <= last))
+    }
+}
+
+impl Restorer {
+    /// Restores all large objects of a database, or only reads them if rows are only verified.
+    /// `roles` are the roles that exist on the target.
+    pub async fn large_objects(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        roles: &BTreeSet<String>,
+        marks: &Marks,
+        session: &Session,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        let newest = database.newest()?;
+        let parts = &newest.catalog.large_objects;
+        let layer = newest.layer;
+        if parts.count == 0 {
+            return Ok(());
+        }
+        let chunks = read_chunks(self.env(), &self.scratch_dirs, database, layer_reader).await?;
+        let mut ahead = PeekedChunks { chunks, next: None };
+        for (number, name) in parts.descriptions.iter().enumerate() {
+            let mut objects: Vec<LargeObject> = from_json(&layer_reader.blob(layer, name).await?)?;
+            let Some(last) = objects.last().map(|object| object.oid) else {
+                continue;
+            };
+            if restore.options.schema_only {
+                while ahead.upto(last).await?.is_some() {}
+                continue;
+            }
+            for object in &mut objects {
+                for_roles(object, roles, &session.info().user, &restore.options);
+            }
+            let own = stream::try_unfold(&mut ahead, |ahead| async move {
+                Ok::<_, Fault>(ahead.upto(last).await?.map(|chunk| (chunk, ahead)))
+            });
+            let part = number.to_string();
+            let owners = restore.options.owners;
+            let grants = restore.options.grants;
+            let own = own.boxed();
+            load_large_objects(session, marks, &part, &objects, own, owners, grants).await?;
+            // Skip the chunks that an earlier call restored.
+            while ahead.upto(last).await?.is_some() {}
+        }
+        Ok(())
+    }
+}
+
+/// Returns the contents of a database's large objects, sorted by OID and offset.
+pub async fn read_chunks<'a>(
+    env: &Env,
+    scratch_dirs: &Arc<ScratchDirs>,
+    database: &'a SelectedDatabase,
+    layer_reader: &'a dyn LayerReader,
+) -> Result<Chunks<'a>, Fault> {
+    let Some(point) = database.state.point() else {
+        return Ok(merge(&database.state.layers, layer_reader).await?.0);
+    };
+    // A complete point has the pages of `pg_largeobject` in any order.
+    let env = env.clone();
+    let scratch = scratch_dirs.take().await?;
+    let own = scratch.clone();
+    let fold = env
+        .blocking(move || new_fold(&own, KeepVersions::Last, "pages"))
+        .await?;
+    let table = (PG_LARGEOBJECT, COLUMNS.into(), RowOrder::Columns(&[0, 1]));
+    let fold = point.fold_rows(&env, table, fold, layer_reader).await?;
+    let sorted = env.blocking(move || fold.finish()).await?;
+    let page_bytes = point.contents.page_bytes;
+    let rows = sorted.rows();
+    // The files must outlive their reader.
+    let batches = stream::try_unfold((rows, (sorted, scratch)), move |(mut rows, files)| {
+        let env = env.clone();
+        async move {
+            let work = move || read_pages(&mut rows, page_bytes).map(|pages| (pages, rows));
+            let (pages, rows) = env.blocking(work).await?;
+            let has_pages = !pages.is_empty();
+            let pages = stream::iter(pages).map(Ok);
+            Ok::<_, Fault>(has_pages.then_some((pages, (rows, files))))
+        }
+    });
+    Ok(batches.try_flatten().boxed())
+}
+
+/// Reads the next rows of `pg_largeobject`. Blocking.
+fn read_pages(rows: &mut FoldedRows, page_bytes: u64) -> Result<Vec<LargeObjectChunk>, Fault> {
+    let read_offset = |mut bytes: &[u8]| {
+        take::<4>(&mut bytes).map(|page| offset(i32::from_be_bytes(page), page_bytes))
+    };
+    let mut pages = Vec::new();
+    while pages.len() < PAGES_AT_ONCE
+        && let Some(entry) = rows.next_entry()?
+    {
+        if let Op::Put { row, .. } = entry.op {
+            pages.push(chunk(&row, read_offset)?);
+        }
+    }
+    Ok(pages)
+}
+
+/// Returns the owners of a database's large objects, which the schema does not list.
+pub(crate) async fn owners(
+    database: &SelectedDatabase,
+    layer_reader: &dyn LayerReader,
+) -> Result<BTreeSet<String>, Fault> {
+    let newest = database.newest()?;
+    let mut owners = BTreeSet::new();
+    for name in &newest.catalog.large_objects.descriptions {
+        let objects: Vec<LargeObject> = from_json(&layer_reader.blob(newest.layer, name).await?)?;
+        for object in objects {
+            if !owners.contains(&object.owner) {
+                owners.insert(object.owner);
+            }
+        }
+    }
+    Ok(owners)
+}
+
+/// Adapts an object to the target's roles. If its owner is missing and the options allow that, the
+/// restoring role takes over. Grants to other missing roles are dropped.
+fn for_roles(
+    object: &mut LargeObject,
+    roles: &BTreeSet<String>,
+    user: &str,
+    options: &RestoreOptions,
+) {
+    let is_spared = options.skip_missing_roles && !roles.contains(&object.owner);
+    if is_spared {
+        for grant in object.grants.iter_mut().flatten() {
+            if grant.grantee.as_ref() == Some(&object.owner) {
+                grant.grantee = Some(user.to_owned());
+            }
+        }
+        user.clone_into(&mut object.owner);
+    }
+    if let Some(given) = &mut object.grants {
+        *given = of_roles(given, roles);
+        // If the original owner does not become the owner, it does not get its owner privileges.
+        given.retain(|it| options.owners || it.grantee.as_ref() != Some(&object.owner));
+    }
+}

@@ -1,0 +1,509 @@
+//! The restore plan: what will be created, and the outcome for each object. It is derived from the
+//! selected backup data and the state of the target server. A dry run shows the findings. A restore
+//! fails on the blocking ones, notes the others, and then executes the plan.
+
+pub(crate) mod condition;
+mod database;
+pub(crate) mod definitions;
+pub(crate) mod finding;
+mod globals;
+mod missing_roles;
+mod needed_roles;
+mod objects;
+pub(crate) mod patterns;
+mod report;
+mod rights;
+mod settings;
+mod speed;
+mod tables;
+mod target_facts;
+mod trial;
+
+use holdfast_postgres_layer::catalog::from_json;
+use holdfast_postgres_layer::name_list::list;
+use holdfast_postgres_schema::globals::{GlobalStatement, Globals};
+use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::session::Session;
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::definitions::DatabaseSchema;
+use crate::load::large_objects;
+use crate::select::skipped_objects::missing_databases;
+use crate::select::{SelectedDatabase, Selection, Stage, TargetDatabase, short_lived_partitions};
+use crate::{DatabaseRestore, Destination, Restorer, TableRestore};
+
+pub use database::RestoredDatabase;
+pub use finding::{Finding, Level};
+pub(crate) use finding::{MISSING_ROLE, join_names, merge_findings};
+pub(crate) use globals::plan_globals;
+pub use missing_roles::spare_missing_roles;
+pub(crate) use rights::statements;
+pub use rights::{keep_rights, limit_rights};
+pub use tables::TablePlan;
+pub use target_facts::{TargetFacts, may_create_databases};
+pub(crate) use target_facts::{roles, usable_tablespaces};
+
+/// The objects that a restore will create.
+pub struct RestorePlan<'a> {
+    /// The target server, including the roles that the restore will create.
+    pub target: TargetFacts,
+    /// The statements that create roles, memberships and tablespaces. They run first.
+    pub globals: Vec<GlobalStatement>,
+    /// The databases to create or to add tables to, in order.
+    pub databases: Vec<PlannedDatabase<'a>>,
+    /// The findings, each with its database, or `None` for the server's own objects.
+    pub findings: Vec<(Option<String>, Finding)>,
+}
+
+/// A database to create or to add tables to.
+pub struct PlannedDatabase<'a> {
+    pub selected: &'a SelectedDatabase,
+    pub definitions: DatabaseSchema,
+    pub contents: PlannedContents,
+}
+
+/// The contents to create: a whole database, or tables in an existing one.
+pub enum PlannedContents {
+    Database(Box<DatabaseRestore>),
+    Tables(Box<(TableRestore, TablePlan)>),
+}
+
+impl RestorePlan<'_> {
+    fn add(&mut self, database: Option<&str>, findings: impl IntoIterator<Item = Finding>) {
+        let database = database.map(str::to_owned);
+        let findings = findings.into_iter();
+        self.findings
+            .extend(findings.map(|finding| (database.clone(), finding)));
+    }
+}
+
+impl Restorer {
+    /// Plans a restore. This changes neither the server nor the cached state of jobs.
+    ///
+    /// # Errors
+    /// Any error from the server or the layer reader, except those that mean that something cannot
+    /// be restored.
+    pub async fn plan<'a>(
+        &self,
+        restore: &LoggedRestore,
+        selection: &'a Selection,
+        maintenance: &Session,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RestorePlan<'a>, Fault> {
+        let mut plan = RestorePlan {
+            target: TargetFacts::read(maintenance).await?,
+            globals: Vec::new(),
+            databases: Vec::new(),
+            findings: Vec::new(),
+        };
+        if plan.target.in_recovery {
+            let help = "restore into the primary";
+            plan.add(
+                None,
+                [Finding::blocks("the server", "it is a standby", help)],
+            );
+            return Ok(plan);
+        }
+        if let Some(globals) = Box::pin(globals(
+            restore,
+            selection,
+            &plan.target,
+            maintenance,
+            layer_reader,
+        ))
+        .await?
+        {
+            let must_join = !plan.target.is_superuser
+                && restore.options.owners
+                && restore.job_options.globals != Scope::Only;
+            let owners = if must_join {
+                owners(selection, layer_reader).await?
+            } else {
+                BTreeSet::new()
+            };
+            let (statements, mut findings) =
+                plan_globals(maintenance, globals, &owners, &mut plan.target).await?;
+            if restore.target != Target::Source {
+                needed_roles::adapt_findings(&mut findings);
+            }
+            plan.globals = statements;
+            plan.add(None, findings);
+        }
+        for selected in &selection.databases {
+            plan.add(Some(&selected.name), selected.findings.clone());
+            plan.add(
+                None,
+                selected.new_databases.iter().map(|name| new_database(name)),
+            );
+        }
+        if restore.job_options.globals == Scope::Only {
+            return Ok(plan);
+        }
+        plan.add(None, missing_databases(restore, layer_reader)?);
+        let mut selected = selection.databases.iter();
+        if selected.any(|it| matches!(it.into, TargetDatabase::Existing(_)))
+            && let Err(fault) = self.tool(plan.target.major).await
+        {
+            plan.add(None, [Finding::of_fault("pg_dump", fault)?]);
+        }
+        let mut taken = BTreeSet::new();
+        for selected in &selection.databases {
+            match selected.stage {
+                Stage::Only => {}
+                // The plan of the first stage covers the whole database.
+                Stage::Rest => continue,
+                Stage::First(_)
+                    if Box::pin(self.is_open(restore, selected, maintenance)).await? =>
+                {
+                    continue;
+                }
+                Stage::First(_) if plan.target.may_create_databases => {}
+                Stage::First(_) => {
+                    let why = "the role may not create databases, which first tables need";
+                    let help = "ALTER ROLE … CREATEDB, or leave out first_tables";
+                    plan.add(None, [Finding::blocks(object(selected), why, help)]);
+                }
+            }
+            let definitions = self.definitions(restore, selected, &plan.target, layer_reader);
+            let mut findings = match definitions.await {
+                Ok(definitions) if is_bare(restore, selected, &definitions.archive) => {
+                    // The database may have had tables that the backup could not read.
+                    plan.add(Some(&selected.name), selected.without.findings());
+                    continue;
+                }
+                Ok(definitions) => {
+                    let target = &plan.target;
+                    let planning =
+                        self.plan_database(restore, selected, &definitions, target, maintenance);
+                    let (contents, mut findings) = Box::pin(planning).await?;
+                    let large = of_large_objects(restore, selected, target, layer_reader);
+                    findings.extend(large.await?);
+                    plan.databases.push(PlannedDatabase {
+                        selected,
+                        definitions,
+                        contents,
+                    });
+                    findings
+                }
+                // A table inherits from one that is not restored.
+                Err(fault) if fault.code == ErrorCode::FailedPrecondition => {
+                    vec![Finding::of_fault(object(selected), fault)?]
+                }
+                Err(fault) => return Err(fault),
+            };
+            let twins = twins(selected, &mut taken);
+            merge_findings(&mut findings, twins);
+            findings.extend(short_lived_partitions::findings(selected)?);
+            plan.add(Some(&selected.name), findings);
+        }
+        Ok(plan)
+    }
+
+    async fn plan_database(
+        &self,
+        restore: &LoggedRestore,
+        selected: &SelectedDatabase,
+        definitions: &DatabaseSchema,
+        target: &TargetFacts,
+        maintenance: &Session,
+    ) -> Result<(PlannedContents, Vec<Finding>), Fault> {
+        let destination = self.destination_with_session(restore, selected, Some(maintenance));
+        let (contents, mut findings) = match destination.await? {
+            Destination::New(new) => {
+                let database = RestoredDatabase {
+                    facts: &selected.newest()?.catalog.facts,
+                    archive: &definitions.subset,
+                    name: &selected.name,
+                    options: &definitions.options,
+                    target,
+                };
+                let findings = match new.check_destination(maintenance).await {
+                    Ok(special) => database.findings(&self.target, special).await?,
+                    Err(fault) => {
+                        let taken = Finding::of_fault(object(selected), fault)?;
+                        let mut findings = database.findings(&self.target, None).await?;
+                        findings.retain(|finding| {
+                            finding.object != taken.object || finding.level == Level::Blocks
+                        });
+                        findings.insert(0, taken);
+                        findings
+                    }
+                };
+                (PlannedContents::Database(Box::new(new)), findings)
+            }
+            Destination::Existing(tables) => {
+                let tables = tables.with_lookups(definitions.options.lookups.clone());
+                let plan = tables.plan(&definitions.subset, target).await?;
+                let findings = plan.findings.clone();
+                (PlannedContents::Tables(Box::new((tables, plan))), findings)
+            }
+        };
+        if let TargetDatabase::New(Some(chosen)) = &selected.into {
+            let others = definitions.subset.entries.iter();
+            let others =
+                others.filter(|other| other.label == "TABLE" && !chosen.contains(&other.oid));
+            let why = "a restored table depends on it";
+            let help = "restore that table too, skip foreign keys to it with skip_missing_foreign_keys, or restore its sequences without it with skip_missing_sequence_owners";
+            let others = others.map(|entry| Finding::blocks(entry.display_name(), why, help));
+            merge_findings(&mut findings, others);
+        }
+        merge_findings(&mut findings, definitions.differences.iter().cloned());
+        merge_findings(&mut findings, selected.without.findings());
+        merge_findings(&mut findings, lone_parents(selected, definitions));
+        merge_findings(&mut findings, lone_children(selected, &definitions.archive));
+        merge_findings(&mut findings, subscriptions(definitions));
+        let patterns = patterns::findings(restore, selected, definitions)?;
+        merge_findings(&mut findings, patterns);
+        Ok((contents, findings))
+    }
+}
+
+/// Returns a database's name as it appears in findings.
+fn object(selected: &SelectedDatabase) -> String {
+    format!("database {}", selected.name.escape_debug())
+}
+
+fn new_database(name: &str) -> Finding {
+    let object = format!("database {}", name.escape_debug());
+    Finding::missing(object, "it was created after the last backup")
+}
+
+/// Returns a finding for each object whose new name collides with another in the same restore.
+fn twins(selected: &SelectedDatabase, taken: &mut BTreeSet<[String; 3]>) -> Vec<Finding> {
+    let name = |schema: &str, name: &str| {
+        let names = [selected.name.as_str(), schema, name];
+        names.map(str::to_owned)
+    };
+    let places = match &selected.into {
+        TargetDatabase::New(_) => vec![(name("", ""), object(selected))],
+        TargetDatabase::Existing(tables) => {
+            let tables = tables.iter();
+            let tables =
+                tables.map(|table| (name(&table.to_schema, &table.to_name), table.new_name()));
+            tables.collect()
+        }
+    };
+    let twins = places.into_iter().filter_map(|(place, object)| {
+        let why = "another object in the backup would get the same name";
+        let help = "restore them one after the other, under different names";
+        (!taken.insert(place)).then(|| Finding::blocks(object, why, help))
+    });
+    twins.collect()
+}
+
+/// Returns a finding for each partition or parent that is not restored although its counterpart is.
+/// Rows would otherwise be missing silently.
+fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Vec<Finding> {
+    let Some(chosen) = selected.chosen() else {
+        return Vec::new();
+    };
+    let entries = &definitions.archive.entries;
+    let is_table = |entry: &&Entry| matches!(entry.kind(), Kind::Table | Kind::ForeignTable);
+    let tables = entries.iter().filter(is_table);
+    let tables: BTreeMap<EntryId, &Entry> = tables.map(|entry| (entry.id, entry)).collect();
+    let mut lone: BTreeMap<EntryId, &Entry> = BTreeMap::new();
+    for attach in entries.iter().filter(|entry| entry.label == "TABLE ATTACH") {
+        let both = attach.needs.iter().filter_map(|id| tables.get(id).copied());
+        let (own, others): (Vec<_>, Vec<_>) = both.partition(|it| chosen.contains(&it.oid));
+        if !own.is_empty() {
+            lone.extend(others.into_iter().map(|other| (other.id, other)));
+        }
+    }
+    let why = "it is the parent or a partition of a restored table";
+    let help = "name the partitioned table; also name its partitions if an older version took the backup and did not record them";
+    let lone = lone.values();
+    lone.map(|entry| Finding::blocks(entry.display_name(), why, help))
+        .collect()
+}
+
+/// Returns a finding for each restored table whose children by inheritance are not restored. A query
+/// of the table showed their rows too.
+pub fn lone_children(selected: &SelectedDatabase, archive: &Archive) -> Vec<Finding> {
+    let Some(chosen) = selected.chosen() else {
+        return Vec::new();
+    };
+    let by_id = archive.by_id();
+    let is_left =
+        |it: &&Entry| !chosen.contains(&it.oid) && !selected.without.relations.contains(&it.oid);
+    let heirs = archive.entries.iter();
+    let heirs =
+        heirs.filter(|heir| heir.kind() == Kind::Table && heir.definition.contains("\nINHERITS ("));
+    let mut children: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for child in heirs.filter(is_left) {
+        let parents = child.needs.iter().filter_map(|id| by_id.get(id));
+        for parent in parents.filter(|parent| parent.is_table() && chosen.contains(&parent.oid)) {
+            children
+                .entry(parent.display_name())
+                .or_default()
+                .push(&child.name);
+        }
+    }
+    let finding = |(parent, children): (String, Vec<&str>)| {
+        let why = format!(
+            "it is in tables that inherit from it, which are not restored: {}",
+            list(&children)
+        );
+        // Only the catalogs of TimescaleDB, which come with the whole database, make them its chunks.
+        let help = if children.iter().all(|child| child.starts_with("_hyper_")) {
+            "restore the whole database under another name, and copy the hypertable's rows from there"
+        } else {
+            "name those tables too, or restore the whole database"
+        };
+        Finding::missing(format!("a part of the rows of {parent}"), why).help(help)
+    };
+    children.into_iter().map(finding).collect()
+}
+
+/// Returns a finding for each subscription that is restored.
+fn subscriptions(definitions: &DatabaseSchema) -> Vec<Finding> {
+    let entries = definitions.subset.entries.iter();
+    let restored =
+        entries.filter(|entry| entry.label == "SUBSCRIPTION" && definitions.options.subscriptions);
+    let finding = |entry: &Entry| {
+        let how = format!(
+            "it is disabled, and names the original's replication slot: dropping it would drop that slot; \
+             in a copy, first run ALTER SUBSCRIPTION {} SET (slot_name = NONE)",
+            quote(&entry.name)
+        );
+        Finding::changed(entry.display_name(), how)
+    };
+    restored.map(finding).collect()
+}
+
+/// Returns the roles that own a restored database, or an object in one.
+pub(crate) async fn owners(
+    selection: &Selection,
+    layer_reader: &dyn LayerReader,
+) -> Result<BTreeSet<String>, Fault> {
+    let mut owners = BTreeSet::new();
+    for database in &selection.databases {
+        let newest = database.newest()?;
+        let archive = Archive::parse(
+            &layer_reader
+                .blob(newest.layer, &newest.catalog.schema)
+                .await?,
+        )?;
+        owners.extend(archive.entries.into_iter().filter_map(|entry| entry.owner));
+        owners.insert(newest.catalog.facts.owner.clone());
+    }
+    Ok(owners)
+}
+
+/// Returns the finding for large objects, which the schema does not list.
+async fn of_large_objects(
+    restore: &LoggedRestore,
+    selected: &SelectedDatabase,
+    target: &TargetFacts,
+    layer_reader: &dyn LayerReader,
+) -> Result<Option<Finding>, Fault> {
+    let count = selected.newest()?.catalog.large_objects.count;
+    if !matches!(selected.into, TargetDatabase::New(None))
+        || restore.options.schema_only
+        || count == 0
+    {
+        return Ok(None);
+    }
+    let object = format!("{count} large objects");
+    let mut owners = if restore.options.owners {
+        large_objects::owners(selected, layer_reader).await?
+    } else {
+        BTreeSet::new()
+    };
+    owners.retain(|owner| !target.roles.contains(owner));
+    let owners = join_names(&owners);
+    Ok(Some(if owners.is_empty() {
+        Finding::restored(object)
+    } else if restore.options.skip_missing_roles {
+        Finding::changed(
+            object,
+            format!("those whose owners do not exist will belong to the restoring role: {owners}"),
+        )
+    } else {
+        let why = format!("some of their owners do not exist: {owners}");
+        Finding::blocks(object, why, MISSING_ROLE)
+    }))
+}
+
+/// Reads the roles, memberships and tablespaces to restore. A whole source has all of them, and
+/// databases have the missing roles that they need. A restore test has none.
+async fn globals(
+    restore: &LoggedRestore,
+    selection: &Selection,
+    target: &TargetFacts,
+    session: &Session,
+    layer_reader: &dyn LayerReader,
+) -> Result<Option<Globals>, Fault> {
+    let has_globals = match restore.target {
+        Target::Source => true,
+        Target::Databases(_) => restore.options.owners && !restore.options.skip_missing_roles,
+        Target::Tables(_) => false,
+    };
+    let is_wanted = has_globals
+        && restore.job_options.globals != Scope::Without
+        && !restore.into_existing
+        && !restore.job_options.purpose().is_test();
+    // The databases may have different times, and the latest one needs the most roles.
+    let databases = selection.databases.iter().rev();
+    let latest = databases.max_by_key(|database| database.state.point().map(|point| point.time));
+    let Some(database) = latest.filter(|_| is_wanted) else {
+        return Ok(None);
+    };
+    let newest = database.newest()?;
+    let bytes = layer_reader
+        .blob(newest.layer, &newest.catalog.globals)
+        .await?;
+    let mut globals: Globals = from_json(&bytes)?;
+    if restore.target == Target::Source {
+        return Ok(Some(globals));
+    }
+    if globals
+        .roles
+        .iter()
+        .all(|role| target.roles.contains(&role.name))
+    {
+        return Ok(None);
+    }
+    if needed_roles::is_alive(
+        session,
+        newest.catalog.system_id,
+        &newest.catalog.facts.name,
+    )
+    .await?
+    {
+        return Ok(None);
+    }
+    let named = needed_roles::list_named(selection, layer_reader).await?;
+    needed_roles::keep_needed(&mut globals, named, &target.roles);
+    Ok((!globals.roles.is_empty()).then_some(globals))
+}
+
+/// The databases that every server has. A restore of a whole source skips them if they are empty.
+pub(crate) const OWN_DATABASES: [&str; 2] = ["postgres", "template1"];
+
+/// Whether a database is skipped because every server has it and it is empty.
+///
+/// A restore of only globals skips all databases.
+pub(crate) fn is_bare(
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    archive: &Archive,
+) -> bool {
+    if restore.job_options.globals == Scope::Only {
+        return true;
+    }
+    restore.target == Target::Source
+        && OWN_DATABASES.contains(&database.name.as_str())
+        && database.state.relations.is_empty()
+        && archive.entries.iter().all(|entry| match entry.kind() {
+            Kind::Session | Kind::Database | Kind::Rights | Kind::Remark => true,
+            // Before version 15, `public` had a different owner than in a new database of later
+            // versions.
+            Kind::Schema => entry.name == "public",
+            // The backup's own publication.
+            Kind::Publication => entry.name.starts_with(OWN_PUBLICATIONS),
+            _ => false,
+        })
+}

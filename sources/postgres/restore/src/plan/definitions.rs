@@ -1,0 +1,181 @@
+//! Derives the schema to restore from the backup's, given the options and the target's version and
+//! roles.
+
+use holdfast_postgres_schema::{
+    Archive, Entry, EntryId, Kind, Lookups, MaterializedView, Plan, PlanOptions,
+};
+use holdfast_postgres_server::layout::Oid;
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{Fault, RestoreOptions};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::select::{SelectedDatabase, TargetDatabase};
+use crate::{
+    Finding, Restorer, TargetFacts, join_names, keep_rights, limit_rights, spare_missing_roles,
+};
+
+/// A database's definitions.
+pub struct DatabaseSchema {
+    /// All definitions, as in the backup.
+    pub archive: Archive,
+    /// The definitions to create, after adjustments.
+    pub(crate) subset: Archive,
+    pub options: PlanOptions,
+    /// The differences that the options cause.
+    pub(super) differences: Vec<Finding>,
+}
+
+impl DatabaseSchema {
+    /// Returns the steps that create the definitions.
+    pub fn steps(&self) -> Plan {
+        Plan::of(&self.subset, &self.options)
+    }
+
+    /// Keeps the materialised views that are among the definitions.
+    pub(crate) fn keep_created(&self, views: &mut Vec<MaterializedView>) {
+        let made = self.subset.entries.iter();
+        let made = made.filter(|entry| entry.kind() == Kind::MaterializedView);
+        let made: BTreeSet<_> = made.map(|it| (it.schema.as_deref(), &it.name)).collect();
+        views.retain(|view| made.contains(&(Some(view.schema.as_str()), &view.name)));
+    }
+}
+
+impl Restorer {
+    /// Reads a database's definitions and applies the options. The same backup, options and roles
+    /// yield the same steps on any worker.
+    pub async fn definitions(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        target: &TargetFacts,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<DatabaseSchema, Fault> {
+        let newest = database.newest()?;
+        let options = &restore.options;
+        let is_test = restore.job_options.purpose().is_test();
+        let bytes = layer_reader
+            .blob(newest.layer, &newest.catalog.schema)
+            .await?;
+        let archive = Archive::parse(&bytes)?;
+        let chosen = database.chosen();
+        let (mut made, mut differences) = select_definitions(archive.clone(), database, options)?;
+        if let (Some(chosen), TargetDatabase::Existing(_)) = (&chosen, &database.into) {
+            // Tables that exist only temporarily need no owner.
+            let own = made.own(chosen);
+            let others = made
+                .entries
+                .iter_mut()
+                .filter(|entry| !own.contains(&entry.id));
+            others.for_each(|entry| entry.owner = None);
+        }
+        let exists = |role: &str| target.roles.contains(role);
+        keep_rights(&mut made, newest.catalog.facts.server_major, target.major);
+        let missing_roles = limit_rights(&mut made, options.grants, exists);
+        if !missing_roles.is_empty() {
+            let roles = join_names(&missing_roles);
+            let how = format!("left out for roles that do not exist: {roles}");
+            differences.push(Finding::changed("rights", how));
+        }
+        if options.skip_missing_roles {
+            let spared = spare_missing_roles(&mut made, options.owners, exists);
+            differences.extend(spared);
+        }
+        let catalog = &newest.catalog;
+        let lookups = Lookups::of(&made, &catalog.facts, catalog.expressions.as_deref());
+        let usable = target.tablespaces.iter();
+        let usable = usable
+            .filter(|(_, is_usable)| **is_usable)
+            .map(|(name, _)| name.clone());
+        Ok(DatabaseSchema {
+            archive,
+            subset: made,
+            options: PlanOptions {
+                lookups,
+                owners: options.owners,
+                skip_missing_roles: options.skip_missing_roles,
+                tablespaces: usable.collect(),
+                publications: chosen.is_none(),
+                subscriptions: chosen.is_none() && !is_test,
+                is_test,
+                ..PlanOptions::default()
+            },
+            differences,
+        })
+    }
+}
+
+/// Keeps the definitions of what a restore selects. Also returns the differences that this causes.
+pub fn select_definitions(
+    mut made: Archive,
+    database: &SelectedDatabase,
+    options: &RestoreOptions,
+) -> Result<(Archive, Vec<Finding>), Fault> {
+    made.remove(&database.without.entries);
+    let mut differences = Vec::new();
+    if let (TargetDatabase::New(Some(chosen)), true) =
+        (&database.into, options.skip_missing_foreign_keys)
+    {
+        differences.extend(skip_foreign_keys(&mut made, chosen));
+    }
+    if let Some(chosen) = &database.chosen() {
+        made = made.subset(chosen)?;
+        if options.skip_missing_sequence_owners {
+            differences.extend(free_sequences(&mut made, chosen));
+            made = made.subset(chosen)?;
+        }
+    }
+    Ok((made, differences))
+}
+
+/// Leaves out foreign keys to tables that are not restored.
+fn skip_foreign_keys(archive: &mut Archive, chosen: &BTreeSet<Oid>) -> Vec<Finding> {
+    let others = archive.entries.iter();
+    let others: BTreeSet<EntryId> = others
+        .filter(|entry| entry.label == "TABLE" && !chosen.contains(&entry.oid))
+        .map(|entry| entry.id)
+        .collect();
+    let tables = archive.entries.iter();
+    let tables = tables.filter(|entry| entry.label == "TABLE" && chosen.contains(&entry.oid));
+    let tables: BTreeSet<EntryId> = tables.map(|entry| entry.id).collect();
+    let skipped = archive.entries.iter();
+    let skipped: Vec<&Entry> = skipped
+        .filter(|entry| entry.kind() == Kind::ForeignKey)
+        .filter(|entry| entry.needs.iter().any(|id| others.contains(id)))
+        .collect();
+    let reported = skipped
+        .iter()
+        .filter(|entry| entry.needs.iter().any(|id| tables.contains(id)));
+    let how = "left out: it references a table that is not restored";
+    let found = reported.map(|entry| Finding::changed(entry.display_name(), how));
+    let found = found.collect();
+    let ids = skipped.iter().map(|entry| entry.id).collect();
+    archive.remove(&ids);
+    found
+}
+
+/// Detaches sequences from owner tables that are not restored.
+fn free_sequences(archive: &mut Archive, chosen: &BTreeSet<Oid>) -> Vec<Finding> {
+    let mut cuts: BTreeMap<EntryId, EntryId> = BTreeMap::new();
+    let mut found = Vec::new();
+    let owners = archive.foreign_owners(chosen);
+    for entry in &archive.entries {
+        if let Some(owner) = owners.get(&entry.id) {
+            let how = format!(
+                "it is not owned by any column, because {} is not restored",
+                owner.display_name()
+            );
+            found.push(Finding::changed(entry.display_name(), how));
+            cuts.insert(entry.id, owner.id);
+        }
+    }
+    for entry in &mut archive.entries {
+        if let Some(owner) = cuts.get(&entry.id) {
+            entry.needs.retain(|need| need != owner);
+        }
+    }
+    archive.entries.retain(|entry| {
+        let is_cut = entry.needs.iter().any(|need| cuts.contains_key(need));
+        !(entry.label == "SEQUENCE OWNED BY" && is_cut)
+    });
+    found
+}

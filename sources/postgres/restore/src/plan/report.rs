@@ -1,0 +1,231 @@
+//! Presents a restore plan's findings as a dry run's report, as one error, or as job notes.
+
+use holdfast_source::{CheckFinding, CheckLevel, LayerReader, LoggedRestore, MemberCheck};
+use holdfast_types::Fault;
+use std::collections::BTreeMap;
+
+use super::condition::try_condition;
+use super::{RestorePlan, patterns};
+use crate::select::{Selection, TargetDatabase};
+use crate::{Finding, Level, Restorer};
+
+/// The maximum number of unchanged objects that are listed per database. The rest are only counted.
+const FINE_NAMED: usize = 1000;
+
+/// The maximum number of objects that one error lists.
+const BLOCKING_NAMED: usize = 100;
+
+impl RestorePlan<'_> {
+    /// Fails with one error that lists everything that blocks the restore.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if any finding blocks it.
+    pub fn refuse(&self) -> Result<(), Fault> {
+        let mut list = Vec::new();
+        let mut hints = Vec::<&str>::new();
+        let mut unnamed = 0;
+        for (database, finding) in &self.findings {
+            if finding.level != Level::Blocks {
+                continue;
+            }
+            if list.len() == BLOCKING_NAMED {
+                unnamed += 1;
+                continue;
+            }
+            let object = placed(database.as_deref(), &finding.object);
+            list.push(format!("{object}: {}", finding.what));
+            if let Some(hint) = finding.help.as_deref()
+                && !hints.contains(&hint)
+            {
+                hints.push(hint);
+            }
+        }
+        if list.is_empty() {
+            return Ok(());
+        }
+        if unnamed > 0 {
+            list.push(format!("and {unnamed} more, which a dry run lists"));
+        }
+        let fault = Fault::precondition(format!(
+            "the backup cannot be restored here: {}",
+            list.join("; ")
+        ));
+        Err(if hints.is_empty() {
+            fault
+        } else {
+            fault.hint(hints.join("; "))
+        })
+    }
+
+    /// Adds job notes for the objects that are restored with a difference or left out.
+    ///
+    /// # Errors
+    /// If the job is strict, the first object that is missing or that the server will reject.
+    pub fn note(&self, restore: &LoggedRestore) -> Result<(), Fault> {
+        let notes = &restore.notes;
+        for (database, finding) in &self.findings {
+            let Finding { object, what, .. } = finding;
+            let of = database.as_deref();
+            let of = of.map(|name| format!("database {}", name.escape_debug()));
+            let named = match of {
+                Some(of) if of != *object => format!("{of}: {object}"),
+                _ => object.clone(),
+            };
+            match finding.level {
+                Level::Changed => notes.add(format!("{named}: {what}")),
+                // The step that fails reports this itself. A strict job fails before that.
+                Level::Refused if !notes.is_strict() => {}
+                Level::Missing | Level::Refused => {
+                    let problem = format!("{named} is missing: {what}");
+                    notes.problem(problem, finding.help.as_deref())?;
+                }
+                Level::Restored | Level::Remark | Level::Blocks => {}
+            }
+        }
+        for database in &self.databases {
+            let selected = database.selected;
+            let definitions = &database.definitions;
+            if let Some(note) = patterns::note(restore, selected, definitions)? {
+                notes.add(format!("database {}: {note}", selected.name.escape_debug()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Converts the findings to a member's report, with the blocking ones first.
+    fn report(self) -> Vec<CheckFinding> {
+        let mut findings = Vec::new();
+        let mut restored: BTreeMap<Option<String>, usize> = BTreeMap::new();
+        for (database, finding) in self.findings {
+            if finding.level == Level::Restored {
+                let count = restored.entry(database.clone()).or_default();
+                *count += 1;
+                if *count > FINE_NAMED {
+                    continue;
+                }
+            }
+            findings.push(check_finding(database.as_deref(), finding));
+        }
+        for (database, count) in restored {
+            if let Some(unnamed @ 1..) = count.checked_sub(FINE_NAMED) {
+                let mut others = Finding::restored("others");
+                others.what = format!("{unnamed} more objects are restored unchanged");
+                findings.push(check_finding(database.as_deref(), others));
+            }
+        }
+        findings.sort_by_key(|finding| finding.level != CheckLevel::Blocks);
+        findings
+    }
+
+    /// Summarises the restore in one line.
+    fn summary(&self, restore: &LoggedRestore) -> String {
+        let rows = match (restore.options.schema_only, restore.options.verify_data) {
+            (false, _) => "with their rows",
+            (true, false) => "without rows",
+            (true, true) => "without rows, which are read and compared",
+        };
+        let databases = self.databases.iter();
+        let tables = databases.map(|database| match &database.selected.into {
+            TargetDatabase::New(_) => 0,
+            TargetDatabase::Existing(tables) => tables.len(),
+        });
+        match (self.databases.len(), tables.sum::<usize>()) {
+            (0, _) if !self.globals.is_empty() => {
+                "only roles, memberships and tablespaces would be created".to_owned()
+            }
+            (0, _) => "nothing would be restored".to_owned(),
+            (1, 0) => format!("1 database would be created, {rows}"),
+            (databases, 0) => format!("{databases} databases would be created, {rows}"),
+            (_, 1) => format!("1 table would be restored into an existing database, {rows}"),
+            (_, tables) => {
+                format!("{tables} tables would be restored into existing databases, {rows}")
+            }
+        }
+    }
+}
+
+/// Prefixes an object with its database, unless the object is that database.
+fn placed(database: Option<&str>, object: &str) -> String {
+    match database {
+        Some(name) if object != format!("database {}", name.escape_debug()) => {
+            format!("{}: {object}", name.escape_debug())
+        }
+        _ => object.to_owned(),
+    }
+}
+
+fn check_finding(database: Option<&str>, finding: Finding) -> CheckFinding {
+    let (level, what) = match finding.level {
+        Level::Restored => (CheckLevel::Fine, finding.what),
+        Level::Remark | Level::Changed => (CheckLevel::Handled, finding.what),
+        Level::Missing | Level::Refused => {
+            (CheckLevel::Handled, format!("missing: {}", finding.what))
+        }
+        Level::Blocks => (CheckLevel::Blocks, finding.what),
+    };
+    CheckFinding {
+        object: placed(database, &finding.object),
+        level,
+        what,
+        remedy: finding.help,
+    }
+}
+
+impl Restorer {
+    /// See [`holdfast_source::LoggedSource::check_restore`].
+    ///
+    /// # Errors
+    /// Any error from the server or the layer reader, except those that mean that the restore is
+    /// impossible.
+    pub async fn check(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<MemberCheck, Fault> {
+        let maintenance = self.target.maintenance().await?;
+        let info = maintenance.info();
+        let major = info.major();
+        let minor = info.version % 10_000;
+        let address = self.target.dsn().address();
+        let mut check = MemberCheck {
+            server: format!(
+                "PostgreSQL {major}.{minor} at {address}, role {}",
+                info.user
+            ),
+            ..MemberCheck::default()
+        };
+        // A dry run has no job, so the selection is not cached.
+        let selection = Selection::read(restore, layer_reader, &self.scratch_dirs);
+        let selection = match Box::pin(selection).await {
+            Ok(selection) => selection,
+            Err(fault) => {
+                let finding = Finding::of_fault("the backup", fault)?;
+                check.findings.push(check_finding(None, finding));
+                return Ok(check);
+            }
+        };
+        let plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
+        check.mode = plan.summary(restore);
+        if !restore.options.schema_only && !plan.databases.is_empty() {
+            check.advice = Box::pin(self.advise(&selection, &maintenance, layer_reader)).await?;
+        }
+        check.findings = plan.report();
+        for database in selection
+            .databases
+            .iter()
+            .filter(|it| it.condition.is_some())
+        {
+            // The plan has reported a missing database.
+            let Ok(session) = self.target.local_session(&database.name).await else {
+                continue;
+            };
+            if let Err(fault) = try_condition(&session, database).await {
+                check.findings.push(check_finding(
+                    None,
+                    Finding::of_fault("the condition", fault)?,
+                ));
+            }
+        }
+        Ok(check)
+    }
+}

@@ -1,0 +1,265 @@
+//! The data that a restore selects from a backup. It decides which objects come from which
+//! state of each database, and refuses those that the state does not have.
+
+mod choice;
+mod earlier_state;
+mod end_times;
+mod log;
+mod log_gaps;
+mod point;
+pub mod sequence_values;
+pub mod short_lived_partitions;
+pub mod skipped_objects;
+mod stages;
+mod unknown_objects;
+
+use holdfast_postgres_layer::catalog::RelationEntry;
+use holdfast_postgres_layer::lineage::read_all;
+use holdfast_postgres_log::scratch_dirs::ScratchDirs;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_state::DatabaseState;
+use holdfast_postgres_state::instant::{InstantPosition, trim_to};
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{ErrorCode, Fault, Position, Target, Timestamp};
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::OnceCell;
+
+use self::choice::choose;
+use self::end_times::note_end_times;
+use self::log::LogRestore;
+use self::skipped_objects::SkippedObjects;
+use self::unknown_objects::UnknownObjects;
+use crate::{Finding, StagedTable, TableRestore};
+
+pub(crate) use holdfast_postgres_layer::lineage::{Base, BaseObject, LayerCatalog, broken};
+pub(crate) use holdfast_postgres_state::SelectedRelation;
+pub(crate) use stages::Stage;
+
+/// The destination of a database's contents.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TargetDatabase {
+    /// A new database, with everything (`None`) or with some tables.
+    New(Option<BTreeSet<Oid>>),
+    /// An existing database.
+    Existing(Vec<StagedTable>),
+}
+
+impl TargetDatabase {
+    /// Returns the tables to restore, or `None` for the whole database.
+    fn tables(&self) -> Option<BTreeSet<Oid>> {
+        match self {
+            Self::New(tables) => tables.clone(),
+            Self::Existing(tables) => Some(tables.iter().map(|table| table.oid).collect()),
+        }
+    }
+}
+
+/// One selected database.
+#[derive(Debug)]
+pub struct SelectedDatabase {
+    /// The database's index in the restore. The names of hidden objects include it.
+    pub number: u32,
+    pub state: DatabaseState,
+    /// What the user is told about the state that the collected log gives.
+    pub findings: Vec<Finding>,
+    /// The source's databases that existed at the restore point, and that no layer has. Only the
+    /// first database lists them.
+    pub(crate) new_databases: Vec<String>,
+    /// The database's name on the target.
+    pub name: String,
+    pub(crate) into: TargetDatabase,
+    pub(crate) stage: Stage,
+    /// The SQL condition that selects the rows to restore.
+    pub condition: Option<String>,
+    pub without: SkippedObjects,
+    /// Whether the restore fills an existing empty database of that name, because the restoring
+    /// role may not create one.
+    pub(crate) in_place: OnceCell<bool>,
+    /// The restore of tables into an existing database. It is built once, because it holds the list
+    /// of all tables.
+    pub(crate) existing: OnceLock<TableRestore>,
+}
+
+impl SelectedDatabase {
+    fn new(number: u32, layers: Vec<LayerCatalog>, name: String, into: TargetDatabase) -> Self {
+        Self {
+            number,
+            state: DatabaseState::new(layers),
+            findings: Vec::new(),
+            new_databases: Vec::new(),
+            name,
+            into,
+            stage: Stage::Only,
+            condition: None,
+            without: SkippedObjects::default(),
+            in_place: OnceCell::new(),
+            existing: OnceLock::new(),
+        }
+    }
+
+    pub fn newest(&self) -> Result<&LayerCatalog, Fault> {
+        self.state.newest()
+    }
+
+    /// Returns the database's name at the source.
+    pub(crate) fn source_name(&self) -> Result<&str, Fault> {
+        Ok(&self.newest()?.catalog.facts.name)
+    }
+
+    /// Returns the tables to restore, or `None` for the whole database.
+    pub fn chosen(&self) -> Option<BTreeSet<Oid>> {
+        self.into.tables()
+    }
+
+    /// Returns the relations whose rows are restored.
+    pub(crate) fn restored_entries(&self) -> Result<Vec<&RelationEntry>, Fault> {
+        Ok(self.list_restored(self.newest()?).collect())
+    }
+
+    fn list_restored<'a>(
+        &'a self,
+        layer: &'a LayerCatalog,
+    ) -> impl Iterator<Item = &'a RelationEntry> {
+        let chosen = self.chosen();
+        layer.catalog.relations.iter().filter(move |entry| {
+            let oid = &entry.layout.oid;
+            entry.layout.handling.has_rows()
+                && chosen.as_ref().is_none_or(|it| it.contains(oid))
+                && !self.without.relations.contains(oid)
+        })
+    }
+
+    /// Returns the OIDs of the relations whose rows are restored.
+    fn restored_tables(&self) -> Result<BTreeSet<Oid>, Fault> {
+        let entries = self.restored_entries()?.into_iter();
+        Ok(entries.map(|entry| entry.layout.oid).collect())
+    }
+}
+
+/// All databases of a restore, sorted by index.
+#[derive(Debug)]
+pub struct Selection {
+    pub databases: Vec<SelectedDatabase>,
+    /// Whether the role of a restore test may become every owner.
+    pub(crate) may_assign_owners: OnceCell<bool>,
+}
+
+impl Selection {
+    /// Reads the catalog files of all layers and selects the data to restore.
+    ///
+    /// # Errors
+    /// * `NotFound` if the backup lacks a requested object.
+    /// * `NotCovered`, naming all objects whose state at the restore point is unknown, or a
+    ///   partition that the backup omitted.
+    /// * `Corrupted` if the layers are not consecutive.
+    pub async fn read(
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+        scratch_dirs: &Arc<ScratchDirs>,
+    ) -> Result<Self, Fault> {
+        let mut chains = read_all(layer_reader).await?;
+        let log = layer_reader.log();
+        let log = log.as_deref().zip(restore.as_of);
+        let log = log.map(|(log, as_of)| LogRestore {
+            restore,
+            as_of,
+            log,
+            layer_reader,
+            scratch_dirs,
+        });
+        let taken_at = log.as_ref().and_then(|log| log.trim(&mut chains));
+        // With a log, the point lies after the layers.
+        let in_layers = restore.as_of.filter(|_| log.is_none());
+        let mut unknown = UnknownObjects::new(layer_reader);
+        if let Some(time) = in_layers.and_then(Position::time) {
+            chains.values_mut().for_each(|chain| trim_to(time, chain));
+        }
+        let mut databases = Vec::new();
+        let choices = choose(restore, &chains).map_err(|fault| explain_missing(fault, taken_at));
+        for (database, name, into) in choices? {
+            // One database may be restored into several, and each needs its own copy of the layers.
+            let layers = match chains.get_mut(&database) {
+                Some(chain) => std::mem::take(chain),
+                None => Vec::new(),
+            };
+            let layers = if layers.is_empty() {
+                again(&databases, database)?
+            } else {
+                layers
+            };
+            let number = u32::try_from(databases.len()).unwrap_or(u32::MAX);
+            let mut selected = SelectedDatabase::new(number, layers, name, into);
+            selected.condition =
+                Some(restore.job_options.condition.clone()).filter(|it| !it.is_empty());
+            selected.without =
+                SkippedObjects::find(restore, selected.newest()?, &selected.into, layer_reader)
+                    .await?;
+            match InstantPosition::of(in_layers, &selected.state.layers, layer_reader).await? {
+                InstantPosition::End => {}
+                InstantPosition::Inside(upto) => {
+                    selected.state.upto = Some(upto);
+                    unknown
+                        .look_at(&selected, restore.as_of, layer_reader)
+                        .await?;
+                }
+                InstantPosition::Outside(why) => {
+                    unknown.add_database(selected.source_name()?, &why)
+                }
+            }
+            databases.push(selected);
+        }
+        if restore.target == Target::Source
+            && databases
+                .iter()
+                .any(|selected| selected.state.upto.is_some())
+        {
+            unknown
+                .check_source_objects(&databases, layer_reader)
+                .await?;
+        }
+        unknown.refuse(restore.as_of)?;
+        if let Some(log) = &log {
+            log.extend(&mut databases).await?;
+        } else if restore.as_of.is_none() {
+            note_end_times(&databases, layer_reader, &restore.notes)?;
+        }
+        for selected in &mut databases {
+            let tables = selected.restored_tables()?;
+            selected.state.resolve(&tables, layer_reader).await?;
+        }
+        Box::pin(stages::split(restore, &mut databases, layer_reader)).await?;
+        Ok(Self {
+            databases,
+            may_assign_owners: OnceCell::new(),
+        })
+    }
+}
+
+/// Copies the layers of an already selected database, for another destination.
+fn again(others: &[SelectedDatabase], database: Oid) -> Result<Vec<LayerCatalog>, Fault> {
+    let is_match = |selected: &&SelectedDatabase| {
+        selected
+            .state
+            .layers
+            .last()
+            .is_some_and(|layer| layer.catalog.database == database)
+    };
+    let selected = others.iter().find(is_match);
+    let selected = selected.ok_or_else(|| broken("it has no layers"))?;
+    Ok(selected.state.layers.clone())
+}
+
+/// Explains that an object is only in a layer whose final snapshot was taken after the restore point.
+fn explain_missing(fault: Fault, taken_at: Option<Timestamp>) -> Fault {
+    let Some(taken_at) = taken_at.filter(|_| fault.code == ErrorCode::NotFound) else {
+        return fault;
+    };
+    let message = format!(
+        "{} at that time: it does not record the state of that object until {taken_at}",
+        fault.message
+    );
+    Fault::new(ErrorCode::NotCovered, message).hint(format!(
+        "restore AS OF {taken_at} or later, or use its earlier name"
+    ))
+}

@@ -1,0 +1,173 @@
+//! Chooses what to restore of a database whose log has gaps at the requested time.
+//!
+//! That is the last whole state before that time: a complete point, the last time that the log
+//! covers, or the end of a layer. The user is always told which, and how much earlier it is.
+
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_state::logged_state::LogSelection;
+use holdfast_types::{AsOf, Fault, Millis, TimeRequest, Timestamp, write_time_note};
+
+use super::SelectedDatabase;
+use super::log::{Continuation, LogRestore};
+use super::unknown_objects::UnknownObjects;
+use crate::Finding;
+
+/// A whole state of a database.
+struct EarlierState {
+    time: Timestamp,
+    extension: Continuation,
+}
+
+impl EarlierState {
+    fn describe(&self) -> String {
+        let time = self.time;
+        match self.extension {
+            Continuation::None => format!("the end of the backup, as of {time}"),
+            Continuation::Log(_) => format!("{time}, the last time that the collected log covers"),
+            Continuation::Point(_) => format!("the complete point of {time}"),
+        }
+    }
+}
+
+impl LogRestore<'_> {
+    /// Returns the last whole state. `covered` is the last one that the log restores by itself.
+    async fn find_last_state(
+        &self,
+        selected: &SelectedDatabase,
+        covered: Option<LogSelection>,
+    ) -> Result<EarlierState, Fault> {
+        let mut last = match covered.and_then(|it| Some((it.as_of.time()?, it))) {
+            Some((time, covered)) => EarlierState {
+                time,
+                extension: Continuation::Log(Box::new(covered)),
+            },
+            None => EarlierState {
+                time: selected.newest()?.catalog.ended_at,
+                extension: Continuation::None,
+            },
+        };
+        if let Some(point) = Box::pin(self.find_point(selected)).await? {
+            // A test is of the newest layer, and only a point has sums to compare it with.
+            let is_better = match self.restore.job_options.scratch {
+                Some(_) => point.stored.layers == selected.state.layers.len(),
+                None => point.stored.time > last.time,
+            };
+            if is_better {
+                last = EarlierState {
+                    time: point.stored.time,
+                    extension: Continuation::Point(point),
+                };
+            }
+        }
+        Ok(last)
+    }
+
+    /// Chooses the last whole state for a job that asks for no certain time, and notes which it is.
+    pub(super) async fn choose_last(
+        &self,
+        selected: &SelectedDatabase,
+        covered: Option<LogSelection>,
+    ) -> Result<Continuation, Fault> {
+        let state = self.find_last_state(selected, covered).await?;
+        let name = selected.source_name()?.escape_debug();
+        self.restore.notes.add(match &state.extension {
+            Continuation::None => format!(
+                "database {name}: restoring {}, because the collected log covers no later time",
+                state.describe()
+            ),
+            Continuation::Log(covered) => format!(
+                "database {name}: restoring as of {}, the last time that the collected log covers",
+                AsOf::from(covered.as_of)
+            ),
+            Continuation::Point(_) => format!("database {name}: restoring {}", state.describe()),
+        });
+        self.restore.notes.add(write_time_note(state.time));
+        Ok(state.extension)
+    }
+
+    /// Chooses an earlier state instead of one with `gaps`, if the request allows it. Otherwise it
+    /// records that state's time with the gaps, and returns `None`.
+    pub(super) async fn choose_earlier(
+        &self,
+        selected: &mut SelectedDatabase,
+        covered: Option<LogSelection>,
+        gaps: &mut UnknownObjects,
+    ) -> Result<Option<Continuation>, Fault> {
+        let newest = selected.newest()?;
+        if !self.precedes(&newest.catalog) {
+            return Ok(None);
+        }
+        let state = self.find_last_state(selected, covered).await?;
+        let Some(finding) = self.judge(selected, &state, gaps).await? else {
+            let is_end = matches!(state.extension, Continuation::None);
+            let named = self.layer_reader.named_end(newest.layer).filter(|_| is_end);
+            gaps.note_covered(named.unwrap_or(state.time));
+            return Ok(None);
+        };
+        selected.findings = vec![finding];
+        self.restore.notes.add(write_time_note(state.time));
+        Ok(Some(state.extension))
+    }
+
+    /// Returns what the user is told if an earlier state may be restored.
+    async fn judge(
+        &self,
+        selected: &SelectedDatabase,
+        state: &EarlierState,
+        gaps: &UnknownObjects,
+    ) -> Result<Option<Finding>, Fault> {
+        const OBJECT: &str = "restore point";
+        let options = &self.restore.job_options;
+        let Some((fallback, requested)) = options.fallback.as_ref().zip(self.requested_time())
+        else {
+            return Ok(None);
+        };
+        let is_requested = match fallback.request {
+            TimeRequest::Name => self.last_point_time(selected).await?.unwrap_or(requested),
+            TimeRequest::Time | TimeRequest::Latest => requested,
+        } <= state.time;
+        if is_requested {
+            return Ok(Some(Finding::changed(OBJECT, state.describe())));
+        }
+        let lag = requested.since(state.time);
+        let why = format!(
+            "{}, which is {} earlier, because the log does not cover {}",
+            state.describe(),
+            describe_lag(lag),
+            gaps.summarize()
+        );
+        Ok(match fallback.request {
+            _ if options.strict => None,
+            _ if lag <= fallback.recovery_point => Some(Finding::changed(OBJECT, why)),
+            TimeRequest::Latest => {
+                let lost = format!("what was committed until {requested}");
+                let help = "tables that the log covers can be restored further, by their names";
+                Some(Finding::missing(lost, format!("restoring {why}")).help(help))
+            }
+            TimeRequest::Time | TimeRequest::Name => None,
+        })
+    }
+
+    /// Returns the time of a database's last point until the requested time, usable or not.
+    async fn last_point_time(
+        &self,
+        selected: &SelectedDatabase,
+    ) -> Result<Option<Timestamp>, Fault> {
+        let database = selected.newest()?.catalog.relation_id(Oid(0));
+        let Some(segment) = self.log.point_segment(database) else {
+            return Ok(None);
+        };
+        Ok(self
+            .log
+            .point(database, segment)
+            .await?
+            .map(|point| point.time))
+    }
+}
+
+fn describe_lag(lag: Millis) -> String {
+    match lag.0 {
+        0..60_000 => format!("{}.{:03} s", lag.0 / 1000, lag.0 % 1000),
+        _ => Millis(lag.0.next_multiple_of(1000)).in_words(),
+    }
+}

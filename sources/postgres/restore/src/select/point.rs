@@ -1,0 +1,105 @@
+//! Chooses the complete point that a restore uses.
+
+use holdfast_postgres_layer::gaps::ALTERED;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_state::point::{Probe, StoredPoint};
+use holdfast_types::{ErrorCode, Fault, SegmentId};
+
+use super::choice::choose_again;
+use super::log::LogRestore;
+use super::skipped_objects::SkippedObjects;
+use super::unknown_objects::UnknownObjects;
+use super::{SelectedDatabase, TargetDatabase};
+
+/// A complete point that has all that is restored from a database.
+pub(super) struct UsablePoint {
+    pub(super) stored: StoredPoint,
+    into: TargetDatabase,
+}
+
+impl LogRestore<'_> {
+    /// Finds the last usable point after the end of a database's newest layer.
+    pub(super) async fn find_point(
+        &self,
+        selected: &SelectedDatabase,
+    ) -> Result<Option<Box<UsablePoint>>, Fault> {
+        let base = &selected.newest()?.catalog;
+        let database = base.relation_id(Oid(0));
+        let last = self.log.point_segment(database);
+        let Some(last) = last.filter(|last| last.timeline == base.timeline) else {
+            return Ok(None);
+        };
+        let segments = match self.probe(selected, last).await? {
+            Probe::TooEarly => return Ok(None),
+            Probe::Usable(point) => return Ok(Some(point)),
+            Probe::TooLate => self.log.segments_to(database, base.end.0, last).await?,
+        };
+        let mut low = 0;
+        let mut high = segments.len();
+        let mut found = None;
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.probe(selected, segments[middle]).await? {
+                Probe::TooEarly => low = middle + 1,
+                Probe::Usable(point) => (low, found) = (middle + 1, Some(point)),
+                Probe::TooLate => high = middle,
+            }
+        }
+        Ok(found)
+    }
+
+    async fn probe(
+        &self,
+        selected: &SelectedDatabase,
+        segment: SegmentId,
+    ) -> Result<Probe<UsablePoint>, Fault> {
+        let probing = selected
+            .state
+            .probe_point(self.chain(), segment, self.requested_time());
+        let stored = match probing.await? {
+            Probe::TooEarly => return Ok(Probe::TooEarly),
+            Probe::Usable(stored) => *stored,
+            Probe::TooLate => return Ok(Probe::TooLate),
+        };
+        match choose_again(self.restore, selected, &stored.layer) {
+            Ok(into) => Ok(Probe::Usable(Box::new(UsablePoint { stored, into }))),
+            Err(fault) if matches!(fault.code, ErrorCode::NotFound | ErrorCode::NotCovered) => {
+                Ok(Probe::TooLate)
+            }
+            Err(fault) => Err(fault),
+        }
+    }
+
+    /// Moves the database to a point. The log may turn out to have `gaps`.
+    pub(super) async fn apply_point(
+        &self,
+        selected: &mut SelectedDatabase,
+        UsablePoint { stored, into }: UsablePoint,
+        gaps: &mut UnknownObjects,
+    ) -> Result<(), Fault> {
+        let restore = self.restore;
+        selected.without =
+            SkippedObjects::find(restore, &stored.layer, &into, self.layer_reader).await?;
+        selected.into = into;
+        let tables = selected
+            .list_restored(&stored.layer)
+            .map(|it| it.layout.oid);
+        let tables = tables.collect();
+        restore.steps.begin("reading the collected log", 0, 0);
+        let reads_rows = restore.options.reads_rows();
+        let adding = selected
+            .state
+            .add_point(self.chain(), stored, &tables, reads_rows);
+        let reshaped = adding.await?;
+        restore.steps.clear();
+        let newest = selected.newest()?;
+        for entry in reshaped.into_iter().filter_map(|oid| newest.relation(oid)) {
+            gaps.add(
+                &newest.catalog.facts.name,
+                &entry.layout.display_name(),
+                ALTERED,
+            );
+        }
+        Ok(())
+    }
+}

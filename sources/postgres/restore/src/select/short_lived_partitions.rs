@@ -1,0 +1,274 @@
+//! Finds tables that were partitions only between two known states of a database.
+//!
+//! No backup has them as partitions, so their parent cannot be restored as of a point at which it
+//! had their rows. The change log shows them if they were written to, unless their parent is missing
+//! from the publication. But it does not say which table the parent is.
+
+use holdfast_postgres_layer::catalog::{DatabaseCatalog, Partitions};
+use holdfast_postgres_layer::description::PartitionState;
+use holdfast_postgres_layer::name_list::list;
+use holdfast_postgres_log::changes::UnplannedRelation;
+use holdfast_postgres_schema::PG_CLASS;
+use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
+use holdfast_postgres_server::layout::{DefinitionReason, Handling, Layout, Oid};
+use holdfast_postgres_state::instant::before;
+use holdfast_postgres_state::segment::SegmentState;
+use holdfast_source::LogReader;
+use holdfast_types::{Fault, SegmentId};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::SelectedDatabase;
+use super::unknown_objects::UnknownObjects;
+use crate::Finding;
+
+/// The number of segments before a restore point's whose partitions may still have existed at that
+/// point. A segment is described after its end, so the previous one is not enough.
+const RECENT_SEGMENTS: usize = 2;
+
+/// The schemas and names of tables that may have been partitions.
+type SeenPartitions = BTreeMap<Oid, (String, String)>;
+
+/// Adds the new tables that may have been partitions with rows at a restore point inside the newest
+/// layer.
+pub(super) fn check_layer(
+    selected: &SelectedDatabase,
+    before: &DatabaseCatalog,
+    unknown: &mut UnknownObjects,
+) -> Result<(), Fault> {
+    let newest = &selected.newest()?.catalog;
+    let changed = newest.unplanned.iter();
+    let changed = changed.filter(|it| selected.state.upto.is_none_or(|upto| it.first < upto));
+    add_unrecorded(
+        selected,
+        name_candidates(changed, before),
+        before,
+        newest.partitions.as_slice(),
+        unknown,
+    )
+}
+
+/// Adds the partitions that may have existed at a restore point in the last of `segments`. `state`
+/// describes that segment, and `changed` comes from the log up to the point. Returns the findings
+/// for what the follower could not see.
+pub(super) async fn check_log(
+    selected: &SelectedDatabase,
+    log: &dyn LogReader,
+    segments: &[SegmentId],
+    state: &SegmentState,
+    changed: Vec<UnplannedRelation>,
+    unknown: &mut UnknownObjects,
+) -> Result<Vec<Finding>, Fault> {
+    let base = &selected.newest()?.catalog;
+    let newest_first = || segments.iter().rev();
+    // The oldest description that is read below has the partitions that were changed before.
+    let since = newest_first().nth(RECENT_SEGMENTS).map_or(0, |it| it.end);
+    let recent = changed.iter().filter(|it| it.last.0 >= since);
+    // A later backup publishes new tables, so a change does not make one a partition.
+    let now = &state.description.schema;
+    let names = BTreeSet::from_iter(now.relations.values().map(|it| (&it.schema, &it.name)));
+    let exists = |it: &UnplannedRelation| match it.oid {
+        Oid(0) => names.contains(&(&it.schema, &it.name)),
+        oid => now.relations.contains_key(&oid),
+    };
+    let mut seen = name_candidates(recent.filter(|it| !exists(it)), base);
+    let mut watched = vec![state.details.partitions];
+    let mut marks = None;
+    for segment in newest_first().skip(1).take(RECENT_SEGMENTS) {
+        let earlier = SegmentState::read(log, base.relation_id(Oid(0)), *segment).await?;
+        watched.push(earlier.details.partitions);
+        let mut schema = earlier.description.schema;
+        for (oid, _) in schema.partitions {
+            let table = schema.relations.remove(&oid);
+            seen.extend(table.map(|table| (oid, (table.schema, table.name))));
+        }
+        marks = Some(schema.marks);
+    }
+    add_unrecorded(selected, seen, base, now.partitions.as_slice(), unknown)?;
+    if unknown.is_empty() && watched.contains(&PartitionState::Unsteady) {
+        for table in partitioned_tables(selected)? {
+            unknown.add(
+                &base.facts.name,
+                &table,
+                "it may have had another partition at that time",
+            );
+        }
+    }
+
+    let mut findings = Vec::new();
+    if watched.contains(&PartitionState::Unwatched) {
+        findings.extend(find_unseen_partitions(
+            selected,
+            "while the follower was disconnected",
+        )?);
+    }
+    let of_layer = base
+        .definitions
+        .as_ref()
+        .filter(|_| segments.len() <= RECENT_SEGMENTS);
+    if let Some(then) = of_layer.map(|it| &it.objects).or(marks.as_ref()) {
+        findings.extend(find_hidden_changes(
+            selected,
+            then,
+            &now.marks,
+            "within one segment",
+        )?);
+    }
+    Ok(findings)
+}
+
+/// Returns those of the changed tables that may have been partitions. A publication has no others. A
+/// log with only names has all, so there their columns decide. One that is gone gets an unused OID.
+fn name_candidates<'a>(
+    changed: impl Iterator<Item = &'a UnplannedRelation>,
+    earlier: &DatabaseCatalog,
+) -> SeenPartitions {
+    let layouts = || earlier.relations.iter().map(|entry| &entry.layout);
+    let known = BTreeSet::from_iter(layouts().map(|it| (&it.schema, &it.name)));
+    let partitions = Partitions::new(earlier);
+    let partitioned =
+        layouts().filter(|it| it.handling == Handling::Definition(DefinitionReason::Partitioned));
+    // Only a partition shows the columns of its table.
+    let examples = partitioned.map(|table| {
+        partitions
+            .of(table.oid)
+            .into_iter()
+            .find(|it| it.layout.handling.has_rows())
+    });
+    let examples = Vec::from_iter(examples.map(|example| example.map(|it| &it.layout)));
+    let has = |layout: &Layout, name: &String| {
+        layout.generated.contains(name) || layout.columns.iter().any(|it| it.name == *name)
+    };
+    let candidates = changed.filter(|it| {
+        it.columns.as_ref().is_none_or(|columns| {
+            let fits = |example: &Option<&Layout>| {
+                example.is_none_or(|layout| columns.iter().all(|name| has(layout, name)))
+            };
+            !known.contains(&(&it.schema, &it.name)) && examples.iter().any(fits)
+        })
+    });
+    let numbered = candidates.zip((0..=u32::MAX).rev()).map(|(it, unused)| {
+        let oid = if it.oid == Oid(0) {
+            Oid(unused)
+        } else {
+            it.oid
+        };
+        (oid, (it.schema.clone(), it.name.clone()))
+    });
+    numbered.collect()
+}
+
+/// Adds the tables that are neither in the earlier layer nor among the later `partitions`, if a
+/// partitioned table is restored.
+fn add_unrecorded(
+    selected: &SelectedDatabase,
+    mut seen: SeenPartitions,
+    earlier: &DatabaseCatalog,
+    partitions: &[(Oid, Oid)],
+    unknown: &mut UnknownObjects,
+) -> Result<(), Fault> {
+    let Some(then) = &earlier.definitions else {
+        return Ok(());
+    };
+    if partitioned_tables(selected)?.is_empty() {
+        return Ok(());
+    }
+    for (partition, _) in partitions {
+        seen.remove(partition);
+    }
+    let database = selected.source_name()?;
+    let by_backup = earlier.left_out.exclude.read()?;
+    let exclusions = [&by_backup, &selected.without.patterns];
+    for (oid, (schema, name)) in seen {
+        let is_known = then.objects.contains_key(&ObjectKey::new(PG_CLASS, oid));
+        let is_excluded =
+            (exclusions.iter()).any(|exclusion| exclusion.has_table(database, &schema, &name));
+        if !is_known && !is_excluded {
+            let shown = format!("{schema}.{name}").escape_debug().to_string();
+            unknown.add(database, &shown, "possibly a partition at that time");
+        }
+    }
+    Ok(())
+}
+
+/// Returns the findings for short-lived objects and changes that may have left no trace. Only a dry
+/// run shows the one for the database, because such objects do not make others wrong.
+pub fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Fault> {
+    let mut findings = Vec::new();
+    if selected.state.upto.is_none() || selected.state.point().is_some() {
+        return Ok(findings);
+    }
+    if selected.chosen().is_none() {
+        findings.push(Finding::remark(
+            "objects created and dropped within one layer",
+            "no backup contains them",
+        ));
+    }
+    // The collected log has findings of its own.
+    if selected.state.log.is_some() {
+        return Ok(findings);
+    }
+    findings.extend(find_unseen_partitions(selected, "within the last layer")?);
+    let then = before(&selected.state.layers)?.catalog.definitions.as_ref();
+    if let Some((then, now)) = then.zip(selected.newest()?.catalog.definitions.as_ref()) {
+        let when = "within the last layer";
+        findings.extend(find_hidden_changes(
+            selected,
+            &then.objects,
+            &now.objects,
+            when,
+        )?);
+    }
+    Ok(findings)
+}
+
+fn find_unseen_partitions(
+    selected: &SelectedDatabase,
+    when: &str,
+) -> Result<Option<Finding>, Fault> {
+    let tables = partitioned_tables(selected)?;
+    let how = format!(
+        "a table that was a partition only {when} can go unnoticed, and its rows are then missing"
+    );
+    Ok((!tables.is_empty())
+        .then(|| Finding::changed(format!("partitions of {}", list(&tables)), how)))
+}
+
+/// A new file of a table or of an index hides a change to its row in `pg_class` that was undone.
+fn find_hidden_changes(
+    selected: &SelectedDatabase,
+    then: &BTreeMap<ObjectKey, DefinitionMark>,
+    now: &BTreeMap<ObjectKey, DefinitionMark>,
+    when: &str,
+) -> Result<Option<Finding>, Fault> {
+    let tables = restored_tables(selected, |layout| {
+        let key = ObjectKey::new(PG_CLASS, layout.oid);
+        now.get(&key)
+            .zip(then.get(&key))
+            .is_some_and(|(now, then)| now.has_new_file(*then))
+    })?;
+    let how = format!(
+        "a privilege or setting, such as UNLOGGED, that was changed and changed back {when} goes unnoticed after TRUNCATE, REINDEX or REFRESH"
+    );
+    Ok((!tables.is_empty())
+        .then(|| Finding::changed(format!("properties of {}", list(&tables)), how)))
+}
+
+fn partitioned_tables(selected: &SelectedDatabase) -> Result<Vec<String>, Fault> {
+    let partitioned = Handling::Definition(DefinitionReason::Partitioned);
+    restored_tables(selected, |layout| layout.handling == partitioned)
+}
+
+/// Returns the names of the restored tables that pass the filter.
+fn restored_tables(
+    selected: &SelectedDatabase,
+    passes: impl Fn(&Layout) -> bool,
+) -> Result<Vec<String>, Fault> {
+    let chosen = selected.chosen();
+    let layouts = (selected.newest()?.catalog.relations.iter()).map(|entry| &entry.layout);
+    let restored = layouts.filter(|layout| {
+        passes(layout)
+            && chosen.as_ref().is_none_or(|it| it.contains(&layout.oid))
+            && !selected.without.relations.contains(&layout.oid)
+    });
+    Ok(restored.map(Layout::display_name).collect())
+}

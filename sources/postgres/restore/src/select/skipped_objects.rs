@@ -1,0 +1,259 @@
+//! The objects that a restore skips: excluded ones, those that the backup left out, and their
+//! dependents.
+
+use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
+use holdfast_postgres_server::layout::{Handling, Oid, WholeReason};
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{ExclusionPatterns, Fault, Globals, Target};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{LayerCatalog, SelectedDatabase, TargetDatabase};
+use crate::Finding;
+
+/// The extension that a restore test leaves out. It can exist in only one database of a server, and
+/// would run its jobs there.
+pub const PG_CRON: &str = "pg_cron";
+/// The schema of that extension's objects.
+pub const CRON_SCHEMA: &str = "cron";
+
+/// The objects of a database that a restore does not create.
+#[derive(Debug, Clone, Default)]
+pub struct SkippedObjects {
+    /// The skipped entries of the schema archive.
+    pub entries: BTreeSet<EntryId>,
+    pub relations: BTreeSet<Oid>,
+    /// The objects that are missing although they were not excluded, each with the reason.
+    missing: Vec<(String, String)>,
+    /// Whether pg_cron is skipped.
+    skips_cron: bool,
+    /// The patterns that match something.
+    used: BTreeSet<String>,
+    /// The exclusion patterns.
+    pub patterns: ExclusionPatterns,
+}
+
+impl SkippedObjects {
+    pub async fn find(
+        restore: &LoggedRestore,
+        newest: &LayerCatalog,
+        into: &TargetDatabase,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Self, Fault> {
+        let exclude = &restore.job_options.exclude;
+        let patterns = exclude.read()?;
+        let left_out = &newest.catalog.left_out;
+        let mut without = Self::default();
+        if *into == TargetDatabase::New(None) {
+            let unread = left_out.unread.iter().map(|(table, why)| {
+                let why = format!("the backup was made without it: {why}");
+                (format!("table {table}"), why)
+            });
+            without.missing.extend(unread);
+        }
+        without.patterns = patterns.clone();
+        let is_excluding = !patterns.schemas.is_empty() || !patterns.tables.is_empty();
+        let mut extensions = newest.catalog.facts.extensions.iter();
+        without.skips_cron = restore.job_options.purpose().is_test()
+            && *into == TargetDatabase::New(None)
+            && extensions.any(|extension| extension.name == PG_CRON);
+        if !is_excluding && left_out.dependents.is_empty() && !without.skips_cron {
+            return Ok(without);
+        }
+        let bytes = layer_reader
+            .blob(newest.layer, &newest.catalog.schema)
+            .await?;
+        let archive = Archive::parse(&bytes)?;
+        let database = newest.catalog.facts.name.as_str();
+        let excluded = archive.entries.iter();
+        let excluded = excluded.filter(|entry| is_excluded(&patterns, database, entry));
+        let excluded: BTreeSet<EntryId> = excluded.map(|entry| entry.id).collect();
+        let dependents: BTreeSet<(Oid, Oid)> = left_out.dependents.iter().copied().collect();
+        let broken = archive.entries.iter();
+        let broken = broken.filter(|entry| dependents.contains(&(entry.catalog, entry.oid)));
+        let chosen = into.tables();
+        let first = broken.map(|entry| entry.id).chain(excluded.iter().copied());
+        without.entries = archive.with_dependents(first.collect());
+        let by_id = archive.by_id();
+        for entry in &archive.entries {
+            if !without.entries.contains(&entry.id) {
+                continue;
+            }
+            if entry.kind() == Kind::Table {
+                without.relations.insert(entry.oid);
+            }
+            let gone = &without.entries;
+            if !excluded.contains(&entry.id) && is_missed(&by_id, gone, chosen.as_ref(), entry) {
+                let why = "it depends on an object that is excluded or not in the backup";
+                let missing = (entry.display_name(), why.to_owned());
+                without.missing.push(missing);
+            }
+        }
+        // The tables of extensions have rows in the backup, but no entries in its schema.
+        let layouts = newest.catalog.relations.iter().map(|entry| &entry.layout);
+        let of_extension = Handling::Whole(WholeReason::ExtensionConfiguration);
+        let mut names = Vec::new();
+        for layout in layouts.filter(|layout| layout.handling == of_extension) {
+            names.push([database, layout.schema.as_str(), layout.name.as_str()]);
+            if patterns.has_table(database, &layout.schema, &layout.name) {
+                without.relations.insert(layout.oid);
+            }
+        }
+        without.use_patterns(exclude, &patterns, database, &archive, names);
+        if without.skips_cron {
+            without.skip_cron(&archive, newest);
+        }
+        Ok(without)
+    }
+
+    /// Skips pg_cron, its tables, the privileges on its objects, and whatever depends on it.
+    fn skip_cron(&mut self, archive: &Archive, newest: &LayerCatalog) {
+        let gone = find_cron_entries(archive);
+        let tables = archive.entries.iter();
+        let tables = tables.filter(|table| table.kind() == Kind::Table && gone.contains(&table.id));
+        self.relations.extend(tables.map(|entry| entry.oid));
+        let layouts = newest.catalog.relations.iter().map(|entry| &entry.layout);
+        let of_extension = Handling::Whole(WholeReason::ExtensionConfiguration);
+        let layouts = layouts
+            .filter(|layout| layout.schema == CRON_SCHEMA && layout.handling == of_extension);
+        self.relations.extend(layouts.map(|layout| layout.oid));
+        self.entries.extend(gone);
+    }
+
+    fn use_patterns<'a>(
+        &mut self,
+        exclude: &holdfast_types::Exclusions,
+        patterns: &ExclusionPatterns,
+        database: &'a str,
+        archive: &'a Archive,
+        mut names: Vec<[&'a str; 3]>,
+    ) {
+        let relations = archive.entries.iter().filter(|entry| is_relation(entry));
+        names.extend(relations.map(|relation| {
+            [
+                database,
+                relation.schema.as_deref().unwrap_or_default(),
+                &relation.name,
+            ]
+        }));
+        for (text, pattern) in exclude.tables.iter().zip(&patterns.tables) {
+            if names.iter().any(|name| pattern.matches(name)) {
+                self.used.insert(text.clone());
+            }
+        }
+        for (text, pattern) in exclude.schemas.iter().zip(&patterns.schemas) {
+            let mut schemas = archive
+                .entries
+                .iter()
+                .filter(|entry| entry.kind() == Kind::Schema);
+            if schemas.any(|schema| pattern.matches(&[database, &schema.name]))
+                || names
+                    .iter()
+                    .any(|[_, schema, _]| pattern.matches(&[database, schema]))
+            {
+                self.used.insert(text.clone());
+            }
+        }
+    }
+
+    /// Returns a finding for each object that is skipped although it was not excluded.
+    pub fn findings(&self) -> impl Iterator<Item = Finding> {
+        let missing = self.missing.iter();
+        let how = "a restore test leaves it out, with its jobs and whatever depends on it";
+        let cron = (self.skips_cron).then(|| Finding::changed(format!("extension {PG_CRON}"), how));
+        (missing.map(|(object, why)| Finding::missing(object, why))).chain(cron)
+    }
+}
+
+/// Returns pg_cron, the privileges on its objects, and whatever depends on it.
+pub fn find_cron_entries(archive: &Archive) -> BTreeSet<EntryId> {
+    let on_schema = format!("SCHEMA \"{CRON_SCHEMA}\"");
+    let own = archive.entries.iter().filter(|entry| match entry.kind() {
+        Kind::Extension => entry.name == PG_CRON,
+        _ => entry.schema.as_deref() == Some(CRON_SCHEMA) || entry.name == on_schema,
+    });
+    archive.with_dependents(own.map(|entry| entry.id).collect())
+}
+
+fn is_relation(entry: &Entry) -> bool {
+    matches!(
+        entry.kind(),
+        Kind::Table | Kind::ForeignTable | Kind::View | Kind::MaterializedView | Kind::Sequence
+    )
+}
+
+fn is_excluded(patterns: &ExclusionPatterns, database: &str, entry: &Entry) -> bool {
+    match (&entry.schema, entry.kind()) {
+        (_, Kind::Schema) => patterns.has_schema(database, &entry.name),
+        (Some(schema), _) if is_relation(entry) => {
+            patterns.has_table(database, schema, &entry.name)
+        }
+        (Some(schema), _) => patterns.has_schema(database, schema),
+        (None, _) => false,
+    }
+}
+
+/// Whether an object is worth reporting itself, and is not just part of another skipped object. In
+/// a table restore, only the objects of the chosen tables are reported.
+fn is_missed(
+    by_id: &BTreeMap<EntryId, &Entry>,
+    gone: &BTreeSet<EntryId>,
+    chosen: Option<&BTreeSet<Oid>>,
+    entry: &Entry,
+) -> bool {
+    let is_wanted = |table: &Entry| chosen.is_none_or(|chosen| chosen.contains(&table.oid));
+    match entry.kind() {
+        Kind::Table | Kind::ForeignTable => is_wanted(entry),
+        Kind::View | Kind::MaterializedView | Kind::Function | Kind::Type => chosen.is_none(),
+        Kind::ForeignKey | Kind::Other => {
+            let needs = entry
+                .needs
+                .iter()
+                .filter_map(|need| by_id.get(need).copied());
+            let mut tables = needs.filter(|need| is_relation(need) && need.schema == entry.schema);
+            let is_own = |table: &Entry| entry.own_name(&table.name).len() < entry.name.len();
+            tables.any(|table| is_own(table) && is_wanted(table) && !gone.contains(&table.id))
+        }
+        _ => false,
+    }
+}
+
+/// Returns a finding for each database that a restore of the whole source lacks because the backup
+/// omitted it.
+pub(crate) fn missing_databases(
+    restore: &LoggedRestore,
+    layer_reader: &dyn LayerReader,
+) -> Result<Vec<Finding>, Fault> {
+    let options = &restore.job_options;
+    if restore.target != Target::Source || options.globals == Globals::Only {
+        return Ok(Vec::new());
+    }
+    let exclude = options.exclude.read()?;
+    let missing = layer_reader.missing_databases().into_iter();
+    let missing = missing.filter(|(name, _)| !exclude.has_database(name));
+    Ok(missing
+        .map(|(name, why)| {
+            let object = format!("database {}", name.escape_debug());
+            Finding::missing(object, format!("the backup was made without it: {why}"))
+        })
+        .collect())
+}
+
+/// Notes the patterns that exclude nothing.
+pub(crate) fn note_unused(restore: &LoggedRestore, databases: &[SelectedDatabase]) {
+    if restore.job_options.globals == Globals::Only {
+        return;
+    }
+    let exclude = &restore.job_options.exclude;
+    let is_used = |text: &&String| {
+        databases
+            .iter()
+            .any(|database| database.without.used.contains(*text))
+    };
+    let patterns = exclude.schemas.iter().chain(&exclude.tables);
+    for text in patterns.filter(|text| !is_used(text)) {
+        let text = text.escape_debug();
+        (restore.notes).add(format!(
+            "{text} excludes nothing: the backup has no object of that name"
+        ));
+    }
+}

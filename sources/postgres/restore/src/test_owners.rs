@@ -1,0 +1,53 @@
+//! Decides whether a restore test gives objects to their owners.
+//!
+//! A backup role can read everything, and is usually not a member of the owners. Its test still
+//! proves the definitions and rows.
+
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::Fault;
+
+use crate::Restorer;
+use crate::plan::{TargetFacts, owners};
+use crate::select::Selection;
+
+impl Restorer {
+    /// Returns a restore test without owners, if this role cannot assign them all.
+    pub(crate) async fn fit_to_role(
+        &self,
+        restore: &LoggedRestore,
+        selection: &Selection,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Option<Box<LoggedRestore>>, Fault> {
+        if !restore.job_options.purpose().is_test() {
+            return Ok(None);
+        }
+        let ask = async || {
+            let target = TargetFacts::read(&self.target.maintenance().await?).await?;
+            let mut strangers = target.roles.difference(&target.member_of);
+            if target.is_superuser {
+                return Ok::<_, Fault>(true);
+            }
+            let owners = owners(selection, layer_reader).await?;
+            Ok(!strangers.any(|role| owners.contains(role)))
+        };
+        if *Box::pin(selection.may_assign_owners.get_or_try_init(ask)).await? {
+            return Ok(None);
+        }
+        let mut fitted = Box::new(restore.clone());
+        fitted.options.owners = false;
+        Ok(Some(fitted))
+    }
+}
+
+/// Notes what a restore test leaves out, so that nobody takes it for more than it is.
+pub(crate) fn note_untested(restore: &LoggedRestore) {
+    if !restore.job_options.purpose().is_test() {
+        return;
+    }
+    restore.notes.add(if restore.options.owners {
+        "not tested: creating the roles and tablespaces, as on an empty server"
+    } else {
+        "not tested: creating the roles and tablespaces, and giving the objects to their owners; \
+         a real restore needs a role that is a member of those owners"
+    }.to_owned());
+}

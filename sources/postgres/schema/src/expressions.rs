@@ -1,0 +1,205 @@
+//! Finds expressions that use operators or functions that are not built in.
+//!
+//! PostgreSQL's text of a definition omits some operators: those of `IS DISTINCT FROM`, `NULLIF`,
+//! `CASE x WHEN` and `JOIN … USING`. Under a different search path, the text is rejected or changes
+//! its meaning. A function may also resolve names through its caller's search path. A backup
+//! therefore records what each such expression uses, and its owner's search path. A restore finds a
+//! path under which the expression is the same.
+
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::query_rows;
+use holdfast_types::Fault;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// An object with an expression that uses non-built-in operators or functions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expression {
+    /// The system catalog of the object.
+    pub catalog: Oid,
+    /// The object's OID in that catalog.
+    pub oid: Oid,
+    /// The system catalog of the object's home: the relation, type or function that it is or
+    /// belongs to.
+    pub home_catalog: Oid,
+    /// The OID of the home object.
+    pub home: Oid,
+    /// The kinds of expressions, each with the operator or function that it uses.
+    pub uses: Vec<String>,
+    /// The schemas of these operators and functions.
+    pub schemas: Vec<String>,
+    /// The owner's search path in the database, with `$user` replaced by the owner's name.
+    pub search_path: String,
+}
+
+impl Expression {
+    /// Returns a search path under which the object's functions resolve names as they did at the
+    /// source: the owner's path, followed by `schemas`.
+    #[must_use]
+    pub fn running_path(&self) -> String {
+        let schemas = self.schemas.iter().map(String::as_str);
+        join_paths([self.search_path.clone()], schemas)
+    }
+}
+
+/// Extracts the operators and functions that an object uses from its stored node tree, `t.tree`.
+const USES: &str = "
+  SELECT json_agg(DISTINCT x.use) AS uses, json_agg(DISTINCT x.schema) AS schemas FROM (
+    SELECT m[1] || ' ' || o.oid::pg_catalog.regoperator::text AS use, n.nspname AS schema
+    FROM pg_catalog.regexp_matches(t.tree, '\\{((?:CASEWHEN :expr \\{)?[A-Z]+) :opno (\\d+)', 'g') AS m
+    JOIN pg_catalog.pg_operator AS o ON o.oid = m[2]::pg_catalog.oid JOIN pg_catalog.pg_namespace AS n ON n.oid = o.oprnamespace
+    WHERE o.oid >= 16384
+  UNION ALL SELECT 'FUNCTION ' || p.oid::pg_catalog.regprocedure::text, n.nspname
+    FROM pg_catalog.regexp_matches(t.tree, '\\{(?:FUNCEXPR :funcid (\\d+) [^{]*:funcformat 0|AGGREF :aggfnoid (\\d+)|WINDOWFUNC :winfnoid (\\d+))', 'g') AS m
+    JOIN pg_catalog.pg_proc AS p ON p.oid = COALESCE(m[1], m[2], m[3])::pg_catalog.oid
+    JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace
+    WHERE p.oid >= 16384) AS x";
+
+/// Selects the stored node trees of an object `d` from any catalog, with its home object and owner.
+/// An inherited check that is not validated is skipped, because it comes with its parent's check
+/// and not with the table.
+const TREES: &str = "
+    SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, pg_catalog.concat(r.ev_qual, r.ev_action)
+    FROM pg_catalog.pg_rewrite AS r JOIN pg_catalog.pg_class AS c ON c.oid = r.ev_class
+    WHERE d.classid = 'pg_catalog.pg_rewrite'::pg_catalog.regclass AND r.oid = d.objid
+  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, pg_catalog.concat(p.polqual, p.polwithcheck)
+    FROM pg_catalog.pg_policy AS p JOIN pg_catalog.pg_class AS c ON c.oid = p.polrelid
+    WHERE d.classid = 'pg_catalog.pg_policy'::pg_catalog.regclass AND p.oid = d.objid
+  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, g.tgqual::text
+    FROM pg_catalog.pg_trigger AS g JOIN pg_catalog.pg_class AS c ON c.oid = g.tgrelid
+    WHERE d.classid = 'pg_catalog.pg_trigger'::pg_catalog.regclass AND g.oid = d.objid
+  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, k.conbin::text
+    FROM pg_catalog.pg_constraint AS k JOIN pg_catalog.pg_class AS c ON c.oid = k.conrelid
+    WHERE d.classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND k.oid = d.objid AND (k.coninhcount = 0 OR k.convalidated)
+  UNION ALL SELECT 'pg_catalog.pg_type'::pg_catalog.regclass, y.oid, y.typowner, k.conbin::text
+    FROM pg_catalog.pg_constraint AS k JOIN pg_catalog.pg_type AS y ON y.oid = k.contypid
+    WHERE d.classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND k.oid = d.objid
+  UNION ALL SELECT 'pg_catalog.pg_type'::pg_catalog.regclass, y.oid, y.typowner, y.typdefaultbin::text
+    FROM pg_catalog.pg_type AS y WHERE d.classid = 'pg_catalog.pg_type'::pg_catalog.regclass AND y.oid = d.objid
+  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, f.adbin::text
+    FROM pg_catalog.pg_attrdef AS f JOIN pg_catalog.pg_class AS c ON c.oid = f.adrelid
+    WHERE d.classid = 'pg_catalog.pg_attrdef'::pg_catalog.regclass AND f.oid = d.objid
+  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, pg_catalog.concat(i.indexprs, i.indpred)
+    FROM pg_catalog.pg_index AS i JOIN pg_catalog.pg_class AS c ON c.oid = i.indrelid
+    WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND i.indexrelid = d.objid
+  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, p.partexprs::text
+    FROM pg_catalog.pg_partitioned_table AS p JOIN pg_catalog.pg_class AS c ON c.oid = p.partrelid
+    WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND p.partrelid = d.objid
+  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, s.stxexprs::text
+    FROM pg_catalog.pg_statistic_ext AS s JOIN pg_catalog.pg_class AS c ON c.oid = s.stxrelid
+    WHERE d.classid = 'pg_catalog.pg_statistic_ext'::pg_catalog.regclass AND s.oid = d.objid
+  UNION ALL SELECT 'pg_catalog.pg_proc'::pg_catalog.regclass, p.oid, p.proowner, pg_catalog.concat(p.prosqlbody, p.proargdefaults)
+    FROM pg_catalog.pg_proc AS p WHERE d.classid = 'pg_catalog.pg_proc'::pg_catalog.regclass AND p.oid = d.objid";
+
+/// The node trees that exist only in version 15 and later.
+const TREES_SINCE_15: &str = "
+  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, p.prqual::text
+    FROM pg_catalog.pg_publication_rel AS p JOIN pg_catalog.pg_class AS c ON c.oid = p.prrelid
+    WHERE d.classid = 'pg_catalog.pg_publication_rel'::pg_catalog.regclass AND p.oid = d.objid";
+
+/// Computes the search path of role `t.owner` in the database, from its most specific setting.
+const OWNERS_PATH: &str = "
+  pg_catalog.replace(COALESCE(
+    (SELECT pg_catalog.substr(x.setting, 13) FROM pg_catalog.pg_db_role_setting AS s, pg_catalog.unnest(s.setconfig) AS x(setting)
+     WHERE pg_catalog.starts_with(x.setting, 'search_path=') AND s.setrole IN (0, t.owner)
+       AND s.setdatabase IN (0, (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()))
+     ORDER BY s.setrole = 0, s.setdatabase = 0 LIMIT 1),
+    (SELECT CASE WHEN EXISTS (SELECT FROM pg_catalog.pg_db_role_setting AS s, pg_catalog.pg_roles AS r
+              WHERE r.rolname = current_user AND s.setrole = r.oid) THEN boot_val ELSE reset_val END
+     FROM pg_catalog.pg_settings WHERE name = 'search_path')),
+    '\"$user\"', pg_catalog.quote_ident(pg_catalog.pg_get_userbyid(t.owner)))";
+
+/// Selects the dependencies on operators and functions that are not built in.
+const DEPENDENCIES: &str = "FROM pg_catalog.pg_depend
+    WHERE refclassid IN ('pg_catalog.pg_operator'::pg_catalog.regclass, 'pg_catalog.pg_proc'::pg_catalog.regclass)
+      AND refobjid >= 16384";
+
+/// Builds the statement that lists objects with such expressions. `columns` may name `d.classid`,
+/// `d.objid`, `t.home_class`, `t.home`, `t.owner`, `u.uses` and `u.schemas`. `condition` filters
+/// rows of `pg_depend`.
+fn statement(major: u32, columns: &str, condition: &str) -> String {
+    let more = if major >= 15 { TREES_SINCE_15 } else { "" };
+    format!(
+        "SELECT {columns} FROM (SELECT DISTINCT classid, objid {DEPENDENCIES} {condition}) AS d
+         CROSS JOIN LATERAL ({TREES}{more}) AS t(home_class, home, owner, tree)
+         CROSS JOIN LATERAL ({USES}) AS u
+         WHERE t.tree <> '' AND u.uses IS NOT NULL ORDER BY d.classid, d.objid"
+    )
+}
+
+/// Lists the database's objects with such expressions. The session's search path must be empty.
+///
+/// # Errors
+/// The query fails.
+pub async fn capture(session: &Session) -> Result<Vec<Expression>, Fault> {
+    const WHAT: &str = "cannot list the objects that expressions use";
+    // Planning the whole statement takes much longer than this check.
+    let any = format!("SELECT 1 {DEPENDENCIES} LIMIT 1");
+    if query_rows(session, WHAT, &any).await?.is_empty() {
+        return Ok(Vec::new());
+    }
+    let columns = format!(
+        "d.classid::pg_catalog.oid, d.objid, t.home_class::pg_catalog.oid, t.home, u.uses, u.schemas, {OWNERS_PATH}"
+    );
+    let sql = statement(session.info().major(), &columns, "");
+    let rows = query_rows(session, WHAT, &sql).await?;
+    let expression = |row: &holdfast_postgres_server::text_row::TextRow| {
+        Ok(Expression {
+            catalog: row.oid(0)?,
+            oid: row.oid(1)?,
+            home_catalog: row.oid(2)?,
+            home: row.oid(3)?,
+            uses: row.list(4)?,
+            schemas: row.list(5)?,
+            search_path: row.text(6),
+        })
+    };
+    rows.iter().map(expression).collect()
+}
+
+/// Returns the operators and functions that a constraint uses. The session's search path must be
+/// empty.
+///
+/// # Errors
+/// The query fails.
+pub async fn of_constraint(session: &Session, constraint: Oid) -> Result<BTreeSet<String>, Fault> {
+    let own = format!(
+        "AND classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND objid = {constraint}"
+    );
+    let sql = statement(session.info().major(), "u.uses", &own);
+    all_uses(session, &sql).await
+}
+
+/// Returns the operators and functions used by the expressions that the open transaction created.
+/// Leaves the search path empty.
+///
+/// # Errors
+/// The query fails.
+pub async fn uses_in_current_transaction(session: &Session) -> Result<BTreeSet<String>, Fault> {
+    let own = "AND xmin = pg_catalog.pg_current_xact_id()::pg_catalog.xid";
+    let sql = format!(
+        "SET LOCAL search_path = ''; {}",
+        statement(session.info().major(), "u.uses", own)
+    );
+    all_uses(session, &sql).await
+}
+
+async fn all_uses(session: &Session, sql: &str) -> Result<BTreeSet<String>, Fault> {
+    let mut uses = BTreeSet::new();
+    for row in query_rows(session, "cannot read the dependencies of an object", sql).await? {
+        uses.extend(row.list(0)?);
+    }
+    Ok(uses)
+}
+
+/// Concatenates search paths and schemas into one search path.
+pub fn join_paths<'a>(
+    paths: impl IntoIterator<Item = String>,
+    schemas: impl IntoIterator<Item = &'a str>,
+) -> String {
+    let paths = paths.into_iter().filter(|path| !path.trim().is_empty());
+    let schemas = schemas.into_iter().map(quote);
+    paths.chain(schemas).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,143 @@
+//! The databases of a server.
+
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+
+/// The maximum number of databases that an error lists.
+const MAX_DATABASES_IN_HINT: usize = 10;
+
+/// The templates that every server has. A session in `template1` would hold up each `CREATE DATABASE`.
+const OWN_TEMPLATES: [&str; 2] = ["template0", "template1"];
+
+/// A database, as listed in `pg_database`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Database {
+    /// The database's OID.
+    pub oid: Oid,
+    /// The database's name.
+    pub name: String,
+    /// The database's encoding, such as `UTF8`.
+    pub encoding: String,
+    /// Whether it accepts connections at all.
+    pub allows_connections: bool,
+    /// Whether it is a template for others.
+    pub is_template: bool,
+    /// Whether the role may connect.
+    pub may_connect: bool,
+    /// Whether the role may make a publication in it.
+    pub may_create: bool,
+    /// Whether the database belongs to the hosting provider and is not for users.
+    pub is_providers: bool,
+}
+
+/// Why a database cannot be entered, and the statement that opens it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Closure {
+    pub reason: &'static str,
+    pub remedy: String,
+}
+
+impl Closure {
+    const TO_ALL: &str = "it accepts no connections";
+    const TO_ROLE: &str = "the role may not connect to it";
+
+    /// Whether a layer has left a database out because it was closed.
+    pub fn is_reason(why: &str) -> bool {
+        [Self::TO_ALL, Self::TO_ROLE].contains(&why)
+    }
+}
+
+impl Database {
+    /// Whether a backup of the whole server is meant to have the database.
+    #[must_use]
+    pub fn is_ordinary(&self) -> bool {
+        !self.is_frozen_template()
+            && !OWN_TEMPLATES.contains(&self.name.as_str())
+            && !self.name.starts_with(crate::HIDDEN)
+    }
+
+    /// Whether it is a user's template that is closed on purpose, like `template0`.
+    pub fn is_frozen_template(&self) -> bool {
+        self.is_template && !self.allows_connections && !OWN_TEMPLATES.contains(&self.name.as_str())
+    }
+
+    /// Returns why `role`, which has listed the database, cannot enter it.
+    pub fn find_closure(&self, role: &str) -> Option<Closure> {
+        let name = quote(&self.name);
+        if !self.allows_connections {
+            return Some(Closure {
+                reason: Closure::TO_ALL,
+                remedy: format!("ALTER DATABASE {name} ALLOW_CONNECTIONS true;"),
+            });
+        }
+        (!self.may_connect).then(|| Closure {
+            reason: Closure::TO_ROLE,
+            remedy: format!("GRANT CONNECT ON DATABASE {name} TO {};", quote(role)),
+        })
+    }
+
+    /// Builds the error for a requested database that the server does not have.
+    pub fn missing(name: &str, present: &[Self]) -> Fault {
+        let ordinary = present.iter().filter(|database| database.is_ordinary());
+        let names: Vec<&str> = ordinary
+            .map(|database| database.name.as_str())
+            .take(MAX_DATABASES_IN_HINT)
+            .collect();
+        Fault::not_found(format!("there is no database {name}"))
+            .hint(format!("the server has {}", names.join(", ")))
+    }
+}
+
+/// The providers' internal databases, which users cannot connect to. Others are recognised by their
+/// owner.
+const PROVIDERS: &str = "'rdsadmin', 'cloudsqladmin', 'alloydbadmin', 'alloydbmetadata', 'azure_maintenance', 'azure_sys', '_dodb', '_aiven'";
+
+/// Matches a database whose `DROP` was interrupted. PostgreSQL marks it in `datconnlimit`, and it
+/// accepts no connections.
+const IS_DROPPED: &str = "d.datconnlimit = -2";
+
+/// Returns the sorted names of the databases left by an interrupted `DROP DATABASE`. They are
+/// unusable, and [`databases`] omits them.
+///
+/// # Errors
+/// The query fails.
+pub async fn half_dropped(session: &Session) -> Result<Vec<String>, Fault> {
+    let sql = format!(
+        "SELECT d.datname::text FROM pg_catalog.pg_database d WHERE {IS_DROPPED} ORDER BY 1"
+    );
+    let rows = session.query(&sql, &[]).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
+}
+
+/// Returns all databases of the server, sorted by name.
+///
+/// # Errors
+/// The query fails.
+pub async fn databases(session: &Session) -> Result<Vec<Database>, Fault> {
+    let sql = format!(
+            "SELECT d.oid, d.datname::text, pg_catalog.pg_encoding_to_char(d.encoding)::text, d.datallowconn, d.datistemplate,
+                    coalesce(pg_catalog.has_database_privilege(d.oid, 'CONNECT'), false),
+                    coalesce(pg_catalog.has_database_privilege(d.oid, 'CREATE'), false),
+                    d.datname IN ({PROVIDERS}) OR coalesce(o.rolsuper, false) AND EXISTS (
+                        SELECT FROM pg_catalog.pg_settings s
+                        WHERE split_part(s.name, '.', 1) IN ('rds', 'cloudsql', 'alloydb', 'azure'))
+             FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles o ON o.oid = d.datdba
+             WHERE NOT ({IS_DROPPED}) ORDER BY d.datname"
+    );
+    let rows = session.query(&sql, &[]).await?;
+    Ok(rows
+        .iter()
+        .map(|row| Database {
+            oid: Oid(row.get(0)),
+            name: row.get(1),
+            encoding: row.get(2),
+            allows_connections: row.get(3),
+            is_template: row.get(4),
+            may_connect: row.get(5),
+            may_create: row.get(6),
+            is_providers: row.get(7),
+        })
+        .collect())
+}

@@ -1,0 +1,205 @@
+//! The relations of a database.
+
+use holdfast_postgres_server::layout::{FileNode, Handling, Layout, Oid};
+use holdfast_postgres_server::plugin::Plugin;
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+use tokio_postgres::Row;
+
+use super::columns::{Columns, columns};
+use super::row_handling::{Traits, classify};
+use super::sizes::measure;
+
+/// The role's privileges on a relation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Access {
+    /// The role may read the relation.
+    pub select: bool,
+    /// The role is the owner, a member of the owner or a superuser, so it may publish the relation.
+    pub owner: bool,
+    /// The role may use the schema.
+    pub schema: bool,
+    /// Row-level security applies to the role, so it would not see all rows.
+    pub row_security: bool,
+}
+
+/// The facts about a relation that planning needs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RelationFacts {
+    /// The layout and handling.
+    pub layout: Layout,
+    /// The owner's name.
+    pub owner: String,
+    /// The role's privileges.
+    pub access: Access,
+    /// The parent table, if this is a partition.
+    pub partition_of: Option<Oid>,
+    /// Whether tables inherit from this one. They are separate relations.
+    pub has_children: bool,
+    /// The names of the columns that can only be backed up by a copy. See
+    /// [`holdfast_postgres_server::layout::WholeReason::ColumnForm`].
+    pub copy_only: Vec<String>,
+    /// The names of the columns of type `oid`, whose values may refer to catalog rows.
+    pub oid_columns: Vec<String>,
+    /// The size of the heap, in bytes.
+    pub heap_bytes: u64,
+    /// The size of the heap and the TOAST table, in bytes.
+    pub total_bytes: u64,
+}
+
+/// Lists the relations. The functions in this query bypass the snapshot and return null for dropped
+/// objects. A null privilege therefore counts as granted.
+///
+/// The size is the one from the last `VACUUM`. For an extension's configuration table, the query
+/// also returns its filter condition.
+const RELATIONS: &str = "
+SELECT c.oid, n.nspname::text, c.relname::text, c.relfilenode, c.relkind, c.relpersistence, c.relreplident,
+       pg_catalog.pg_get_userbyid(c.relowner)::text, coalesce(pg_catalog.pg_has_role(c.relowner, 'USAGE'), false),
+       coalesce(pg_catalog.has_table_privilege(c.oid, 'SELECT'), true),
+       coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true),
+       c.relkind = 'r' AND coalesce(pg_catalog.row_security_active(c.oid), false),
+       h.inhparent, c.relhassubclass AND c.relkind = 'r', coalesce(am.amname = 'heap', false),
+       x.oid IS NOT NULL, coalesce(c.oid = ANY (x.extconfig), false),
+       x.extcondition[pg_catalog.array_position(x.extconfig, c.oid)],
+       k.indimmediate,
+       CASE WHEN k.indexrelid IS NOT NULL
+            THEN ARRAY(SELECT k.indkey[i]::int2 FROM pg_catalog.generate_series(0, k.indnkeyatts - 1) AS i ORDER BY i) END,
+       CASE WHEN c.relkind = 'r' THEN c.relpages ELSE 0 END * pg_catalog.current_setting('block_size')::int8
+FROM pg_catalog.pg_class c
+JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+LEFT JOIN pg_catalog.pg_am am ON am.oid = c.relam
+LEFT JOIN pg_catalog.pg_inherits h ON h.inhrelid = c.oid AND c.relispartition
+LEFT JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid
+      AND d.objsubid = 0 AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e'
+LEFT JOIN pg_catalog.pg_extension x ON x.oid = d.refobjid
+LEFT JOIN (pg_catalog.pg_index k JOIN pg_catalog.pg_class kc ON kc.oid = k.indexrelid
+           JOIN pg_catalog.pg_am ka ON ka.oid = kc.relam AND ka.amname = 'btree')
+      ON k.indrelid = c.oid AND CASE c.relreplident WHEN 'i' THEN k.indisreplident ELSE k.indisprimary END
+     AND k.indisvalid AND NOT k.indisexclusion
+WHERE c.relkind IN ('r', 'p', 'f', 'm') AND c.relpersistence <> 't'
+  AND n.nspname !~ '^(pg_|holdfast_restore_)' AND n.nspname <> 'information_schema'
+  AND ($1::oid IS NULL OR c.oid = $1)
+ORDER BY c.oid";
+
+/// Returns all relations that can hold rows, sorted by OID: tables, partitioned tables, foreign
+/// tables and materialised views. System and temporary relations are excluded. Their handling
+/// is that under `plugin`.
+///
+/// Call this in a repeatable-read transaction, because it runs several queries.
+///
+/// # Errors
+/// A query fails.
+pub async fn read(session: &Session, plugin: Plugin) -> Result<Vec<RelationFacts>, Fault> {
+    select(session, plugin, None, |_| true).await
+}
+
+/// Like [`read`], but measures only the relations that pass the filter, which is much faster. The
+/// others get their size from the last `VACUUM`.
+pub async fn read_measuring(
+    session: &Session,
+    plugin: Plugin,
+    is_measured: impl Fn(&Layout) -> bool,
+) -> Result<Vec<RelationFacts>, Fault> {
+    select(session, plugin, None, is_measured).await
+}
+
+/// Reads one relation. Returns `None` if it no longer exists.
+///
+/// # Errors
+/// As [`read`].
+pub async fn read_one(session: &Session, oid: Oid) -> Result<Option<RelationFacts>, Fault> {
+    Ok(select(session, Plugin::TestDecoding, Some(oid), |_| true)
+        .await?
+        .pop())
+}
+
+async fn select(
+    session: &Session,
+    plugin: Plugin,
+    only: Option<Oid>,
+    is_measured: impl Fn(&Layout) -> bool,
+) -> Result<Vec<RelationFacts>, Fault> {
+    let mut columns = columns(session, only).await?;
+    let rows = session.query(RELATIONS, &[&only.map(|oid| oid.0)]).await?;
+    let mut relations = Vec::with_capacity(rows.len());
+    for row in rows {
+        let columns = columns.remove(&row.get(0)).unwrap_or_default();
+        relations.push(facts(&row, columns, plugin, session.info().in_recovery)?);
+    }
+    let measured = relations
+        .iter_mut()
+        .filter(|relation| is_measured(&relation.layout))
+        .collect();
+    measure(session, measured).await?;
+    Ok(relations)
+}
+
+/// The OID of the type `oid`.
+const OID_TYPE: Oid = Oid(26);
+
+fn facts(
+    row: &Row,
+    columns: Columns,
+    plugin: Plugin,
+    in_recovery: bool,
+) -> Result<RelationFacts, Fault> {
+    let letter = |index: usize| u8::try_from(row.get::<_, i8>(index)).unwrap_or(0);
+    let estimate = u64::try_from(row.get::<_, i64>(20)).unwrap_or(0);
+    let in_extension: bool = row.get(15);
+    let key: Option<Vec<i16>> = row.get(19);
+    let immediate: Option<bool> = row.get(18);
+    let access = Access {
+        owner: row.get(8),
+        select: row.get(9),
+        schema: row.get(10),
+        row_security: row.get(11),
+    };
+    let (handling, key) = classify(&Traits {
+        kind: letter(4),
+        persistence: letter(5),
+        identity: letter(6),
+        is_heap: row.get(14),
+        extension: in_extension.then(|| row.get(16)),
+        key: immediate.zip(key.as_deref()),
+        columns: &columns.stored,
+        copy_only: !columns.copy_only.is_empty(),
+        has_generated: !columns.generated.is_empty(),
+        may_follow: access.owner || plugin == Plugin::TestDecoding,
+        in_recovery,
+    });
+    let layout = Layout {
+        oid: Oid(row.get(0)),
+        schema: row.get(1),
+        name: row.get(2),
+        file_node: FileNode(row.get(3)),
+        key,
+        generated: columns.generated,
+        filter: row
+            .get::<_, Option<String>>(17)
+            .filter(|filter| !filter.is_empty()),
+        handling,
+        columns: columns.stored,
+    };
+    if layout.handling == Handling::Keyed && layout.key.is_empty() {
+        return Err(Fault::internal(format!(
+            "the primary key of {} has no columns",
+            layout.display_name()
+        )));
+    }
+    Ok(RelationFacts {
+        owner: row.get(7),
+        access,
+        partition_of: row.get::<_, Option<u32>>(12).map(Oid),
+        has_children: row.get(13),
+        copy_only: columns.copy_only,
+        oid_columns: layout
+            .columns
+            .iter()
+            .filter(|column| column.type_oid == OID_TYPE)
+            .map(|column| column.name.clone())
+            .collect(),
+        layout,
+        heap_bytes: estimate,
+        total_bytes: estimate,
+    })
+}

@@ -1,0 +1,23 @@
+//! Talks to a server: connections, sessions, `COPY`, the replication protocol and their values.
+
+pub mod backslashes;
+pub mod copy;
+pub mod database_lock;
+pub mod dsn;
+pub mod event_triggers;
+pub mod identifier;
+pub mod layout;
+pub mod lock_capacity;
+pub mod pgoutput;
+pub mod plugin;
+pub mod provider;
+pub mod replication;
+pub mod search_path;
+pub mod session;
+pub mod sql_tokens;
+pub mod test_decoding;
+pub mod text_form;
+pub mod text_row;
+pub mod throttle;
+pub mod tuple;
+pub mod value_shape;

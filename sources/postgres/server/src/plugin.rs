@@ -1,0 +1,93 @@
+//! The output plugins through which a slot's changes are read.
+
+use holdfast_types::{ErrorCode, Fault};
+use serde::Serialize;
+
+use crate::session::{is_undefined_function, sql_state};
+
+/// The options of `test_decoding`.
+pub const TEST_DECODING_OPTIONS: [(&str, &str); 2] =
+    [("include-timestamp", "on"), ("skip-empty-xacts", "on")];
+
+/// An output plugin of logical decoding. A chain keeps the one that it starts with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Plugin {
+    /// Prints the changes of all tables as text, under their names. It needs nothing in the database.
+    TestDecoding,
+    /// Sends the changes of a publication's tables in binary, under their OIDs.
+    Pgoutput,
+}
+
+impl Plugin {
+    /// Returns the name by which the server knows it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::TestDecoding => "test_decoding",
+            Self::Pgoutput => "pgoutput",
+        }
+    }
+
+    /// Returns the plugin with a name, if Holdfast can read it.
+    pub fn named(name: &str) -> Option<Self> {
+        let mut all = [Self::TestDecoding, Self::Pgoutput].into_iter();
+        all.find(|plugin| plugin.name() == name)
+    }
+
+    /// Returns the plugin of a hold that has this publication, or none.
+    pub fn of_publication<T>(publication: Option<T>) -> Self {
+        publication.map_or(Self::TestDecoding, |_| Self::Pgoutput)
+    }
+
+    /// Returns the plugin that the server lacks or forbids, if an error from a slot says so.
+    pub fn refused_by(fault: &Fault) -> Option<Self> {
+        sql_state(fault).and(Self::named_in(&fault.message))
+    }
+
+    pub(crate) fn named_in(message: &str) -> Option<Self> {
+        let mut all = [Self::TestDecoding, Self::Pgoutput].into_iter();
+        all.find(|plugin| message.contains(plugin.name()))
+    }
+
+    /// Whether an error says that `output_plugin_libraries` forbids a plugin.
+    pub fn is_forbidden(fault: &Fault) -> bool {
+        sql_state(fault) == Some("42501") && Self::refused_by(fault).is_some()
+    }
+
+    /// Ends the chain if an error says that the server no longer allows its plugin.
+    pub fn explain_refusal(fault: Fault) -> Fault {
+        if !Self::is_forbidden(&fault) {
+            return fault;
+        }
+        let message = format!(
+            "the server no longer allows the chain's plugin: {}",
+            fault.message
+        );
+        Fault::new(ErrorCode::HistoryGone, message).caused_by(fault.cause).hint(
+            "add it to output_plugin_libraries, or take a full backup: it starts a chain with what is allowed",
+        )
+    }
+
+    /// Whether an error from reading a slot says that it can never deliver a row. Either the row's text
+    /// exceeds the server's limit of 1 GiB, or a new column's type has a part without a binary form.
+    pub fn cannot_print(self, fault: &Fault) -> bool {
+        let is_too_large = match sql_state(fault) {
+            // The server translates no internal error.
+            Some("XX000") => fault.message.contains("invalid memory alloc request size"),
+            state => state == Some("54000"),
+        };
+        match self {
+            Self::TestDecoding => is_too_large,
+            Self::Pgoutput => is_undefined_function(fault),
+        }
+    }
+
+    /// Says how a new chain avoids the rows that this plugin cannot print.
+    pub fn advise_on_printing(self) -> &'static str {
+        match self {
+            Self::TestDecoding => "start the next chain with --publication",
+            Self::Pgoutput => "a new chain leaves such a table out of its publication",
+        }
+    }
+}

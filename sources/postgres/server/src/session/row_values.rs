@@ -1,0 +1,127 @@
+//! Keeps the values of rows out of the server's messages, in whatever language it writes them.
+
+use holdfast_types::Fault;
+
+use super::error::sql_state;
+
+/// The marks with which PostgreSQL's translations quote a value.
+const QUOTES: [char; 9] = ['"', '«', '»', '“', '”', '„', '「', '」', '`'];
+
+const COLONS: [char; 2] = [':', '：'];
+
+/// What stands for a quoted value.
+const HIDDEN: &str = "\"…\"";
+
+/// What stands for a message that user-defined code or an extension wrote.
+pub(super) const OF_USER_CODE: &str =
+    "a function raised an error; the server's log has its message";
+
+/// Removes from an error what it may have taken from a row. Use it for statements that compute
+/// something from rows. The error must have a context, which is kept.
+pub fn hide_row_values(fault: Fault) -> Fault {
+    let Some(state) = sql_state(&fault) else {
+        return fault;
+    };
+    let suffix = format!(" ({state})");
+    let text = fault.message.strip_suffix(&suffix);
+    let Some((context, message)) = text.and_then(|text| text.split_once(": ")) else {
+        return fault;
+    };
+    let message = match state.get(..2).unwrap_or_default() {
+        // These name only objects, or describe the server's state.
+        "08" | "23" | "25" | "40" | "53" | "54" | "55" | "57" | "58" => return fault,
+        _ if ["0A000", "42501", "XX001", "XX002"].contains(&state) => return fault,
+        "21" | "22" => hide_data(message),
+        // A cast to a type such as `regclass` quotes the value as a name.
+        "3F" | "42" => hide_quoted(message),
+        _ => OF_USER_CODE.to_owned(),
+    };
+    Fault {
+        message: format!("{context}: {message}{suffix}"),
+        ..fault
+    }
+}
+
+/// Removes what a data exception may show of a value: quoted text, all that follows a colon, and
+/// numbers.
+pub(super) fn hide_data(message: &str) -> String {
+    let mut message = hide_quoted(message);
+    if let Some((head, tail)) = message.split_once(COLONS)
+        && tail.trim() != HIDDEN
+    {
+        message = format!("{head}: …");
+    }
+    let words = message.split(' ').map(|word| {
+        if word.contains(|letter: char| letter.is_ascii_digit()) {
+            "…"
+        } else {
+            word
+        }
+    });
+    Vec::from_iter(words).join(" ")
+}
+
+/// Replaces the quoted part of a message. A value may contain quotes, so the part extends to the
+/// last one.
+fn hide_quoted(message: &str) -> String {
+    let Some((before, rest)) = message.split_once(QUOTES) else {
+        return message.to_owned();
+    };
+    let after = rest.rsplit_once(QUOTES).map_or("", |(_, after)| after);
+    format!("{before}{HIDDEN}{after}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::session::ServerError;
+    use holdfast_types::Cause;
+
+    #[test]
+    fn no_language_shows_a_value() {
+        for message in [
+            "ungültige Eingabesyntax für Typ integer: »s3cret«",
+            "syntaxe en entrée invalide pour le type integer : « s3cret »",
+            "el valor «s3cret» está fuera de rango",
+            "无效的输入语法：s3cret",
+            "date field value out of range: s3cret",
+            "cannot cast s3cret to a date",
+            "value \"secret\" and \"s3cret",
+        ] {
+            let hidden = hide_data(message);
+            assert!(!hidden.contains("cret"), "{hidden}");
+        }
+    }
+
+    #[test]
+    fn a_statement_on_rows_shows_only_the_names_of_objects() {
+        let hide = |message: &str| {
+            let state = message
+                .rsplit_once('(')
+                .expect("a state")
+                .1
+                .trim_end_matches(')');
+            let cause = Cause::new(ServerError::new(state, ""));
+            let fault = Fault::precondition(message)
+                .caused_by(cause)
+                .context("index i1");
+            hide_row_values(fault).message
+        };
+        for message in [
+            "no pin s3cret (P0001)",
+            "parse error near s3cret (XX000)",
+            "time zone \"s3cret\" not recognized (22023)",
+            "Relation »s3cret« existiert nicht (42P01)",
+        ] {
+            let hidden = hide(message);
+            assert!(hidden.starts_with("index i1: "), "{hidden}");
+            assert!(!hidden.contains("s3cret"), "{hidden}");
+        }
+        for message in [
+            "could not create unique index \"i1\" (23505)",
+            "function f2(integer) does not exist (42883)",
+        ] {
+            assert_eq!(hide(message), format!("index i1: {message}"));
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Reads the shapes of types from the system catalogs.
+
+use holdfast_types::Fault;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{ScalarKind, ValueShape};
+use crate::layout::{Layout, Oid};
+use crate::session::Session;
+use crate::text_row::query_rows;
+
+/// The maximum nesting depth of types to follow. PostgreSQL does not allow a type to contain
+/// itself.
+const MAX_NESTING_DEPTH: u32 = 32;
+
+/// Selects each type's kind, its parts and its send function. A list of OIDs follows.
+const STRUCTURES: &str = "SELECT t.oid,
+    CASE WHEN t.typtype = 'b' AND t.typsend = 'pg_catalog.array_send'::pg_catalog.regproc THEN 'a' ELSE t.typtype END,
+    CASE t.typtype WHEN 'd' THEN t.typbasetype::pg_catalog.text
+      WHEN 'r' THEN (SELECT rngsubtype::pg_catalog.text FROM pg_catalog.pg_range WHERE rngtypid = t.oid)
+      WHEN 'm' THEN (SELECT rngtypid::pg_catalog.text FROM pg_catalog.pg_range WHERE rngmultitypid = t.oid)
+      WHEN 'c' THEN (SELECT pg_catalog.string_agg(a.atttypid::pg_catalog.text, ' ' ORDER BY a.attnum) FROM pg_catalog.pg_attribute AS a
+        WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped)
+      ELSE t.typelem::pg_catalog.text END,
+    (SELECT prosrc FROM pg_catalog.pg_proc WHERE oid = t.typsend)
+FROM pg_catalog.pg_type AS t WHERE t.oid IN";
+
+/// A type, with the OIDs of its parts.
+enum TypeStructure {
+    Base(Option<ScalarKind>),
+    Domain(Oid),
+    Array(Oid),
+    Record(Vec<Oid>),
+    Range(Oid),
+    Multirange(Oid),
+}
+
+/// Reads the shapes of some types. One that does not exist is plain.
+///
+/// # Errors
+/// A query fails.
+pub async fn read_shapes(
+    session: &Session,
+    types: BTreeSet<Oid>,
+) -> Result<BTreeMap<Oid, ValueShape>, Fault> {
+    let mut structures = BTreeMap::new();
+    let mut unread = types.clone();
+    unread.retain(|oid| ValueShape::of_built_in(*oid).is_none());
+    while !unread.is_empty() {
+        let list = Vec::from_iter(unread.iter().map(ToString::to_string));
+        let sql = format!("{STRUCTURES} ({})", list.join(", "));
+        unread.clear();
+        for row in query_rows(session, "cannot read types", &sql).await? {
+            let parts = row.text(2);
+            let parts = parts.split_whitespace().filter_map(|it| it.parse().ok());
+            let parts = Vec::from_iter(parts.map(Oid).filter(|it| *it != Oid(0)));
+            unread.extend(&parts);
+            let structure = match (row.text(1).as_str(), parts.as_slice()) {
+                ("d", [base]) => TypeStructure::Domain(*base),
+                ("a", [element]) => TypeStructure::Array(*element),
+                ("r", [bound]) => TypeStructure::Range(*bound),
+                ("m", [range]) => TypeStructure::Multirange(*range),
+                ("c", _) => TypeStructure::Record(parts),
+                _ => TypeStructure::Base(ScalarKind::of_function(&row.text(3))),
+            };
+            structures.insert(row.oid(0)?, structure);
+        }
+        unread
+            .retain(|oid| !structures.contains_key(oid) && ValueShape::of_built_in(*oid).is_none());
+    }
+    let shapes = types.into_iter();
+    Ok(shapes
+        .map(|oid| (oid, build_shape(oid, &structures, 0)))
+        .collect())
+}
+
+/// Reads the shapes that a catalog records for the types of some tables.
+///
+/// # Errors
+/// A query fails.
+pub async fn read_recorded_shapes(
+    session: &Session,
+    layouts: impl Iterator<Item = &Layout>,
+) -> Result<BTreeMap<Oid, ValueShape>, Fault> {
+    let columns = layouts.flat_map(|layout| &layout.columns);
+    let types = columns.filter(|it| !it.as_text).map(|it| it.type_oid);
+    let types = types.filter(|oid| ValueShape::of_built_in(*oid).is_none());
+    let mut shapes = read_shapes(session, types.collect()).await?;
+    shapes.retain(|_, shape| *shape != ValueShape::Plain);
+    Ok(shapes)
+}
+
+fn build_shape(oid: Oid, structures: &BTreeMap<Oid, TypeStructure>, depth: u32) -> ValueShape {
+    let Some(structure) = structures.get(&oid).filter(|_| depth < MAX_NESTING_DEPTH) else {
+        return ValueShape::of_built_in(oid).unwrap_or(ValueShape::Plain);
+    };
+    let build = |part: &Oid| build_shape(*part, structures, depth + 1);
+    // A range has other forms only if its bounds do.
+    let wrap = |part, outer: fn(Box<ValueShape>) -> ValueShape| match build(part) {
+        ValueShape::Plain => ValueShape::Plain,
+        inner => outer(Box::new(inner)),
+    };
+    match structure {
+        TypeStructure::Base(kind) => kind.map_or(ValueShape::Plain, ValueShape::Scalar),
+        TypeStructure::Domain(base) => build(base),
+        TypeStructure::Array(element) => ValueShape::Array(Box::new(build(element))),
+        TypeStructure::Record(fields) => ValueShape::Record(fields.iter().map(build).collect()),
+        TypeStructure::Range(bound) => wrap(bound, ValueShape::Range),
+        TypeStructure::Multirange(range) => wrap(range, ValueShape::Multirange),
+    }
+}

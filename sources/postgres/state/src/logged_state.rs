@@ -1,0 +1,302 @@
+//! The rows that the log changed until a moment, as one more layer with history.
+
+use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, end_after};
+use holdfast_postgres_layer::lineage::LayerCatalog;
+use holdfast_postgres_log::changes::{ChangeStream, RowTally, TimeCut, UnplannedRelation};
+use holdfast_postgres_log::fold::{Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
+use holdfast_postgres_server::layout::{Oid, WalPosition};
+use holdfast_postgres_server::plugin::Plugin;
+use holdfast_source::LogReader;
+use holdfast_types::{Fault, HeldRows, Position, SegmentId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::DatabaseState;
+use crate::moment::ChainReader;
+use crate::point::RestoredPoint;
+use crate::segment::SegmentState;
+use crate::stored_changes::SORT_MEMORY;
+
+/// The state at a moment, as changes to the newest layer.
+#[derive(Debug)]
+pub struct LoggedState {
+    pub changes: LoggedChanges,
+    pub end: LogEnd,
+}
+
+/// What knows the rest of the state, such as the values of sequences.
+#[derive(Debug)]
+pub enum LogEnd {
+    Segment(Box<SegmentState>),
+    Point(Box<RestoredPoint>),
+    /// A layer that is being written.
+    Layer,
+}
+
+impl LoggedState {
+    /// Returns a reader that starts at a relation's changed rows, and their number.
+    pub fn rows_of(&self, relation: Oid) -> (FoldedRows, u64) {
+        let range = self.changes.range_of(relation);
+        (self.changes.rows.rows_from(range), range.rows)
+    }
+}
+
+/// The part of a database's log that leads to a moment.
+pub struct LogSelection {
+    pub as_of: Position,
+    /// The last one contains the moment.
+    pub segments: Vec<SegmentId>,
+    pub state: SegmentState,
+}
+
+/// The changes of a [`LogSelection`], before they become a part of a state.
+pub struct FoldedLog {
+    changes: LoggedChanges,
+    upto: WalPosition,
+    /// The changed relations that were not asked for.
+    pub unplanned: Vec<UnplannedRelation>,
+    /// The time that it reaches, if it ends early. It ends before replicated commits that may be
+    /// later than the moment.
+    pub reached: Option<Timestamp>,
+}
+
+impl FoldedLog {
+    /// Returns the relations that had other columns or another key in a part of the log. Their rows
+    /// are unknown.
+    pub fn reshaped(&self) -> impl Iterator<Item = Oid> {
+        self.changes.reshaped()
+    }
+}
+
+impl DatabaseState {
+    /// Folds the changes of some tables up to a moment after the newest layer. Without `reads_rows`,
+    /// it reads none.
+    pub async fn fold_log(
+        &self,
+        chain: ChainReader<'_>,
+        selection: &LogSelection,
+        tables: &BTreeSet<Oid>,
+        reads_rows: bool,
+    ) -> Result<FoldedLog, Fault> {
+        let newest = self.newest()?;
+        let base = &newest.catalog;
+        let (upto, until) = match selection.as_of {
+            Position::Hlc(at) => (WalPosition(selection.state.end), at.wall),
+            other => (end_after(other)?, Timestamp::MAX),
+        };
+        if upto.0 > selection.state.end {
+            let message = "the restore point lies after the segment that was chosen for it";
+            return Err(Fault::internal(message));
+        }
+        let segments = selection.segments.iter().filter(|_| reads_rows);
+        let stored = chain
+            .log
+            .changes(base.relation_id(Oid(0)), segments.copied().collect());
+        let entries = tables.iter().filter_map(|oid| newest.relation(*oid));
+        let layouts = Vec::from_iter(entries.map(|entry| Arc::new(entry.layout.clone())));
+        let mut stream = ChangeStream::of_segments(stored, base.end..upto, until, layouts);
+        let versions = LoggedVersions::read(chain.scratch_dirs.take().await?, &mut stream).await?;
+        let dated = match stream.time_cut() {
+            Some(cut) => find_dated_end(chain.log, base, &selection.segments, cut, until).await?,
+            None => None,
+        };
+        let upto = dated.map_or(upto, |it| it.position);
+        Ok(FoldedLog {
+            changes: versions.fold_until(upto).await?,
+            upto,
+            unplanned: stream.unplanned().cloned().collect(),
+            reached: dated.map(|it| it.time),
+        })
+    }
+
+    /// Moves to the moment of a folded log. That becomes one more layer, which continues every
+    /// relation and shares the newest layer's schema.
+    pub fn add_log(&mut self, log: FoldedLog, end: SegmentState) -> Result<(), Fault> {
+        let newest = self.newest()?;
+        let base = &newest.catalog;
+        let mut catalog = DatabaseCatalog {
+            start: base.end,
+            end: log.upto,
+            continues: true,
+            rows: Vec::new(),
+            shared: Vec::new(),
+            versions: Vec::new(),
+            commit_times: Vec::new(),
+            transactions: Vec::new(),
+            unplanned: Vec::new(),
+            matviews: end.description.schema.matviews.clone(),
+            ..base.clone()
+        };
+        let relations = catalog.relations.iter_mut();
+        for entry in relations.filter(|entry| entry.content != Content::Definition) {
+            entry.content = Content::Continued;
+        }
+        let is_counted = base.plugin() == Plugin::TestDecoding && log.reached.is_none();
+        log.changes.record_in(&mut catalog, is_counted);
+        // The catalog still names the objects of the newest layer, so it keeps that layer's index.
+        let layer = LayerCatalog::new(newest.layer, catalog);
+        self.add_changes(layer, log.changes, LogEnd::Segment(Box::new(end)));
+        Ok(())
+    }
+
+    /// Moves to the end of a layer that is being written, whose changed rows are in `scratch`.
+    pub async fn add_draft(
+        &mut self,
+        mut catalog: DatabaseCatalog,
+        rows: NetChanges,
+        scratch: &ScratchDir,
+    ) -> Result<(), Fault> {
+        let indexing = scratch.blocking(|scratch| {
+            Ok(LoggedChanges {
+                ranges: rows.relations()?,
+                rows,
+                tallies: BTreeMap::new(),
+                _scratch: scratch,
+            })
+        });
+        let changes = indexing.await?;
+        changes.record_in(&mut catalog, false);
+        let layer = LayerCatalog::new(self.newest()?.layer, catalog);
+        self.add_changes(layer, changes, LogEnd::Layer);
+        Ok(())
+    }
+
+    pub(crate) fn add_changes(&mut self, layer: LayerCatalog, changes: LoggedChanges, end: LogEnd) {
+        self.upto = Some(layer.catalog.end);
+        self.layers.push(layer);
+        self.log = Some(Arc::new(LoggedState { changes, end }));
+    }
+}
+
+/// A position in the log, and the time that it has reached.
+#[derive(Clone, Copy)]
+struct DatedEnd {
+    position: WalPosition,
+    time: Timestamp,
+}
+
+/// Returns the end before the replicated commits that may be later than `time`, if there are any.
+async fn find_dated_end(
+    log: &dyn LogReader,
+    base: &DatabaseCatalog,
+    segments: &[SegmentId],
+    cut: &TimeCut,
+    time: Timestamp,
+) -> Result<Option<DatedEnd>, Fault> {
+    let Some(undated) = cut.undated().filter(|_| time != Timestamp::MAX) else {
+        return Ok(None);
+    };
+    // A follower that has caught up dates all commits of its segment.
+    let mut end = *undated.start();
+    let earlier = segments.iter().rev().filter(|id| id.until <= time);
+    for id in earlier.take_while(|id| id.end > undated.start().0) {
+        let state = SegmentState::read(log, base.relation_id(Oid(0)), *id).await?;
+        if !state.details.is_behind {
+            end = WalPosition(id.end);
+            break;
+        }
+    }
+    if end > *undated.end() {
+        return Ok(None);
+    }
+    let before = segments.iter().filter(|id| id.end <= end.0);
+    Ok(Some(DatedEnd {
+        position: end,
+        time: before
+            .map(|id| id.until)
+            .fold(cut.latest().max(base.ended_at), Ord::max),
+    }))
+}
+
+/// Every version of the rows that a stream changes. A later one may lack an unchanged TOAST value.
+pub(crate) struct LoggedVersions {
+    versions: Fold,
+    tallies: BTreeMap<Oid, RowTally>,
+    scratch: ScratchDir,
+}
+
+impl LoggedVersions {
+    pub(crate) async fn read(
+        scratch: ScratchDir,
+        stream: &mut ChangeStream<'_>,
+    ) -> Result<Self, Fault> {
+        let env = scratch.env();
+        let own = scratch.clone();
+        let directory = env.blocking(move || own.part("log")).await?;
+        let disk = Arc::clone(&env.disk);
+        let fold = Fold::new(KeepVersions::All, disk, &directory, SORT_MEMORY);
+        let versions = fold.take(env, stream).await?;
+        Ok(Self {
+            versions,
+            tallies: stream.tallies().clone(),
+            scratch,
+        })
+    }
+
+    /// Computes the state after the changes that committed before `upto`.
+    pub(crate) async fn fold_until(self, upto: WalPosition) -> Result<LoggedChanges, Fault> {
+        let Self {
+            versions,
+            tallies,
+            scratch,
+        } = self;
+        let env = scratch.env().clone();
+        let computing = move || {
+            let history = versions.finish_history()?;
+            let rows = history.as_of(upto, &scratch.part("state")?, SORT_MEMORY)?;
+            Ok(LoggedChanges {
+                ranges: rows.relations()?,
+                tallies,
+                rows,
+                _scratch: scratch,
+            })
+        };
+        env.blocking(computing).await
+    }
+}
+
+/// The final versions of the changed rows. Dropping it removes its files.
+#[derive(Debug)]
+pub struct LoggedChanges {
+    rows: NetChanges,
+    ranges: BTreeMap<Oid, RelationRange>,
+    /// Those of the whole stream.
+    tallies: BTreeMap<Oid, RowTally>,
+    /// Dropped after the files.
+    _scratch: ScratchDir,
+}
+
+impl LoggedChanges {
+    fn range_of(&self, relation: Oid) -> RelationRange {
+        self.ranges.get(&relation).copied().unwrap_or_default()
+    }
+
+    /// Returns the relations that had other columns or another key in a part of the log.
+    pub fn reshaped(&self) -> impl Iterator<Item = Oid> {
+        self.rows.reshaped().keys().copied()
+    }
+
+    /// Records these changes in the catalog of their layer. `is_counted` says whether the layer needs a
+    /// balance of rows, and has all changes of the stream.
+    pub fn record_in(&self, catalog: &mut DatabaseCatalog, is_counted: bool) {
+        let truncated = self.rows.truncated();
+        catalog.history = true;
+        catalog.truncations = (truncated.iter())
+            .map(|(oid, last)| (*oid, last.position))
+            .collect();
+        let relations = catalog.relations.iter_mut();
+        for entry in relations.filter(|entry| entry.content.continues()) {
+            let range = self.range_of(entry.layout.oid);
+            entry.truncated = truncated.get(&entry.layout.oid).map(|last| last.position);
+            (entry.rows, entry.sum) = (None, None);
+            let tally = self.tallies.get(&entry.layout.oid);
+            entry.net_rows = (is_counted && entry.layout.is_tracked())
+                .then(|| tally.map_or(0, |tally| tally.net_rows));
+            entry.changes = Some(HeldRows {
+                rows: range.rows,
+                bytes: range.bytes,
+            });
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! The state at a complete point.
+//!
+//! The point's catalog becomes the last layer. It continues the tables that the log covers, with
+//! the transactions that its snapshot sees. All other tables have only the rows that it scanned.
+
+use bytes::Bytes;
+use holdfast_env::Env;
+use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, from_json};
+use holdfast_postgres_layer::lineage::LayerCatalog;
+use holdfast_postgres_layer::point::{Piece, PointContents, PointDetails};
+use holdfast_postgres_layer::scanned_rows::{Address, LiveRows};
+use holdfast_postgres_log::changes::{CarriedColumns, ChangePosition, ChangeStream};
+use holdfast_postgres_log::fold::{Entry, Fold, Op, Version};
+use holdfast_postgres_log::key::Key;
+use holdfast_postgres_server::layout::{Oid, WalPosition};
+use holdfast_postgres_server::plugin::Plugin;
+use holdfast_postgres_server::tuple::Tuple;
+use holdfast_source::{LayerReader, POINT_LAYER};
+use holdfast_types::{CompletePoint, Fault, RowSum, SegmentId, Timestamp};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use crate::DatabaseState;
+use crate::logged_state::{LogEnd, LoggedVersions};
+use crate::moment::ChainReader;
+
+/// The bytes of a point's objects that are kept in memory. Many small tables share one.
+const CACHED_BYTES: usize = 64 << 20;
+
+/// A complete point that continues a state's layers.
+pub struct StoredPoint {
+    pub time: Timestamp,
+    /// The number of the database's layers that it continues.
+    pub layers: usize,
+    end: WalPosition,
+    details: PointDetails,
+    pub layer: LayerCatalog,
+    /// The log from the end of those layers.
+    segments: Vec<SegmentId>,
+}
+
+/// Whether the point that a segment names can be used. If not, on which side those lie that can.
+pub enum Probe<T> {
+    TooEarly,
+    Usable(Box<T>),
+    TooLate,
+}
+
+impl DatabaseState {
+    /// Reads the point that a segment names, if it lies between the newest layer and `latest`.
+    pub async fn probe_point(
+        &self,
+        chain: ChainReader<'_>,
+        segment: SegmentId,
+        latest: Option<Timestamp>,
+    ) -> Result<Probe<StoredPoint>, Fault> {
+        let base = &self.newest()?.catalog;
+        let database = base.relation_id(Oid(0));
+        let point = chain.log.point(database, segment).await?;
+        let Some(CompletePoint { time, end, details }) = point.filter(|it| it.time > base.ended_at)
+        else {
+            return Ok(Probe::TooEarly);
+        };
+        let details = PointDetails::decode(&details)?;
+        if latest.is_some_and(|latest| time > latest) || details.base_end > base.end {
+            return Ok(Probe::TooLate);
+        }
+        let is_continued = |layer: &LayerCatalog| {
+            (layer.catalog.timeline, layer.catalog.end) == (base.timeline, details.base_end)
+        };
+        let Some(place) = self.layers.iter().rposition(is_continued) else {
+            return Ok(Probe::TooEarly);
+        };
+        let segments = (chain.log.segments_to(database, details.base_end.0, segment)).await?;
+        if segments.last().map_or(details.base_end.0, |last| last.end) < end {
+            return Ok(Probe::TooLate);
+        }
+        let catalog = chain
+            .layer_reader
+            .blob(POINT_LAYER, &details.catalog)
+            .await?;
+        Ok(Probe::Usable(Box::new(StoredPoint {
+            time,
+            layers: place + 1,
+            end: WalPosition(end),
+            details,
+            layer: LayerCatalog::new(POINT_LAYER, DatabaseCatalog::decode(&catalog)?),
+            segments,
+        })))
+    }
+
+    /// Moves some tables to a point. Without `reads_rows`, it reads no changes. Returns the tables
+    /// whose rows are unknown, because their changes do not fit them.
+    pub async fn add_point(
+        &mut self,
+        chain: ChainReader<'_>,
+        mut point: StoredPoint,
+        tables: &BTreeSet<Oid>,
+        reads_rows: bool,
+    ) -> Result<Vec<Oid>, Fault> {
+        let details = point.details;
+        let contents = chain
+            .layer_reader
+            .blob(POINT_LAYER, &details.contents)
+            .await?;
+        let contents: PointContents = from_json(&contents)?;
+        self.layers.truncate(point.layers);
+        let base = self.newest()?;
+        if !reads_rows {
+            point.segments.clear();
+        }
+        let entries = tables.iter().filter_map(|oid| point.layer.relation(*oid));
+        let logged = Vec::from_iter(entries.filter(|entry| entry.content.continues()));
+        let layouts = logged.iter().map(|entry| Arc::new(entry.layout.clone()));
+        let stored = chain
+            .log
+            .changes(base.catalog.relation_id(Oid(0)), point.segments);
+        let window = details.base_end..point.end;
+        let mut stream = ChangeStream::of_snapshot(stored, window, details.snapshot, layouts);
+        for entry in logged {
+            let layout = &entry.layout;
+            if let (Content::Carried { added }, Some(then)) =
+                (&entry.content, base.relation(layout.oid))
+            {
+                stream.carry(
+                    layout.oid,
+                    CarriedColumns::new(&then.layout, layout, added.clone()),
+                );
+            }
+        }
+        let versions = LoggedVersions::read(chain.scratch_dirs.take().await?, &mut stream).await?;
+        let changes = versions.fold_until(point.end).await?;
+        let reshaped = changes.reshaped().collect();
+        let catalog = &mut point.layer.catalog;
+        changes.record_in(catalog, base.catalog.plugin() == Plugin::TestDecoding);
+        catalog.end = point.end;
+        catalog.large_objects = contents.large_objects.clone();
+        let end = LogEnd::Point(Box::new(RestoredPoint {
+            time: point.time,
+            sums: details.sums,
+            contents,
+            doubted: details.doubted,
+            cached: Mutex::default(),
+        }));
+        self.add_changes(point.layer, changes, end);
+        Ok(reshaped)
+    }
+}
+
+/// The complete point that a state is at.
+#[derive(Debug)]
+pub struct RestoredPoint {
+    pub time: Timestamp,
+    /// The sums of a few tables, which the server's own rows gave.
+    pub sums: BTreeMap<Oid, RowSum>,
+    pub contents: PointContents,
+    /// See [`PointDetails::doubted`].
+    pub doubted: BTreeSet<Oid>,
+    /// The objects that were read last, with their numbers.
+    cached: Mutex<VecDeque<(u32, Bytes)>>,
+}
+
+/// What orders the rows of a scanned table.
+#[derive(Debug, Clone, Copy)]
+pub enum RowOrder {
+    Address,
+    /// The columns with these indexes, which must be unique.
+    Columns(&'static [usize]),
+}
+
+impl RestoredPoint {
+    pub fn has_scanned_rows(&self, table: Oid) -> bool {
+        (self.contents.tables.get(&table)).is_some_and(|table| table.rows > 0)
+    }
+
+    /// Adds the rows of a table to a fold of last versions, if the point scanned it.
+    ///
+    /// # Errors
+    /// `Corrupted` if its copies do not add up, a failing disk, or the layer reader's error.
+    pub async fn fold_rows(
+        &self,
+        env: &Env,
+        (relation, columns, order): (Oid, usize, RowOrder),
+        mut fold: Fold,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Fold, Fault> {
+        let Some(table) = self.contents.tables.get(&relation) else {
+            return Ok(fold);
+        };
+        let mut live = LiveRows::default();
+        for copy in table.copies.iter().rev() {
+            for piece in &copy.pieces {
+                let bytes = self.read_piece(piece, layer_reader).await?;
+                let work = move || {
+                    let put = |address, row: &[u8]| {
+                        fold.put(make_entry(relation, columns, order, address, row)?)
+                    };
+                    live.feed(&bytes, put).map(|()| (live, fold))
+                };
+                (live, fold) = env.blocking(work).await?;
+            }
+            live.end_copy(&copy.ranges)?;
+        }
+        if live.count == table.rows {
+            return Ok(fold);
+        }
+        Err(Fault::corrupted(format!(
+            "the complete point of {} has {} rows of a table that had {}",
+            self.time, live.count, table.rows
+        ))
+        .hint("restore an earlier time"))
+    }
+
+    async fn read_piece(
+        &self,
+        piece: &Piece,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Bytes, Fault> {
+        let malformed = || Fault::corrupted("a complete point names rows that it does not have");
+        let object = match self.find_cached(piece.object) {
+            Some(object) => object,
+            None => {
+                let name = self
+                    .contents
+                    .objects
+                    .get(&piece.object)
+                    .ok_or_else(malformed)?;
+                let object = layer_reader.blob(POINT_LAYER, name).await?;
+                self.cache(piece.object, object.clone());
+                object
+            }
+        };
+        let bytes = object.get(piece.bytes.clone()).ok_or_else(malformed)?;
+        Ok(object.slice_ref(bytes))
+    }
+
+    fn find_cached(&self, number: u32) -> Option<Bytes> {
+        let cached = self.cached.lock();
+        let found = cached.iter().find(|(own, _)| *own == number);
+        found.map(|(_, object)| object.clone())
+    }
+
+    fn cache(&self, number: u32, object: Bytes) {
+        let mut cached = self.cached.lock();
+        cached.push_back((number, object));
+        let mut bytes: usize = cached.iter().map(|(_, object)| object.len()).sum();
+        while bytes > CACHED_BYTES
+            && let Some((_, oldest)) = cached.pop_front()
+        {
+            bytes -= oldest.len();
+        }
+    }
+}
+
+fn make_entry(
+    relation: Oid,
+    columns: usize,
+    order: RowOrder,
+    address: Address,
+    row: &[u8],
+) -> Result<Entry, Fault> {
+    let row = Tuple::parse(Bytes::copy_from_slice(row), columns)?;
+    let key = match order {
+        RowOrder::Address => Key::join(&[Some(&address.0)])?,
+        RowOrder::Columns(columns) => Key::of(&row, columns)?,
+    };
+    Ok(Entry {
+        version: Version {
+            relation,
+            key,
+            position: ChangePosition::default(),
+        },
+        op: Op::Put { row, origin: None },
+    })
+}

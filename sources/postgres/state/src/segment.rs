@@ -1,0 +1,102 @@
+//! What a segment of the collected log says about its database.
+
+use holdfast_postgres_layer::catalog::from_json;
+use holdfast_postgres_layer::description::{Description, Details};
+use holdfast_postgres_schema::PG_CLASS;
+use holdfast_postgres_schema::definition_marks::ObjectKey;
+use holdfast_postgres_schema::sequences::SequenceValue;
+use holdfast_postgres_server::layout::WalPosition;
+use holdfast_source::LogReader;
+use holdfast_types::{Fault, RelationId, SegmentId, Timestamp};
+use std::collections::BTreeSet;
+
+/// The state of a database after a segment.
+#[derive(Debug, Clone)]
+pub struct SegmentState {
+    /// The segment's end.
+    pub end: u64,
+    pub description: Description,
+    pub details: Details,
+    /// The schemas and names of the tables that were dropped after the moment.
+    revived: BTreeSet<(String, String)>,
+}
+
+impl SegmentState {
+    pub async fn read(
+        log: &dyn LogReader,
+        database: RelationId,
+        segment: SegmentId,
+    ) -> Result<Self, Fault> {
+        let (description, details) = log.description(database, segment).await?;
+        Ok(Self {
+            end: segment.end,
+            description: Description::decode(&description)?,
+            details: from_json(&details)?,
+            revived: BTreeSet::new(),
+        })
+    }
+
+    /// Returns the state at a time in the segment. It has the tables that were dropped later.
+    pub fn at(mut self, time: Timestamp) -> Self {
+        let schema = &mut self.description.schema;
+        let dropped = std::mem::take(&mut self.details.dropped).into_iter();
+        for (oid, table) in dropped.filter(|(_, table)| time <= table.until) {
+            let relation = table.relation;
+            (self.revived).insert((relation.schema.clone(), relation.name.clone()));
+            schema
+                .marks
+                .insert(ObjectKey::new(PG_CLASS, oid), table.mark);
+            schema.relations.insert(oid, relation);
+        }
+        self
+    }
+
+    /// Returns whether a sequence was dropped with its table after the moment.
+    pub fn was_dropped(&self, sequence: &SequenceValue) -> bool {
+        let owner = sequence.owned_by.as_ref();
+        owner.is_some_and(|it| self.revived.contains(&(it.0.clone(), it.1.clone())))
+    }
+
+    /// Replaces a layer's values of sequences with those that were read after the moment. A
+    /// dropped sequence could not be read, so it continues from the values in its column.
+    pub fn update(&self, sequences: &mut [SequenceValue]) {
+        let values = self.description.sequences_with(&self.details);
+        for sequence in sequences {
+            if let Some(value) = values.get(&sequence.oid) {
+                (sequence.last_value, sequence.is_called) = *value;
+                sequence.is_unknown = false;
+            } else if self.was_dropped(sequence) {
+                sequence.is_unknown = true;
+            }
+        }
+    }
+
+    /// Reads a segment's state, with definitions that include every commit before `upto`. They come
+    /// from a later segment if a transaction was still open. Returns `None` if there is none.
+    pub async fn including(
+        log: &dyn LogReader,
+        database: RelationId,
+        segment: SegmentId,
+        upto: WalPosition,
+    ) -> Result<Option<Self>, Fault> {
+        let own = Self::read(log, database, segment).await?;
+        if own.details.visible_before >= upto {
+            return Ok(Some(own));
+        }
+        // Any of them is proof, but an early one has fewer unrelated gaps.
+        let later = log.segments_after(database, segment).await?;
+        for (number, id) in (1..=later.len()).zip(&later) {
+            if !number.is_power_of_two() && number < later.len() {
+                continue;
+            }
+            let mut state = Self::read(log, database, *id).await?;
+            if state.details.visible_before >= upto {
+                state.end = own.end;
+                state.description.sequences = own.description.sequences;
+                state.details.sequences = own.details.sequences;
+                return Ok(Some(state));
+            }
+        }
+        Ok(None)
+    }
+}
