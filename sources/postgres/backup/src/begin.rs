@@ -381,8 +381,8 @@ pub(crate) async fn system(session: &Session) -> Result<(u64, u32), Fault> {
         .await;
     match row {
         Ok(row) => Ok((
-            u64::from_ne_bytes(row.get::<_, i64>(0).to_ne_bytes()),
-            u32::try_from(row.get::<_, i32>(1)).unwrap_or_default(),
+            row.get::<_, i64>(0).cast_unsigned(),
+            row.get::<_, i32>(1).cast_unsigned(),
         )),
         // A managed service may deny access. Only chains need these values, and this backup cannot
         // start one.

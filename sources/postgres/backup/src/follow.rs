@@ -27,7 +27,6 @@ use holdfast_postgres_log::changes::wait_until_flushed;
 use holdfast_postgres_log::hold;
 use holdfast_postgres_log::snapshot::{clock, log_end};
 use holdfast_postgres_server::layout::{Oid, WalPosition};
-use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::throttle::Connections;
 use holdfast_source::{LayerReader, LogFollower, LogRound, LogSink, LoggedFollow, PointMaker};
@@ -160,7 +159,7 @@ async fn read_unusable(
         let database = base.relation_id(Oid(0));
         let Some(log) = layer_reader
             .whole_log()
-            .filter(|_| base.plugin() == Plugin::TestDecoding)
+            .filter(|_| base.plugin().prints_text())
         else {
             return Ok(BTreeMap::new());
         };

@@ -26,7 +26,7 @@ pub(crate) async fn look_after(
             return Err(lost(&names.slot, &state));
         }
         wal_budget::check(member, &session, hold, &names, None).await?;
-        if state.plugin.as_deref() == Some(Plugin::Pgoutput.name())
+        if state.known_plugin().is_some_and(Plugin::needs_publication)
             && let Err(fault) =
                 unpublish_keyless_tables(member, &session, &database.name, &names).await
         {

@@ -401,7 +401,7 @@ impl SettleContext<'_> {
                 changes: None,
                 net_rows: changes
                     .filter(|_| {
-                        is_kept && layout.is_tracked() && self.plugin() == Plugin::TestDecoding
+                        is_kept && layout.is_tracked() && !self.plugin().needs_publication()
                     })
                     .map(|changes| changes.rest.tally(layout.oid).net_rows),
                 is_only_a_partition: !self.window.by_number.contains(&layout.oid)

@@ -394,7 +394,7 @@ impl DatabaseCatalog {
 
     /// Returns the tables of whose changes the chain's log shows nothing, not even their number.
     pub fn unlogged_tables(&self) -> impl Iterator<Item = &Layout> {
-        let is_published = self.plugin() != Plugin::TestDecoding;
+        let is_published = self.plugin().needs_publication();
         let layouts = self.relations.iter().map(|entry| &entry.layout);
         layouts.filter(move |layout| match layout.handling {
             Handling::Whole(reason) => is_published || reason == WholeReason::Unlogged,

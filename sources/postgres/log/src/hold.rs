@@ -76,7 +76,7 @@ impl HoldNames {
 
     /// Returns the publication, if the plugin reads one.
     pub fn publication_for(&self, plugin: Plugin) -> Option<&str> {
-        (plugin == Plugin::Pgoutput).then_some(&self.publication)
+        plugin.needs_publication().then_some(&self.publication)
     }
 
     /// Returns the prefix that the slots of a hold have in all databases.

@@ -35,8 +35,7 @@ impl RowIdentity {
     ) -> Self {
         let shape_of = |(place, column)| {
             let identifies = layout.key.is_empty() || layout.key.contains(&place);
-            // `pgoutput` sends the stored bytes.
-            if identifies && plugin == Plugin::TestDecoding {
+            if identifies && plugin.prints_text() {
                 ValueShape::of_column(column, recorded)
             } else {
                 ValueShape::Plain

@@ -29,6 +29,17 @@ impl Plugin {
         }
     }
 
+    /// Whether the log has the changes of a publication's tables only. Otherwise it has those of
+    /// every logged table, so it accounts for each row that comes or goes.
+    pub const fn needs_publication(self) -> bool {
+        matches!(self, Self::Pgoutput)
+    }
+
+    /// Whether the log has names and values as text. Otherwise it has OIDs and the stored bytes.
+    pub const fn prints_text(self) -> bool {
+        matches!(self, Self::TestDecoding)
+    }
+
     /// Returns the plugin with a name, if Holdfast can read it.
     pub fn named(name: &str) -> Option<Self> {
         let mut all = [Self::TestDecoding, Self::Pgoutput].into_iter();

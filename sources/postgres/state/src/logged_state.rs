@@ -6,7 +6,6 @@ use holdfast_postgres_log::changes::{ChangeStream, RowTally, TimeCut, UnplannedR
 use holdfast_postgres_log::fold::{Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
-use holdfast_postgres_server::plugin::Plugin;
 use holdfast_source::LogReader;
 use holdfast_types::{Fault, HeldRows, Position, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,7 +131,7 @@ impl DatabaseState {
         for entry in relations.filter(|entry| entry.content != Content::Definition) {
             entry.content = Content::Continued;
         }
-        let is_counted = base.plugin() == Plugin::TestDecoding && log.reached.is_none();
+        let is_counted = !base.plugin().needs_publication() && log.reached.is_none();
         log.changes.record_in(&mut catalog, is_counted);
         // The catalog still names the objects of the newest layer, so it keeps that layer's index.
         let layer = LayerCatalog::new(newest.layer, catalog);

@@ -13,7 +13,6 @@ use holdfast_postgres_log::changes::{CarriedColumns, ChangePosition, ChangeStrea
 use holdfast_postgres_log::fold::{Entry, Fold, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
-use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::tuple::Tuple;
 use holdfast_source::{LayerReader, POINT_LAYER};
 use holdfast_types::{CompletePoint, Fault, RowSum, SegmentId, Timestamp};
@@ -133,7 +132,7 @@ impl DatabaseState {
         let changes = versions.fold_until(point.end).await?;
         let reshaped = changes.reshaped().collect();
         let catalog = &mut point.layer.catalog;
-        changes.record_in(catalog, base.catalog.plugin() == Plugin::TestDecoding);
+        changes.record_in(catalog, !base.catalog.plugin().needs_publication());
         catalog.end = point.end;
         catalog.large_objects = contents.large_objects.clone();
         let end = LogEnd::Point(Box::new(RestoredPoint {

@@ -61,7 +61,7 @@ impl HoldPlacer<'_> {
     /// Whether a slot was fully created and is usable.
     fn is_ready(&self, slot: &SlotState) -> bool {
         slot.database.as_deref() == Some(self.database)
-            && slot.plugin.as_deref() == Some(self.plugin.name())
+            && slot.known_plugin() == Some(self.plugin)
             && slot.confirmed > WalPosition::ZERO
             && slot.invalidated.is_none()
             && slot.wal_status != WalStatus::Lost

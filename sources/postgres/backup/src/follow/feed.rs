@@ -158,7 +158,8 @@ impl Feed {
         Ok(Self {
             transport,
             plugin,
-            decoder: (plugin == Plugin::TestDecoding)
+            decoder: plugin
+                .prints_text()
                 .then(|| TextDecoder::new(slot, &member.scratch_dirs)),
             names,
             filter: MessageFilter::new(start),

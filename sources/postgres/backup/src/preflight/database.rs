@@ -84,7 +84,7 @@ async fn inside(
             report.findings.extend(finding);
         }
     }
-    let is_published = report.plugin == Plugin::Pgoutput;
+    let is_published = report.plugin.needs_publication();
     if is_published && !database.may_create {
         let name = quote(&database.name);
         let role = quote(&dsn.user);

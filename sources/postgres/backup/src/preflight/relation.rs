@@ -163,7 +163,7 @@ fn whole(facts: &RelationFacts, reason: WholeReason, plugin: Plugin, role: &str)
     };
     let layout = &facts.layout;
     let size = facts.total_bytes >> 20;
-    let message = if plugin == Plugin::Pgoutput || !layout.is_multiset() {
+    let message = if plugin.needs_publication() || !layout.is_multiset() {
         format!(
             "{why}: every backup copies it whole ({size} MiB), and history does not include its changes{rarer}"
         )

@@ -263,7 +263,7 @@ impl<'a> Attempt<'a> {
                 .draft_catalog(&self.held, view, schema, changes, &self.before);
         catalog.left_out.clone_from(&self.omitted.left_out);
         let latest = changes.map(|changes| changes.rest.latest);
-        catalog.ended_at = latest.unwrap_or_default().max(self.asked_at);
+        catalog.ended_at = latest.map_or(self.asked_at, |latest| latest.max(self.asked_at));
         let end = catalog.layer_end();
         for entry in catalog
             .relations

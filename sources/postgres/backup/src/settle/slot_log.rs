@@ -4,7 +4,6 @@ use holdfast_postgres_log::changes::{
     CHUNK, ChangeStream, SlotMessages, TextDecoder, WindowRequest, wait_until_flushed,
 };
 use holdfast_postgres_server::layout::{Layout, WalPosition};
-use holdfast_postgres_server::plugin::Plugin;
 use holdfast_source::LayerWriter;
 use holdfast_types::Fault;
 use std::ops::Range;
@@ -60,7 +59,7 @@ impl SettleContext<'_> {
         let env = &self.member.env;
         let window = request.window;
         let mut decoder = None;
-        if self.plugin() == Plugin::TestDecoding {
+        if self.plugin().prints_text() {
             let decoder =
                 decoder.insert(TextDecoder::new(&request.slot, &self.member.scratch_dirs));
             decoder.keep_tables(&self.session, layouts).await?;

@@ -52,6 +52,13 @@ pub struct SlotState {
     pub oldest_snapshot_age: u64,
 }
 
+impl SlotState {
+    /// Returns the slot's plugin, if it has one that Holdfast can read.
+    pub fn known_plugin(&self) -> Option<Plugin> {
+        Plugin::named(self.plugin.as_deref()?)
+    }
+}
+
 /// Returns a slot's state, or `None` if it does not exist.
 ///
 /// # Errors
@@ -148,9 +155,7 @@ pub fn verify(
                 .to_owned(),
         );
     }
-    if slot.plugin.as_deref().and_then(Plugin::named).is_none()
-        || slot.database.as_deref() != Some(database)
-    {
+    if slot.known_plugin().is_none() || slot.database.as_deref() != Some(database) {
         return broken("another replication slot has the hold's name".to_owned());
     }
     if slot.confirmed > from {

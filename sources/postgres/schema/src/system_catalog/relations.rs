@@ -164,7 +164,7 @@ fn facts(
         columns: &columns.stored,
         copy_only: !columns.copy_only.is_empty(),
         has_generated: !columns.generated.is_empty(),
-        may_follow: access.owner || plugin == Plugin::TestDecoding,
+        may_follow: access.owner || !plugin.needs_publication(),
         in_recovery,
     });
     let layout = Layout {
