@@ -2,6 +2,7 @@
 
 use holdfast_client::GrpcClient;
 use holdfast_env::Env;
+use holdfast_postgres_local::server_address::is_this_machine;
 use holdfast_types::{ErrorCode, Fault};
 use std::io::{BufRead, Write, stderr, stdin};
 use std::time::Duration;
@@ -10,7 +11,6 @@ use crate::args::{CollectionArg, CredentialArgs, DEFAULT_COORDINATOR};
 use crate::credentials::Connector;
 use crate::output::Output;
 use crate::profile::Profile;
-use crate::server_identity::is_this_machine;
 
 /// The timeout for connecting to a coordinator on this machine.
 const ACCEPTS_WITHIN: Duration = Duration::from_secs(1);

@@ -23,7 +23,6 @@ mod profile;
 pub mod programs;
 pub mod roles;
 mod rows;
-mod server_identity;
 mod table_name;
 mod temporary;
 mod text_file;

@@ -2,21 +2,18 @@
 //! process. The state outlives the process, so the same command resumes where a killed one stopped.
 
 use holdfast_client::v1;
-use holdfast_postgres::schema::system_catalog::databases;
-use holdfast_postgres::server::dsn::Dsn;
-use holdfast_postgres::server::session::{Purpose, Session, is_password_missing};
-use holdfast_postgres_local::server_address::{
-    MAINTENANCE, ProcessEnvironment, ServerAddress, resolve,
-};
-use holdfast_types::{ErrorCode, Fault, MemberName};
+use holdfast_postgres_local::server_address::{ProcessEnvironment, ServerAddress, resolve};
+use holdfast_postgres_local::{OpenServer, PasswordPrompt};
+use holdfast_types::{Fault, MemberName, SourceName};
 
 use crate::args::{MemberAddress, OneShotArgs, RawAddress};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::local_cluster::{KEY_FILE, LocalCluster, LocalOptions, StateDirectory};
-use crate::password;
-use crate::roles;
-use crate::server_identity::{LOCAL_SOURCE, source_name};
+use crate::{password, roles};
+
+/// The source name of a local job, if no server provides one.
+pub(crate) const LOCAL_SOURCE: &str = "local";
 
 /// The number of task slots in addition to the streams. It keeps all streams busy while one task is
 /// being stored and committed, or prepared.
@@ -131,15 +128,21 @@ impl OneShot {
         name: MemberName,
         opened: OpenServer,
     ) -> Result<String, Fault> {
-        let OpenServer {
-            server,
-            dsn,
-            session,
-        } = opened;
-        let source = source_name(&context.env, self.cluster.api(), &dsn, &session).await?;
-        drop(session);
-        self.register(&source, name, server).await?;
+        let source = self.name_source(context, &opened).await?;
+        self.register(&source, name, opened.server).await?;
         Ok(source)
+    }
+
+    /// Returns the source's name in a retained state, or else names it after its server, so that
+    /// all backups of one server are recognised as related.
+    async fn name_source(&self, context: &Context, opened: &OpenServer) -> Result<String, Fault> {
+        if let Some(source) = self.cluster.api().list_sources().await?.sources.pop() {
+            return Ok(source.name);
+        }
+        Ok(match opened.identity(&context.env).await {
+            Some(identity) => SourceName::of_server(&identity).to_string(),
+            None => LOCAL_SOURCE.to_owned(),
+        })
     }
 
     /// Registers the server under `name` as the only member of a source.
@@ -174,57 +177,18 @@ impl OneShot {
     }
 }
 
-/// A server with an open session.
-#[derive(Debug)]
-pub struct OpenServer {
-    pub server: ServerAddress,
-    pub dsn: Dsn,
-    session: Session,
-}
-
-impl OpenServer {
-    /// Opens a session, so that the user learns at once whether the server is usable. A job would
-    /// retry for a long time. If no database is named and none has the role's name, connects to the
-    /// maintenance database.
-    pub async fn open(context: &Context, server: &mut ServerAddress) -> Result<Self, Fault> {
-        let is_anywhere = server.database.is_none() && server.origin("dbname").is_none();
-        match Self::connect(context, server).await {
-            Err(fault) if is_anywhere && fault.code == ErrorCode::NotFound => {
-                *server = server.with_database(MAINTENANCE);
-                Self::connect(context, server).await.map_err(|_| fault)
-            }
-            opened => opened,
-        }
-    }
-
-    /// Connects to the server. Like `psql`, prompts for a missing password, and stores it with the
-    /// address.
-    async fn connect(context: &Context, server: &mut ServerAddress) -> Result<Self, Fault> {
-        let mut dsn = server.dsn()?;
-        let mut opened = Box::pin(Session::connect(&context.env, &dsn, Purpose::Control)).await;
-        if opened.as_ref().is_err_and(is_password_missing) && context.output.can_ask() {
-            let whose = dsn.to_string();
-            let typed = context
-                .env
-                .blocking(move || password::ask_for(&whose))
-                .await?;
-            dsn.password = Some(typed.clone());
-            server.password = Some(typed);
-            opened = Box::pin(Session::connect(&context.env, &dsn, Purpose::Control)).await;
-        }
-        Ok(Self {
-            session: opened.map_err(|fault| server.explain(fault))?,
-            server: server.clone(),
-            dsn,
-        })
-    }
-
-    /// Returns the databases that a backup of the whole server contains.
-    pub async fn databases(&self) -> Result<Vec<String>, Fault> {
-        let all = databases(&self.session).await?.into_iter();
-        let held = all.filter(|database| database.is_ordinary() && !database.is_providers);
-        Ok(held.map(|database| database.name).collect())
-    }
+/// Opens a session on a server. In a terminal, it asks for a password that is missing.
+pub async fn open_server(
+    context: &Context,
+    server: &mut ServerAddress,
+) -> Result<OpenServer, Fault> {
+    let prompt: PasswordPrompt = password::ask_for;
+    OpenServer::open(
+        &context.env,
+        server,
+        context.output.can_ask().then_some(prompt),
+    )
+    .await
 }
 
 /// The note that is printed if the command line contains a password.

@@ -1,8 +1,7 @@
 //! Formats this process's command line for display: without secrets, and quoted for the shell.
 
 use holdfast_collection::CollectionUri;
-use holdfast_postgres::server::dsn::connection_string;
-use holdfast_postgres_local::server_address::is_server_address;
+use holdfast_postgres_local::server_address::{connection_string, is_server_address};
 use std::io::{Write, stderr};
 
 /// The displayed program name, regardless of how the program was invoked.

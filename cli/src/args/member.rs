@@ -1,9 +1,8 @@
 //! Members on the command line.
 
 use holdfast_client::v1;
-use holdfast_postgres::server::dsn::connection_string;
 use holdfast_postgres_local::server_address::{
-    Environment, ServerAddress, ServerList, is_server_address, resolve,
+    Environment, ServerAddress, ServerList, connection_string, is_server_address, resolve,
 };
 use holdfast_types::{Fault, Locality, MemberName, Secret};
 use std::fmt;
@@ -191,7 +190,6 @@ fn mvcc(address: &str) -> Result<ServerAddress, Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_postgres::server::dsn::Dsn;
     use holdfast_postgres_local::server_address::TestEnvironment;
     use holdfast_types::ErrorCode;
 
@@ -266,7 +264,8 @@ mod tests {
         ] {
             let read = read(&format!("m={text}"));
             assert_eq!(read, (address.to_owned(), locality.to_owned()));
-            assert!(address.parse::<Dsn>().expect("legal").password.is_none());
+            let settings = connection_string::parse(address).expect("legal");
+            assert!(!settings.contains_key("password"));
         }
     }
 

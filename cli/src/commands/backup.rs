@@ -4,8 +4,8 @@ mod following;
 mod restore_line;
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres::log::hold::PREFIX;
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress, is_server_address};
+use holdfast_postgres_local::{HOLD_PREFIX, OpenServer};
 use holdfast_types::{ErrorCode, Fault, JobState};
 
 use self::following::FollowEnd;
@@ -18,11 +18,10 @@ use crate::args::{
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{follow_to_end, report_stored};
-use crate::keys;
 use crate::local_cluster::LocalCluster;
-use crate::one_shot::{OneShot, OpenServer, read_server};
-use crate::typed_line;
+use crate::one_shot::{OneShot, open_server, read_server};
 use crate::views::StoredView;
+use crate::{keys, typed_line};
 
 /// The source of a backup: a registered one, or a server by its address.
 #[derive(Debug)]
@@ -172,7 +171,7 @@ async fn run_here(
         // Keep this job distinct from an interrupted backup of the whole server.
         job.push(database);
     }
-    let opening = Box::pin(async { OpenServer::open(context, &mut server.clone()).await });
+    let opening = Box::pin(async { open_server(context, &mut server.clone()).await });
     let (mut one_shot, opened) =
         OneShot::start(context, &arguments.one_shot, &job, opening).await?;
     let follows = arguments.follow;
@@ -226,7 +225,7 @@ async fn report_earlier_chains(context: &Context, cluster: &LocalCluster) {
         return;
     };
     for hold in status.holds.iter().filter(|hold| !hold.chain.is_empty()) {
-        let name = format!("{PREFIX}{tag}_{}", hold.id);
+        let name = format!("{HOLD_PREFIX}{tag}_{}", hold.id);
         context.output.note(format!(
             "replication slot {name}_… retains the server's WAL for the earlier chain {}: \
              --append continues that chain, and a full backup with --start-chain replaces it; to \

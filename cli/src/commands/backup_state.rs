@@ -1,8 +1,7 @@
 //! Opens the state of a database for `export`, `query` and `open`, and cleans up after them.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres::export::{Contents, ScratchDatabase};
-use holdfast_postgres_local::PrivateServer;
+use holdfast_postgres_local::{Contents, PrivateServer, ScratchDatabase};
 use holdfast_source::Notes;
 use holdfast_types::{Fault, JobOption};
 use parking_lot::Mutex;
@@ -15,7 +14,7 @@ use crate::args::{RestoreTime, StateArgs, TableChoice, TargetArgs};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::export::RemoteExport;
-use crate::one_shot::{OpenServer, read_server};
+use crate::one_shot::{open_server, read_server};
 use crate::output::StepDisplay;
 use crate::roles::{interrupted, terminated};
 use crate::temporary::TemporaryDirectory;
@@ -195,7 +194,7 @@ impl BackupState<'_> {
         let connecting = async {
             let dsn = if let Some(server) = &self.arguments.server {
                 let mut server = read_server(context, server, None).await?;
-                OpenServer::open(context, &mut server).await?.dsn
+                open_server(context, &mut server).await?.dsn
             } else {
                 let starting = PrivateServer::start(
                     &context.env,

@@ -7,7 +7,7 @@ use super::{print_resolved_time, wire_text};
 use crate::args::{ONLY_MEMBER, RawAddress, ScopeArgs};
 use crate::context::Context;
 
-use crate::one_shot::{OneShot, OpenServer, read_server};
+use crate::one_shot::{OneShot, open_server, read_server};
 
 impl ScopeArgs {
     /// Builds the scope. `stores` are the URIs of its collection.
@@ -59,7 +59,7 @@ impl ScopeArgs {
             .parse()?;
         let mut server = read_server(context, server, None).await?;
         let database = server.database.clone();
-        let opened = Box::pin(OpenServer::open(context, &mut server)).await?;
+        let opened = Box::pin(open_server(context, &mut server)).await?;
         Ok((
             Box::pin(OneShot::start_with(context, member, opened.server, None)).await?,
             stores,

@@ -8,7 +8,7 @@ use crate::args::ChangesArgs;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::server_identity::LOCAL_SOURCE;
+use crate::one_shot::LOCAL_SOURCE;
 use crate::views::{transactions_text, versions_text};
 
 pub(super) async fn run(context: &Context, arguments: ChangesArgs) -> Result<Exit, Fault> {

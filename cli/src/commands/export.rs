@@ -1,7 +1,7 @@
 //! `holdfast export`.
 
 use futures::TryStreamExt;
-use holdfast_postgres::export::{Contents, ScratchDatabase};
+use holdfast_postgres_local::{Contents, ScratchDatabase};
 use holdfast_source::Exporter;
 use holdfast_types::{ArchiveFormat, Digest, ExportPart, Fault};
 use std::io::IsTerminal;

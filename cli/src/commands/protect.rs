@@ -15,9 +15,8 @@ use super::place_of;
 use crate::args::{ONLY_MEMBER, ProtectArgs};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::one_shot::OneShot;
+use crate::one_shot::{LOCAL_SOURCE, OneShot};
 use crate::own_cluster::{OwnCluster, Service, Variables};
-use crate::server_identity::LOCAL_SOURCE;
 
 pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exit, Fault> {
     if arguments.words.is_empty() {

@@ -1,12 +1,9 @@
 //! `holdfast query` and `holdfast open`.
 
-use holdfast_postgres::export::{Contents, ScratchDatabase};
-use holdfast_postgres::schema::{find_postgres_program, libpq_environment};
-use holdfast_postgres::server::dsn::{Dsn, Host};
+use holdfast_postgres_local::clients::{find_psql, format_address, run_psql};
+use holdfast_postgres_local::{Contents, ScratchDatabase};
 use holdfast_types::Fault;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::io::{self, IsTerminal};
-use tokio::process::Command;
 
 use super::backup_state::{BackupState, with_state};
 use crate::args::{OpenArgs, QueryArgs, QueryFormat, TableChoice};
@@ -85,7 +82,8 @@ pub(super) async fn open(context: &Context, arguments: OpenArgs) -> Result<Exit,
                     let psql = if arguments.address {
                         None
                     } else {
-                        Some(find_psql(context, &arguments, contents).await?)
+                        let tools = arguments.state.pg_tools.as_deref();
+                        Some(find_psql(&context.env, contents.server_major(), tools).await?)
                     };
                     let dsn = scratch.open_to_clients().await?;
                     state.print_notes();
@@ -119,56 +117,4 @@ pub(super) async fn open(context: &Context, arguments: OpenArgs) -> Result<Exit,
         opening,
     )
     .await
-}
-
-fn format_address(dsn: &Dsn, has_password: bool) -> String {
-    let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
-    let password = dsn.password.as_ref().filter(|_| has_password);
-    let password = password.map_or(String::new(), |it| format!(":{}", encode(it.expose())));
-    let server = match &dsn.host {
-        Host::Tcp(_) => dsn.address(),
-        Host::Local(directory) => format!("{}:{}", encode(directory), dsn.port),
-    };
-    format!(
-        "postgres://{}{password}@{server}/{}",
-        encode(&dsn.user),
-        dsn.database
-    )
-}
-
-async fn find_psql(
-    context: &Context,
-    arguments: &OpenArgs,
-    contents: &Contents,
-) -> Result<String, Fault> {
-    for major in [contents.server_major(), 0] {
-        if let Some(path) = find_postgres_program(
-            &context.env,
-            "psql",
-            major,
-            arguments.state.pg_tools.as_deref(),
-        )
-        .await
-        {
-            return Ok(path);
-        }
-    }
-    Err(Fault::unsupported("this machine has no psql")
-        .hint("install it, or use another client with --address"))
-}
-
-async fn run_psql(path: &str, dsn: &Dsn, database: &str) -> Result<(), Fault> {
-    // A prompt can run commands.
-    let name = database.replace(|it: char| !it.is_alphanumeric(), "_");
-    let mut psql = Command::new(path);
-    psql.env_remove("PGSERVICE")
-        .env_remove("PGHOSTADDR")
-        .env_remove("HOLDFAST_PASSPHRASE")
-        .envs(libpq_environment(dsn)?);
-    psql.args(["PROMPT1", "PROMPT2"].map(|prompt| format!("--set={prompt}={name} (backup)%R> ")));
-    let ended = psql.kill_on_drop(true).status().await;
-    match ended.map_err(|error| Fault::precondition(format!("cannot run {path}: {error}")))? {
-        status if status.success() => Ok(()),
-        status => Err(Fault::precondition(format!("psql ended with {status}"))),
-    }
 }

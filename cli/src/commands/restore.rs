@@ -24,8 +24,7 @@ use crate::exit::Exit;
 use crate::follow::{follow_to_end, report};
 use crate::keys;
 use crate::local_cluster::{LocalCluster, LocalOptions, StateDirectory};
-use crate::one_shot::{OneShot, read_server};
-use crate::server_identity::LOCAL_SOURCE;
+use crate::one_shot::{LOCAL_SOURCE, OneShot, read_server};
 use crate::typed_line::without_secrets;
 use crate::views::DryRunView;
 

@@ -1,8 +1,7 @@
 //! `holdfast source`.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres::server::dsn::Dsn;
-use holdfast_postgres_local::server_address::SettingOrigin;
+use holdfast_postgres_local::server_address::{SettingOrigin, is_same_login};
 use holdfast_types::Fault;
 use serde::Serialize;
 
@@ -10,7 +9,6 @@ use super::{kind_of, only, read_members};
 use crate::args::{LimitArgs, MemberAddress, SourceArgs, SourceCommand};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::server_identity::is_here;
 use crate::views::{CheckView, SourceView, SourcesView};
 
 #[derive(Serialize)]
@@ -135,15 +133,6 @@ async fn keep_passwords(
     Ok(())
 }
 
-/// Returns whether two addresses have the same server and role.
-pub(super) fn is_same_login(one: &str, other: &str) -> bool {
-    let login = |address: &str| {
-        let dsn: Dsn = address.parse().ok()?;
-        Some((dsn.address().to_ascii_lowercase(), dsn.user))
-    };
-    login(one).is_some_and(|one| login(other) == Some(one))
-}
-
 /// Reports the settings of registered members that came from this machine but matter elsewhere.
 fn report_setting_origins(context: &Context, members: &[MemberAddress]) {
     for member in members {
@@ -156,7 +145,7 @@ fn report_setting_origins(context: &Context, members: &[MemberAddress]) {
                 "member {name}: the password is {origin}, and the cluster stores it encrypted"
             ));
         }
-        let is_here = server.dsn().is_ok_and(|dsn| is_here(&dsn.host));
+        let is_here = server.is_here();
         if is_here && server.origin("host").is_some() {
             context.output.note(format!(
                 "member {name}: each worker will connect to the server on its own machine; name the host if that is wrong"

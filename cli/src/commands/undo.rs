@@ -12,7 +12,7 @@ use crate::args::UndoArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::follow_to_end;
-use crate::server_identity::LOCAL_SOURCE;
+use crate::one_shot::LOCAL_SOURCE;
 use crate::views::undo_plan_text;
 
 const NO_CLUSTER_HINT: &str = "to undo without a cluster, name the collection and the server: --to postgres://ROLE@HOST/DATABASE";

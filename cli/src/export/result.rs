@@ -1,6 +1,6 @@
 //! The result of a statement: kept in a file without a name, and printed as a table, CSV or JSON.
 
-use holdfast_postgres::export::{QueryColumn, QueryResult};
+use holdfast_postgres_local::{QueryColumn, QueryResult};
 use holdfast_types::{Fault, printable};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, Seek, Write};

@@ -2,7 +2,7 @@
 
 use holdfast_client::changes::is_undo;
 use holdfast_client::v1::{FollowedDatabase, Job, TaskStep};
-use holdfast_postgres::export::ScratchProgress;
+use holdfast_postgres_local::ScratchProgress;
 use holdfast_types::{ByteCount, JobState, OPEN_EARLY};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;

@@ -2,12 +2,12 @@
 
 use holdfast_client::setup::ExistingBackups;
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, v1};
+use holdfast_postgres_local::server_address::is_same_login;
 use holdfast_types::{Age, Fault, MemberName, ScheduledLayer};
 
 use super::plan::Plan;
 use crate::args::{MemberAddress, ONLY_MEMBER, ProtectArgs};
 use crate::commands::place_of;
-use crate::commands::source::is_same_login;
 use crate::context::Context;
 
 /// Registers the source, unless the cluster has it. Returns whether it is new.

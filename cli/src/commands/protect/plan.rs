@@ -11,7 +11,7 @@ use crate::args::{CollectionArg, ProtectArgs, RawAddress};
 use crate::commands::typed_collection;
 use crate::context::Context;
 use crate::keys::find_writer;
-use crate::one_shot::{OpenServer, read_server};
+use crate::one_shot::{open_server, read_server};
 use crate::own_cluster::OwnCluster;
 
 pub(super) struct Plan<'a> {
@@ -42,7 +42,7 @@ impl<'a> Plan<'a> {
         let into = CollectionArg::from(into.expose().to_owned()).uri()?;
         let mut server = read_server(context, server, None).await?;
         let database = server.database.clone().filter(|it| it != MAINTENANCE);
-        let dsn = OpenServer::open(context, &mut server).await?.dsn;
+        let dsn = open_server(context, &mut server).await?.dsn;
         let name = arguments
             .name
             .clone()

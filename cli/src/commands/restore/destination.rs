@@ -1,12 +1,12 @@
 //! The database named in the destination address of a restore.
 
-use holdfast_postgres::restore::Target;
+use holdfast_postgres_local::OpenServer;
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_types::{ErrorCode, Fault};
 
 use super::RestoreInvocation;
 use crate::context::Context;
-use crate::one_shot::OpenServer;
+use crate::one_shot::open_server;
 
 /// Databases that exist only to connect to. Naming one implies nothing about what is restored.
 const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];
@@ -36,7 +36,7 @@ impl TargetServer {
         mut server: ServerAddress,
         request: &RestoreInvocation,
     ) -> Result<Self, Fault> {
-        let opened = OpenServer::open(context, &mut server).await;
+        let opened = open_server(context, &mut server).await;
         let name = (server.database.clone()).filter(|name| !TO_CONNECT.contains(&name.as_str()));
         let Some(name) = name else {
             return Ok(Self {
@@ -47,7 +47,7 @@ impl TargetServer {
         let server = match opened {
             Err(fault) if fault.code == ErrorCode::NotFound => {
                 let mut elsewhere = server.with_database(MAINTENANCE);
-                let opened = OpenServer::open(context, &mut elsewhere).await;
+                let opened = open_server(context, &mut elsewhere).await;
                 return Ok(Self {
                     server: opened.map_err(|_| fault)?,
                     database: NamedDatabase::Free(name),
@@ -58,14 +58,8 @@ impl TargetServer {
         // With FROM, an existing database in the address only selects where to connect.
         let database = match request.open {
             None => NamedDatabase::Any,
-            Some(_) => {
-                let target = Target::new(context.env.clone(), server.dsn.clone());
-                if target.is_vacant(&name).await? {
-                    NamedDatabase::Free(name)
-                } else {
-                    NamedDatabase::Taken(name)
-                }
-            }
+            Some(_) if server.is_vacant(&context.env, &name).await? => NamedDatabase::Free(name),
+            Some(_) => NamedDatabase::Taken(name),
         };
         Ok(Self { server, database })
     }

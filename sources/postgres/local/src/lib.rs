@@ -1,9 +1,16 @@
-//! PostgreSQL on the machine that runs a command: the variables and files from which libpq completes an
-//! address, and a private server from that machine's programs.
+//! What a command does with PostgreSQL on its own machine. It completes an address as libpq does,
+//! tries a login, and opens a backup in a scratch database, if need be on a private server.
 //!
-//! No process of a cluster uses this, so it reaches the operating system without an `Env`.
+//! No process of a cluster uses this, so it may reach the operating system without an `Env`.
 
+pub mod clients;
+mod open_server;
 mod private_server;
 pub mod server_address;
 
+pub use holdfast_postgres::export::{
+    Contents, QueryColumn, QueryResult, ScratchDatabase, ScratchProgress,
+};
+pub use holdfast_postgres::log::hold::PREFIX as HOLD_PREFIX;
+pub use open_server::{OpenServer, PasswordPrompt};
 pub use private_server::PrivateServer;

@@ -9,11 +9,12 @@ mod service_file;
 mod shared_file;
 
 pub use environment::{Environment, ProcessEnvironment, TestEnvironment};
+pub use holdfast_postgres::server::dsn::connection_string;
 pub use server_list::ServerList;
 
 use holdfast_postgres::server::dsn::connection_string::Settings;
 use holdfast_postgres::server::dsn::keywords::{KEYWORDS, UsedBy};
-use holdfast_postgres::server::dsn::{Dsn, connection_string, keywords};
+use holdfast_postgres::server::dsn::{Dsn, Host, keywords};
 use holdfast_types::{ErrorCode, Fault, Secret, SourceKind};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -134,6 +135,14 @@ impl ServerAddress {
         })
     }
 
+    /// Returns whether it is a PostgreSQL server on this machine.
+    pub fn is_here(&self) -> bool {
+        self.dsn().is_ok_and(|dsn| match &dsn.host {
+            Host::Local(_) => true,
+            Host::Tcp(host) => is_this_machine(host),
+        })
+    }
+
     /// Adds the origin of the offending setting to an error of the first connection.
     pub fn explain(&self, fault: Fault) -> Fault {
         let why = match (fault.code, self.origin("dbname"), self.origin("password")) {
@@ -158,6 +167,20 @@ pub fn is_server_address(text: &str) -> bool {
     let after_keyword = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
     let has_keyword = after_keyword.len() < text.len();
     connection_string::is_url(text) || has_keyword && after_keyword.trim_start().starts_with('=')
+}
+
+/// Returns whether a host name or address refers to the local machine.
+pub fn is_this_machine(host: &str) -> bool {
+    host == "localhost" || host.starts_with("127.") || host == "::1"
+}
+
+/// Returns whether two addresses have the same server and role.
+pub fn is_same_login(one: &str, other: &str) -> bool {
+    let login = |address: &str| {
+        let dsn: Dsn = address.parse().ok()?;
+        Some((dsn.address().to_ascii_lowercase(), dsn.user))
+    };
+    login(one).is_some_and(|one| login(other) == Some(one))
 }
 
 /// Parses and completes a PostgreSQL address, `postgres://…` or `host=… user=…`. Missing settings

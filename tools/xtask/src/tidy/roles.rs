@@ -1,6 +1,6 @@
-//! Checks that `cli/` names the coordinator and worker crates only in the listed files. The binary
-//! wires up the roles, but its front-end commands may see only `ControlApi`. Cargo cannot enforce
-//! that distinction.
+//! Checks that `cli/` names the coordinator, the worker and the PostgreSQL source only in the
+//! listed files. The binary wires up the roles, but its front-end commands may see only
+//! `ControlApi`. Cargo cannot enforce that distinction.
 
 use super::Finding;
 use crate::Result;
@@ -8,9 +8,10 @@ use crate::tree::Tree;
 
 /// The part of the binary that starts roles: `roles.rs` and its submodules.
 const WIRING: [&str; 1] = ["cli/src/roles"];
-const ROLES: [&str; 2] = [
+const ROLES: [&str; 3] = [
     concat!("holdfast_", "coordinator"),
     concat!("holdfast_", "worker"),
+    concat!("holdfast_", "postgres::"),
 ];
 
 pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
