@@ -80,7 +80,7 @@ pub const DEFAULT_MEMBER: &str = "127.0.0.1:7430";
 #[command(name = "holdfast", version, propagate_version = true, after_help = help::EXIT_CODES)]
 pub struct Cli {
     #[command(flatten)]
-    pub globals: Globals,
+    pub globals: GlobalArgs,
     #[command(subcommand)]
     pub command: Command,
 }
@@ -96,7 +96,7 @@ impl Cli {
 }
 
 #[derive(Debug, Args)]
-pub struct Globals {
+pub struct GlobalArgs {
     /// Coordinators to try in turn. Default: 127.0.0.1:7420
     #[arg(
         long,

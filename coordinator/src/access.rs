@@ -1,6 +1,6 @@
 //! Who a caller is, what it may do, and the record of what it did.
 //!
-//! [`login`] turns a proof into a [`Session`]. [`Guard`] is the `ControlApi` of one session. It
+//! [`login`] turns a proof into a [`CallerOrigin`]. [`Guard`] is the `ControlApi` of one session. It
 //! has a [`rule::ExpiryRule`] for every call (see [`calls`]), and checks it against the ledger each time.
 //! While an admitted call runs, [`call`] lets its commands and its questions to the leader name
 //! the caller.
@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 pub use audit_sink::AuditSink;
 pub(crate) use guard::Guard;
-pub(crate) use rights::Session;
+pub(crate) use rights::CallerOrigin;
 pub(crate) use shares::HostShares;
 
 use crate::core::Core;

@@ -13,7 +13,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(6);
 
 /// The known state of another coordinator.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Peer {
+pub(crate) struct PeerRecord {
     /// The time of its last response, or else of the first poll.
     pub(crate) heard_at: Timestamp,
     /// The same time on the monotonic clock.
@@ -27,15 +27,15 @@ pub(crate) struct Peer {
 
 /// The other coordinators, by number.
 #[derive(Debug, Default)]
-pub(crate) struct Peers(pub(crate) Mutex<BTreeMap<NodeId, Peer>>);
+pub(crate) struct Peers(pub(crate) Mutex<BTreeMap<NodeId, PeerRecord>>);
 
 impl Peers {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Peer>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, PeerRecord>> {
         self.0.lock()
     }
 
     /// Returns the known state of a coordinator.
-    pub(crate) fn get(&self, node: NodeId) -> Peer {
+    pub(crate) fn get(&self, node: NodeId) -> PeerRecord {
         self.lock().get(&node).cloned().unwrap_or_default()
     }
 
@@ -46,7 +46,7 @@ impl Peers {
         now: (Timestamp, Duration),
         report: NodeReport,
     ) -> Option<Timestamp> {
-        let known = Peer {
+        let known = PeerRecord {
             heard_at: now.0,
             heard: now.1,
             has_answered: true,
@@ -60,10 +60,10 @@ impl Peers {
     /// Records a failed poll. If the coordinator has just become silent, returns since when.
     pub(crate) fn failed(&self, node: NodeId, now: (Timestamp, Duration)) -> Option<Timestamp> {
         let mut peers = self.lock();
-        let peer = peers.entry(node).or_insert_with(|| Peer {
+        let peer = peers.entry(node).or_insert_with(|| PeerRecord {
             heard_at: now.0,
             heard: now.1,
-            ..Peer::default()
+            ..PeerRecord::default()
         });
         let is_silent = now.1.saturating_sub(peer.heard) >= SILENT_AFTER;
         if !is_silent || peer.silent_since.is_some() {

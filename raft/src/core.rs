@@ -18,13 +18,13 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::config::{MAX_FORWARD_COMMANDS, MAX_FORWARD_SIZE, RaftConfig};
 use crate::disk_watch::FreeSpace;
-use crate::identity::Identity;
+use crate::identity::NodeIdentity;
 use crate::leadership::{Leadership, Participation};
 use crate::log_writer::LogWriter;
 use crate::machine::Machine;
 use crate::machine_store::MachineStore;
 use crate::newcomer::ConfirmedLeader;
-use crate::peers::{Call, CallError, ChannelKind, Peers};
+use crate::peers::{CallError, PeerCall, PeerConnections, PeerLane};
 use crate::snapshot::SnapshotStore;
 use crate::type_config::{CommandBytes, Metrics, TypeConfig};
 use crate::wire::{ForwardReply, ForwardRequest};
@@ -36,7 +36,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) type ProposalResult = Result<Bytes, Fault>;
 
 /// The result of one attempt to propose a batch.
-enum Attempt {
+enum ProposalOutcome {
     /// None of it was accepted, so it may be retried.
     NotTaken(Fault),
     /// One result for each command.
@@ -49,8 +49,8 @@ pub(crate) struct Core {
     pub(crate) env: Env,
     pub(crate) raft: Raft<TypeConfig, MachineStore>,
     pub(crate) machine: Arc<dyn Machine>,
-    pub(crate) identity: Arc<Identity>,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) identity: Arc<NodeIdentity>,
+    pub(crate) peers: Arc<PeerConnections>,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) writer: LogWriter,
     pub(crate) leadership: watch::Receiver<Leadership>,
@@ -124,9 +124,9 @@ impl Core {
                 Some((node, address)) => self.propose_there(node, &address, batch).await,
             };
             match attempt {
-                Attempt::Done(results) => return results,
-                Attempt::NotTaken(fault) if fault.code == ErrorCode::NoLeader => {}
-                Attempt::NotTaken(fault) => {
+                ProposalOutcome::Done(results) => return results,
+                ProposalOutcome::NotTaken(fault) if fault.code == ErrorCode::NoLeader => {}
+                ProposalOutcome::NotTaken(fault) => {
                     return batch.iter().map(|_| Err(fault.clone())).collect();
                 }
             }
@@ -145,20 +145,20 @@ impl Core {
             self.machine.check(command)?;
         }
         match self.propose_here(batch).await {
-            Attempt::Done(results) => Ok(results),
-            Attempt::NotTaken(fault) => Err(fault),
+            ProposalOutcome::Done(results) => Ok(results),
+            ProposalOutcome::NotTaken(fault) => Err(fault),
         }
     }
 
-    async fn propose_here(&self, batch: Vec<Bytes>) -> Attempt {
+    async fn propose_here(&self, batch: Vec<Bytes>) -> ProposalOutcome {
         if self.room.cramped_since().is_some() {
-            return Attempt::NotTaken(self.disk_fault());
+            return ProposalOutcome::NotTaken(self.disk_fault());
         }
         let count = batch.len();
         let commands = batch.into_iter().map(CommandBytes);
         let mut answers = match self.raft.client_write_many(commands).await {
             Ok(answers) => answers,
-            Err(fatal) => return Attempt::NotTaken(self.fatal(&fatal)),
+            Err(fatal) => return ProposalOutcome::NotTaken(self.fatal(&fatal)),
         };
         let mut results = Vec::with_capacity(count);
         while let Some(answer) = answers.next().await {
@@ -167,31 +167,33 @@ impl Core {
                 Ok(Err(ClientWriteError::ForwardToLeader(_))) if results.is_empty() => {
                     // A batch is one message to the core, so if the first command was refused, all
                     // were.
-                    return Attempt::NotTaken(self.no_leader());
+                    return ProposalOutcome::NotTaken(self.no_leader());
                 }
                 Ok(Err(_)) | Err(_) => Err(self.outcome_unknown()),
             });
         }
         results.resize_with(count, || Err(self.outcome_unknown()));
-        Attempt::Done(results)
+        ProposalOutcome::Done(results)
     }
 
-    async fn propose_there(&self, node: NodeId, address: &str, batch: &[Bytes]) -> Attempt {
+    async fn propose_there(&self, node: NodeId, address: &str, batch: &[Bytes]) -> ProposalOutcome {
         let request = ForwardRequest::Propose(batch.to_vec());
         let timeout = self.config.request_timeout;
         match self.forward(node, address, &request, timeout).await {
             Ok(ForwardReply::Outcomes(outcomes)) if outcomes.len() == batch.len() => {
-                Attempt::Done(outcomes)
+                ProposalOutcome::Done(outcomes)
             }
-            Ok(_) => Attempt::Done(batch.iter().map(|_| Err(self.outcome_unknown())).collect()),
-            Err(CallError::NotSent(_)) => Attempt::NotTaken(self.no_leader()),
-            Err(CallError::Refused(fault)) => Attempt::NotTaken(fault),
+            Ok(_) => {
+                ProposalOutcome::Done(batch.iter().map(|_| Err(self.outcome_unknown())).collect())
+            }
+            Err(CallError::NotSent(_)) => ProposalOutcome::NotTaken(self.no_leader()),
+            Err(CallError::Refused(fault)) => ProposalOutcome::NotTaken(fault),
             Err(CallError::Lost(fault) | CallError::TimedOut(fault)) => {
                 let unknown = Fault {
                     message: format!("{}: {}", self.outcome_unknown().message, fault.message),
                     ..self.outcome_unknown()
                 };
-                Attempt::Done(batch.iter().map(|_| Err(unknown.clone())).collect())
+                ProposalOutcome::Done(batch.iter().map(|_| Err(unknown.clone())).collect())
             }
         }
     }
@@ -253,8 +255,8 @@ impl Core {
         self.peers
             .call(
                 (node.0, address),
-                ChannelKind::Forward,
-                Call::Forward,
+                PeerLane::Forward,
+                PeerCall::Forward,
                 request,
                 timeout,
             )

@@ -54,7 +54,7 @@ pub(crate) enum JoinMode {
 /// This node's identity. The cluster is set once, durably, before the node sends any message as a
 /// member.
 #[derive(Debug)]
-pub(crate) struct Identity {
+pub(crate) struct NodeIdentity {
     env: Env,
     path: String,
     node: NodeId,
@@ -67,7 +67,7 @@ pub(crate) struct Identity {
     turn: tokio::sync::Mutex<()>,
 }
 
-impl Identity {
+impl NodeIdentity {
     /// Reads a data directory's identity, or creates it.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::config::RaftConfig;
-use crate::log_store::LogReader;
+use crate::log_store::RaftLogEntries;
 use crate::log_writer::LogWriter;
 use crate::machine::Machine;
 use crate::machine_store::MachineStore;
@@ -42,7 +42,7 @@ pub enum Participation {
 pub(crate) struct WatchInputs {
     pub(crate) raft: Raft<TypeConfig, MachineStore>,
     pub(crate) writer: LogWriter,
-    pub(crate) log: LogReader,
+    pub(crate) log: RaftLogEntries,
     pub(crate) machine: Arc<dyn Machine>,
     /// This node's participation, as reported by another node.
     pub(crate) peer_report: watch::Receiver<Participation>,

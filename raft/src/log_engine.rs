@@ -29,7 +29,7 @@ const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
 const SNAPSHOT: &str = "snapshot";
 
-/// A change to the file. Changes of one [`Engine::commit`] become durable together, in order.
+/// A change to the file. Changes of one [`LogEngine::commit`] become durable together, in order.
 #[derive(Debug)]
 pub(crate) enum LogWrite {
     /// Encoded entries and their indexes.
@@ -75,13 +75,13 @@ pub(crate) struct StoredLog {
 
 /// The open file.
 #[derive(Debug)]
-pub(crate) struct Engine {
+pub(crate) struct LogEngine {
     path: String,
     /// `None` once closed.
     database: RwLock<Option<Database>>,
 }
 
-impl Engine {
+impl LogEngine {
     /// Opens or creates the file, and reads every record in it.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! openraft's log storage.
 //!
 //! # Purpose
-//! Stores one node's log entries, vote and marks, using [`Engine`] (the file) and [`Tail`] (the
+//! Stores one node's log entries, vote and marks, using [`LogEngine`] (the file) and [`Tail`] (the
 //! in-memory state).
 //!
 //! # Invariants
@@ -29,7 +29,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use crate::config::MAX_APPEND_SIZE;
-use crate::log_engine::{Engine, LogWrite, SnapshotPointer, encode_entry, missing};
+use crate::log_engine::{LogEngine, LogWrite, SnapshotPointer, encode_entry, missing};
 use crate::log_tail::Tail;
 use crate::log_writer::LogWriter;
 use crate::type_config::{Entry, LogId, TypeConfig, Vote};
@@ -42,8 +42,8 @@ const READ_ATTEMPTS: usize = 4;
 
 /// Reads the log. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct LogReader {
-    engine: Arc<Engine>,
+pub(crate) struct RaftLogEntries {
+    engine: Arc<LogEngine>,
     tail: Arc<Mutex<Tail>>,
     env: Env,
 }
@@ -51,7 +51,7 @@ pub(crate) struct LogReader {
 /// Writes the log.
 #[derive(Debug)]
 pub(crate) struct LogStore {
-    reader: LogReader,
+    reader: RaftLogEntries,
     writer: LogWriter,
     /// The sequence number of the last append, from 1.
     sequence: u64,
@@ -70,13 +70,13 @@ impl LogStore {
         let path = format!("{data_dir}/{FILE}");
         let disk = Arc::clone(&env.disk);
         let (engine, loaded) = env
-            .blocking(move || Engine::open(disk.as_ref(), &path, cache))
+            .blocking(move || LogEngine::open(disk.as_ref(), &path, cache))
             .await?;
         let pointer = loaded.pointer.clone();
         let tail = Arc::new(Mutex::new(Tail::resume(&loaded)));
         let engine = Arc::new(engine);
         let writer = LogWriter::start(Arc::clone(&engine), Arc::clone(&tail), env.clone());
-        let reader = LogReader {
+        let reader = RaftLogEntries {
             engine,
             tail,
             env: env.clone(),
@@ -95,12 +95,12 @@ impl LogStore {
     }
 
     /// Returns a reader, which also tracks the log's size.
-    pub(crate) fn reader(&self) -> LogReader {
+    pub(crate) fn reader(&self) -> RaftLogEntries {
         self.reader.clone()
     }
 }
 
-impl LogReader {
+impl RaftLogEntries {
     /// Returns the bytes of entries appended since the last snapshot.
     pub(crate) fn bytes_since_snapshot(&self) -> u64 {
         self.tail().bytes_since_snapshot
@@ -160,7 +160,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (start, end)
 }
 
-impl RaftLogReader<TypeConfig> for LogReader {
+impl RaftLogReader<TypeConfig> for RaftLogEntries {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -205,7 +205,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
-    type LogReader = LogReader;
+    type LogReader = RaftLogEntries;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let tail = self.reader.tail();
@@ -215,7 +215,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         })
     }
 
-    async fn get_log_reader(&mut self) -> LogReader {
+    async fn get_log_reader(&mut self) -> RaftLogEntries {
         self.reader.clone()
     }
 

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::log_engine::{Engine, LogWrite, storage_fault};
+use crate::log_engine::{LogEngine, LogWrite, storage_fault};
 use crate::log_tail::Tail;
 use crate::type_config::TypeConfig;
 use holdfast_types::Fault;
@@ -45,7 +45,7 @@ pub(crate) struct LogWriter {
 
 impl LogWriter {
     /// Starts the task. It ends when the last handle is dropped or [`LogWriter::close`] is called.
-    pub(crate) fn start(engine: Arc<Engine>, tail: Arc<Mutex<Tail>>, env: Env) -> Self {
+    pub(crate) fn start(engine: Arc<LogEngine>, tail: Arc<Mutex<Tail>>, env: Env) -> Self {
         let (jobs, queue) = mpsc::channel(QUEUE_LENGTH);
         let failure = Arc::new(OnceLock::new());
         let task = Task {
@@ -122,7 +122,7 @@ struct WriteBatch {
 }
 
 struct Task {
-    engine: Arc<Engine>,
+    engine: Arc<LogEngine>,
     tail: Arc<Mutex<Tail>>,
     env: Env,
     failure: Arc<OnceLock<Fault>>,

@@ -23,7 +23,7 @@ use tonic::Request;
 
 use crate::config::SNAPSHOT_CHUNK_SIZE;
 use crate::leadership::Participation;
-use crate::peers::{Call, CallError, ChannelKind, Peers, call_error};
+use crate::peers::{CallError, PeerCall, PeerConnections, PeerLane, call_error};
 use crate::snapshot::SnapshotFile;
 use crate::type_config::{TypeConfig, Vote};
 use crate::wire::{self, SnapshotAnnouncement, WIRE_VERSION};
@@ -39,7 +39,7 @@ const _: () = assert!(SNAPSHOT_CHUNK_SIZE <= crate::config::MAX_RAFT_MESSAGE);
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     pub(crate) env: Env,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) peers: Arc<PeerConnections>,
     /// The timeout for an append with entries. openraft's own deadline is that of a heartbeat,
     /// which is too short for a large batch and its fsync.
     pub(crate) append_timeout: Duration,
@@ -50,7 +50,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    fn peer(&self, target: u64, node: &BasicNode, kind: ChannelKind) -> PeerNetwork {
+    fn peer(&self, target: u64, node: &BasicNode, kind: PeerLane) -> PeerNetwork {
         PeerNetwork {
             network: self.clone(),
             target,
@@ -65,15 +65,15 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = PeerNetwork;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> PeerNetwork {
-        self.peer(target, node, ChannelKind::Log)
+        self.peer(target, node, PeerLane::Log)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> PeerNetwork {
-        self.peer(target, node, ChannelKind::Control)
+        self.peer(target, node, PeerLane::Control)
     }
 
     async fn new_snapshot_client(&mut self, target: u64, node: &BasicNode) -> PeerNetwork {
-        self.peer(target, node, ChannelKind::Snapshot)
+        self.peer(target, node, PeerLane::Snapshot)
     }
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct PeerNetwork {
     network: Network,
     target: u64,
     address: String,
-    kind: ChannelKind,
+    kind: PeerLane,
     /// Whether the refusal by a node of another cluster was already logged. Every heartbeat is
     /// refused again.
     is_refused: AtomicBool,
@@ -92,8 +92,8 @@ pub(crate) struct PeerNetwork {
 impl PeerNetwork {
     async fn call<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
         &self,
-        kind: ChannelKind,
-        call: Call,
+        kind: PeerLane,
+        call: PeerCall,
         action: RPCTypes,
         payload: &Q,
         timeout: Duration,
@@ -156,14 +156,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let timeout = match self.kind {
-            ChannelKind::Log => self.network.append_timeout,
-            ChannelKind::Control | ChannelKind::Forward | ChannelKind::Snapshot => {
-                option.soft_ttl()
-            }
+            PeerLane::Log => self.network.append_timeout,
+            PeerLane::Control | PeerLane::Forward | PeerLane::Snapshot => option.soft_ttl(),
         };
         self.call(
             self.kind,
-            Call::Append,
+            PeerCall::Append,
             RPCTypes::AppendEntries,
             &request,
             timeout,
@@ -177,8 +175,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.call(
-            ChannelKind::Control,
-            Call::Vote,
+            PeerLane::Control,
+            PeerCall::Vote,
             RPCTypes::Vote,
             &request,
             option.soft_ttl(),
@@ -192,8 +190,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.call(
-            ChannelKind::Control,
-            Call::PreVote,
+            PeerLane::Control,
+            PeerCall::PreVote,
             RPCTypes::Vote,
             &request,
             option.soft_ttl(),
@@ -207,8 +205,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.call(
-            ChannelKind::Control,
-            Call::TransferLeader,
+            PeerLane::Control,
+            PeerCall::TransferLeader,
             RPCTypes::TransferLeader,
             &request,
             option.soft_ttl(),
@@ -268,7 +266,7 @@ impl PeerNetwork {
             ..v1::SnapshotChunk::default()
         };
         let mut client = peers
-            .client(&self.address, ChannelKind::Snapshot)
+            .client(&self.address, PeerLane::Snapshot)
             .map_err(CallError::NotSent)?;
         let (chunks, queue) = mpsc::channel(CHUNKS_AHEAD);
         let call = client.install_snapshot(Request::new(ReceiverStream::new(queue)));

@@ -1,9 +1,8 @@
 //! Connections to the other coordinators.
 
 use holdfast_env::{Env, Net};
-use holdfast_proto::v1;
 use holdfast_proto::v1::raft_transport_client::RaftTransportClient;
-use holdfast_proto::{CallKind, ChannelOptions, channel, status_to_fault};
+use holdfast_proto::{CallKind, ChannelOptions, channel, status_to_fault, v1};
 use holdfast_types::{ClusterId, ErrorCode, Fault};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -15,7 +14,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::config::{MAX_RAFT_MESSAGE, RaftConfig};
-use crate::identity::Identity;
+use crate::identity::NodeIdentity;
 use crate::wire;
 
 /// The number of cached connections at which the cache is cleared, to drop those of unused
@@ -25,7 +24,7 @@ const MAX_CHANNELS: usize = 64;
 /// The connection that a message uses. Separate ones keep large appends and snapshots from delaying
 /// heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ChannelKind {
+pub(crate) enum PeerLane {
     /// Heartbeats, votes.
     Control,
     /// Log entries.
@@ -38,7 +37,7 @@ pub(crate) enum ChannelKind {
 
 /// The RPC to call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Call {
+pub(crate) enum PeerCall {
     Append,
     Vote,
     PreVote,
@@ -72,19 +71,19 @@ impl CallError {
 
 /// Connections by address, opened when first used.
 #[derive(Debug)]
-pub(crate) struct Peers {
+pub(crate) struct PeerConnections {
     net: Arc<dyn Net>,
     options: ChannelOptions,
-    identity: Arc<Identity>,
+    identity: Arc<NodeIdentity>,
     /// This node's advertised address.
     address: String,
-    channels: Mutex<BTreeMap<(String, ChannelKind), Channel>>,
+    channels: Mutex<BTreeMap<(String, PeerLane), Channel>>,
 }
 
-impl Peers {
+impl PeerConnections {
     /// Creates the pool. A connection is dropped after it has been silent for the minimum election
     /// timeout.
-    pub(crate) fn new(env: &Env, identity: Arc<Identity>, config: &RaftConfig) -> Self {
+    pub(crate) fn new(env: &Env, identity: Arc<NodeIdentity>, config: &RaftConfig) -> Self {
         let patience = config.election_min;
         Self {
             net: Arc::clone(&env.net),
@@ -102,7 +101,7 @@ impl Peers {
         }
     }
 
-    pub(crate) fn identity(&self) -> &Identity {
+    pub(crate) fn identity(&self) -> &NodeIdentity {
         &self.identity
     }
 
@@ -126,7 +125,7 @@ impl Peers {
     pub(crate) fn client(
         &self,
         address: &str,
-        kind: ChannelKind,
+        kind: PeerLane,
     ) -> Result<RaftTransportClient<Channel>, Fault> {
         let mut channels = self.channels.lock();
         let key = (address.to_owned(), kind);
@@ -157,8 +156,8 @@ impl Peers {
     pub(crate) async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
         (target, address): (u64, &str),
-        kind: ChannelKind,
-        call: Call,
+        kind: PeerLane,
+        call: PeerCall,
         payload: &Q,
         timeout: Duration,
     ) -> Result<A, CallError> {
@@ -173,11 +172,11 @@ impl Peers {
         request.set_timeout(timeout);
         let answer = tokio::time::timeout(timeout, async {
             match call {
-                Call::Append => client.append_entries(request).await,
-                Call::Vote => client.vote(request).await,
-                Call::PreVote => client.pre_vote(request).await,
-                Call::TransferLeader => client.transfer_leader(request).await,
-                Call::Forward => client.forward(request).await,
+                PeerCall::Append => client.append_entries(request).await,
+                PeerCall::Vote => client.vote(request).await,
+                PeerCall::PreVote => client.pre_vote(request).await,
+                PeerCall::TransferLeader => client.transfer_leader(request).await,
+                PeerCall::Forward => client.forward(request).await,
             }
         })
         .await;

@@ -18,7 +18,7 @@ use crate::config::{
 use crate::core::Core;
 use crate::identity::JoinMode;
 use crate::leadership::Participation;
-use crate::peers::Call;
+use crate::peers::PeerCall;
 use crate::type_config::TypeConfig;
 use crate::wire::{self, ForwardReply, ForwardRequest, SnapshotAnnouncement};
 
@@ -173,12 +173,12 @@ impl RaftService {
     async fn ask_vote(
         &self,
         message: v1::RaftMessage,
-        call: Call,
+        call: PeerCall,
     ) -> Result<v1::RaftMessage, Fault> {
         let request: VoteRequest<TypeConfig> = wire::decode(message.version, &message.payload)?;
         let is_founding = request.last_log_id.is_none_or(|id| id.index == 0);
         let policy = match call {
-            Call::Vote if is_founding => JoinPolicy::Arrives(JoinMode::Founding),
+            PeerCall::Vote if is_founding => JoinPolicy::Arrives(JoinMode::Founding),
             _ => JoinPolicy::Answers,
         };
         let cluster = self.admit(Sender::of(&message), policy).await?;
@@ -188,7 +188,7 @@ impl RaftService {
         }
         let raft = &self.core.raft;
         let answer = match call {
-            Call::PreVote => raft.pre_vote(request).await,
+            PeerCall::PreVote => raft.pre_vote(request).await,
             _ => raft.vote(request).await,
         };
         let answer = answer.map_err(|error| self.engine_fault(error))?;
@@ -369,11 +369,11 @@ impl RaftTransport for RaftService {
     }
 
     async fn vote(&self, request: Request<v1::RaftMessage>) -> RaftResponse {
-        respond(self.ask_vote(request.into_inner(), Call::Vote).await)
+        respond(self.ask_vote(request.into_inner(), PeerCall::Vote).await)
     }
 
     async fn pre_vote(&self, request: Request<v1::RaftMessage>) -> RaftResponse {
-        respond(self.ask_vote(request.into_inner(), Call::PreVote).await)
+        respond(self.ask_vote(request.into_inner(), PeerCall::PreVote).await)
     }
 
     async fn transfer_leader(&self, request: Request<v1::RaftMessage>) -> RaftResponse {

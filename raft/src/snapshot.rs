@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::config::SNAPSHOT_CHUNK_SIZE;
 use crate::log_engine::{LogWrite, SnapshotPointer};
-use crate::log_store::LogReader;
+use crate::log_store::RaftLogEntries;
 use crate::log_writer::LogWriter;
 use crate::machine::{Encoder, SnapshotHeader};
 use crate::record;
@@ -70,7 +70,7 @@ pub(crate) struct SnapshotStore {
     env: Env,
     data_dir: String,
     writer: LogWriter,
-    log: LogReader,
+    log: RaftLogEntries,
     current: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
     /// Held while the current snapshot is being replaced.
     turn: tokio::sync::Mutex<()>,
@@ -80,7 +80,7 @@ pub(crate) struct SnapshotStore {
 }
 
 impl SnapshotStore {
-    pub(crate) fn new(env: &Env, data_dir: &str, writer: LogWriter, log: LogReader) -> Self {
+    pub(crate) fn new(env: &Env, data_dir: &str, writer: LogWriter, log: RaftLogEntries) -> Self {
         Self {
             env: env.clone(),
             data_dir: data_dir.to_owned(),

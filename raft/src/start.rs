@@ -10,17 +10,17 @@ use tokio::sync::{Semaphore, watch};
 use crate::config::RaftConfig;
 use crate::core::Core;
 use crate::disk_watch::{self, FreeSpace};
-use crate::identity::Identity;
+use crate::identity::NodeIdentity;
 use crate::leadership::{Participation, WatchInputs};
 use crate::log_engine::{SnapshotPointer, storage_fault};
-use crate::log_store::{LogReader, LogStore};
+use crate::log_store::{LogStore, RaftLogEntries};
 use crate::log_writer::LogWriter;
 use crate::machine::Machine;
 use crate::machine_store::MachineStore;
 use crate::membership_watch;
 use crate::network::Network;
 use crate::newcomer::ConfirmedLeader;
-use crate::peers::Peers;
+use crate::peers::PeerConnections;
 use crate::snapshot::SnapshotStore;
 use crate::type_config::{Runtime, TypeConfig};
 
@@ -36,7 +36,7 @@ pub(crate) fn start(
 async fn open(config: RaftConfig, env: Env, machine: Arc<dyn Machine>) -> Result<Arc<Core>, Fault> {
     config.openraft_config()?;
     let started = env.clock.monotonic();
-    let identity = Identity::open(&env, &config).await?;
+    let identity = NodeIdentity::open(&env, &config).await?;
     let identity = Arc::new(identity);
     let NodeStorage {
         log,
@@ -52,7 +52,7 @@ async fn open(config: RaftConfig, env: Env, machine: Arc<dyn Machine>) -> Result
         snapshots: Arc::clone(&snapshots),
         applied: applied_sender,
     };
-    let peers = Arc::new(Peers::new(&env, Arc::clone(&identity), &config));
+    let peers = Arc::new(PeerConnections::new(&env, Arc::clone(&identity), &config));
     let (peer_report, judged) = watch::channel(Participation::Running);
     let network = Network {
         env: env.clone(),
@@ -126,7 +126,7 @@ async fn start_engine(
 struct NodeStorage {
     log: LogStore,
     writer: LogWriter,
-    reader: LogReader,
+    reader: RaftLogEntries,
     snapshots: Arc<SnapshotStore>,
 }
 

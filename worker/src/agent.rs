@@ -30,7 +30,7 @@ mod requests;
 mod store_checks;
 
 pub(crate) use agent_actor::Agent;
-pub(crate) use exports::Exports;
+pub(crate) use exports::RunningExports;
 pub(crate) use fence::Gate;
 pub(crate) use long_checks::LongChecks;
 pub(crate) use messages::{Ack, SubmitReport, TaskGone};

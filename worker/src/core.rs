@@ -12,7 +12,7 @@ use std::sync::atomic::AtomicBool;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::{Exports, Gate, LongChecks};
+use crate::agent::{Gate, LongChecks, RunningExports};
 use crate::config::WorkerConfig;
 use crate::spool::Spool;
 use crate::stats::Stats;
@@ -39,7 +39,7 @@ pub(crate) struct Core {
     pub(crate) stats: Stats,
     pub(crate) layers: LayerCache,
     pub(crate) long_checks: LongChecks,
-    pub(crate) exports: Exports,
+    pub(crate) exports: RunningExports,
     pub(crate) spool: Arc<Spool>,
     pub(crate) begun: BegunLeases,
     pub(crate) lifecycle: Lifecycle,

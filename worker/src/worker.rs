@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
 
-use crate::agent::{Agent, Exports, Gate, LongChecks};
+use crate::agent::{Agent, Gate, LongChecks, RunningExports};
 use crate::config::WorkerConfig;
 use crate::core::{BegunLeases, Core, Lifecycle};
 use crate::spool::Spool;
@@ -46,7 +46,7 @@ impl Worker {
             stats: Stats::default(),
             layers: LayerCache::default(),
             long_checks: LongChecks::default(),
-            exports: Exports::default(),
+            exports: RunningExports::default(),
             spool: Spool::new(
                 Arc::clone(&env.disk),
                 config.scratch_dir.clone(),

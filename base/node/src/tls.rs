@@ -31,9 +31,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::ClusterKey;
-use files::CertificateFiles;
+use files::CertificateBytes;
 use net::TlsNet;
-use settings::Settings;
+use settings::ConnectionSettings;
 
 /// The common name in the certificate of a process of the cluster. Any other names a user.
 pub const NODE_USER: &str = "node";
@@ -77,8 +77,8 @@ struct TlsState {
 
 /// The settings for new connections, and their inputs.
 struct Current {
-    settings: Arc<Settings>,
-    files: CertificateFiles,
+    settings: Arc<ConnectionSettings>,
+    files: CertificateBytes,
     /// The id of each cluster key that the settings were derived from.
     keys: Vec<String>,
     issued_at: Timestamp,
@@ -97,7 +97,7 @@ impl Tls {
     /// # Errors
     /// A file is missing or unusable, or the options name no authority to trust.
     pub async fn start(env: &Env, options: TlsOptions) -> Result<Self, Fault> {
-        let files = CertificateFiles::read(env, &options).await?;
+        let files = CertificateBytes::read(env, &options).await?;
         let has_files = options.certs_dir.is_some() || options.ca_file.is_some();
         let tls = Self::with_files(env, options, files)?;
         if let Some(key) = (tls.0.options.key.clone()).filter(|key| !key.origin().is_empty()) {
@@ -116,11 +116,11 @@ impl Tls {
             key: Some(key.clone()),
             ..TlsOptions::default()
         };
-        Self::with_files(env, options, CertificateFiles::default())
+        Self::with_files(env, options, CertificateBytes::default())
             .expect("every cluster key yields an authority and a certificate")
     }
 
-    fn with_files(env: &Env, options: TlsOptions, files: CertificateFiles) -> Result<Self, Fault> {
+    fn with_files(env: &Env, options: TlsOptions, files: CertificateBytes) -> Result<Self, Fault> {
         Ok(Self(Arc::new(TlsState {
             current: Mutex::new(Current::new(env, &options, files)?),
             env: env.clone(),
@@ -158,7 +158,7 @@ impl Tls {
     }
 
     /// Returns the settings for a new connection, and their generation.
-    fn settings(&self) -> (Arc<Settings>, u64) {
+    fn settings(&self) -> (Arc<ConnectionSettings>, u64) {
         let shared = &self.0;
         let mut current = shared.lock();
         // A clock that was set back also makes the certificate invalid.
@@ -184,7 +184,7 @@ impl TlsState {
         self.current.lock()
     }
 
-    fn replace(&self, current: &mut Current, files: CertificateFiles) -> Result<(), Fault> {
+    fn replace(&self, current: &mut Current, files: CertificateBytes) -> Result<(), Fault> {
         let next = Current::new(&self.env, &self.options, files)?;
         if !next.settings.trusts_all_of(&current.settings) {
             self.generation.fetch_add(1, Ordering::Relaxed);
@@ -195,7 +195,7 @@ impl TlsState {
 
     /// Reads the files again. Returns whether they have changed.
     async fn reload(&self) -> Result<bool, Fault> {
-        let files = CertificateFiles::read(&self.env, &self.options).await?;
+        let files = CertificateBytes::read(&self.env, &self.options).await?;
         let mut current = self.lock();
         let has_changed = current.files != files;
         if has_changed {
@@ -206,11 +206,11 @@ impl TlsState {
 }
 
 impl Current {
-    fn new(env: &Env, options: &TlsOptions, files: CertificateFiles) -> Result<Self, Fault> {
+    fn new(env: &Env, options: &TlsOptions, files: CertificateBytes) -> Result<Self, Fault> {
         Ok(Self {
             keys: key_ids(options),
             issued_at: env.clock.now(),
-            settings: Arc::new(Settings::new(env, options, &files)?),
+            settings: Arc::new(ConnectionSettings::new(env, options, &files)?),
             files,
         })
     }

@@ -107,9 +107,9 @@ fn read_member(
     environment: &dyn Environment,
 ) -> Result<MemberAddress, Fault> {
     let (address, locality) = split_locality(text);
-    let server = match AddressSyntax::of(address) {
-        AddressSyntax::HostAndPort => mvcc(address),
-        AddressSyntax::Url | AddressSyntax::Pairs => {
+    let server = match TypedAddressForm::of(address) {
+        TypedAddressForm::HostAndPort => mvcc(address),
+        TypedAddressForm::Url | TypedAddressForm::Pairs => {
             resolve(address, password, environment).and_then(ServerList::single)
         }
     };
@@ -128,7 +128,7 @@ fn malformed(what: &str) -> Fault {
 
 /// The syntax of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum AddressSyntax {
+enum TypedAddressForm {
     /// `HOST:PORT`: a member of the embedded store.
     HostAndPort,
     /// `postgres://…`
@@ -137,7 +137,7 @@ enum AddressSyntax {
     Pairs,
 }
 
-impl AddressSyntax {
+impl TypedAddressForm {
     fn of(text: &str) -> Self {
         match (
             is_server_address(text),
@@ -157,13 +157,13 @@ fn split_locality(text: &str) -> (&str, &str) {
     let Some((address, locality)) = text.rsplit_once('@') else {
         return (text, "");
     };
-    let is_locality = match AddressSyntax::of(text) {
-        AddressSyntax::HostAndPort => true,
-        AddressSyntax::Url => {
+    let is_locality = match TypedAddressForm::of(text) {
+        TypedAddressForm::HostAndPort => true,
+        TypedAddressForm::Url => {
             locality.is_empty()
                 || (locality.contains('=') && !locality.contains(['/', '?', ':', '&']))
         }
-        AddressSyntax::Pairs => {
+        TypedAddressForm::Pairs => {
             let password =
                 |text: &str| Some(connection_string::parse(text).ok()?.remove("password"));
             locality.contains('=')

@@ -10,7 +10,7 @@ use holdfast_client::setup::{keep_store, test_store};
 use holdfast_client::{ControlApi, SourceState, v1};
 use holdfast_types::Fault;
 
-use self::plan::Plan;
+use self::plan::ProtectPlan;
 use super::place_of;
 use crate::args::{ONLY_MEMBER, ProtectArgs};
 use crate::context::Context;
@@ -29,7 +29,7 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
         )
         .hint("leave it out"));
     }
-    let mut plan = Box::pin(Plan::read(context, &arguments, own.as_ref())).await?;
+    let mut plan = Box::pin(ProtectPlan::read(context, &arguments, own.as_ref())).await?;
     let new = own.as_ref().filter(|own| !own.exists());
     if let Some(new) = new {
         new.check_place(context).await?;
@@ -113,7 +113,7 @@ async fn restart(context: &Context, arguments: &ProtectArgs) -> Result<Exit, Fau
 /// Checks and asks through a cluster in this process, so that a refusal leaves nothing behind.
 async fn agree_without_cluster(
     context: &Context,
-    plan: &mut Plan<'_>,
+    plan: &mut ProtectPlan<'_>,
     own: &OwnCluster,
 ) -> Result<bool, Fault> {
     let pg_tools = plan.arguments.pg_tools.clone();
@@ -130,7 +130,7 @@ async fn agree_without_cluster(
 /// Starts the process with all that the plan needs, as a service if the user wants that.
 async fn start_own(
     context: &Context,
-    plan: &Plan<'_>,
+    plan: &ProtectPlan<'_>,
     own: &OwnCluster,
     is_new: bool,
 ) -> Result<Context, Fault> {
@@ -153,7 +153,7 @@ async fn start_own(
 async fn set_up(
     context: &Context,
     api: &dyn ControlApi,
-    plan: &mut Plan<'_>,
+    plan: &mut ProtectPlan<'_>,
     is_agreed: bool,
 ) -> Result<bool, Fault> {
     let is_new = earlier_run::register(api, plan).await?;
@@ -185,7 +185,7 @@ async fn set_up(
 async fn schedule(
     context: &Context,
     api: &dyn ControlApi,
-    plan: &mut Plan<'_>,
+    plan: &mut ProtectPlan<'_>,
     is_agreed: bool,
 ) -> Result<bool, Fault> {
     let name = plan.protection.source.clone();

@@ -3,7 +3,7 @@
 use holdfast_types::Timestamp;
 use std::collections::BTreeMap;
 
-use super::Session;
+use super::CallerOrigin;
 
 /// Clients listed per coordinator. One more replaces the one that was seen longest ago.
 const MAX_CLIENTS: usize = 1024;
@@ -20,7 +20,7 @@ pub(super) struct Visits {
 pub(super) struct AnonymousClients(pub(super) BTreeMap<(String, String), Visits>);
 
 impl AnonymousClients {
-    pub(super) fn note(&mut self, session: &Session, action: &'static str, now: Timestamp) {
+    pub(super) fn note(&mut self, session: &CallerOrigin, action: &'static str, now: Timestamp) {
         let key = (session.host().to_owned(), session.interface.clone());
         let visits = self.0.entry(key).or_default();
         (visits.last_action, visits.last_seen) = (action, now);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-use super::Session;
+use super::CallerOrigin;
 use super::rights::{Rights, require, sees_job};
 
 /// The header in which a coordinator names the caller of a request that it passes on.
@@ -23,7 +23,7 @@ tokio::task_local! {
 /// An admitted call.
 #[derive(Debug)]
 pub(super) struct Call {
-    pub(super) session: Session,
+    pub(super) session: CallerOrigin,
     pub(super) rights: Rights,
     /// The audit entry of a change.
     pub(super) entry: Option<AuditEntry>,

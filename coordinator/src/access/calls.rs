@@ -14,7 +14,7 @@ use super::request_rules::{
     unless_dry,
 };
 use super::rights::Subject;
-use super::rule::Need::{
+use super::rule::NeededRight::{
     AnyRole, ChangeSchedule, ClusterAdmin, ControlJob, DropHold, Nothing, OwnPassword, OwnToken,
     RunSchedule, SeeJob, Source, Stores,
 };

@@ -12,7 +12,7 @@ use tracing::Instrument;
 use super::call::{CALL, Call};
 use super::rights::{Rights, Subject};
 use super::rule::Rule;
-use super::{Session, audit};
+use super::{CallerOrigin, audit};
 use crate::api::Coordinator;
 use crate::core::Core;
 
@@ -24,13 +24,13 @@ const MAX_STATE_AGE: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone)]
 pub(crate) struct Guard {
     pub(super) inner: Coordinator,
-    pub(super) session: Arc<Mutex<Session>>,
+    pub(super) session: Arc<Mutex<CallerOrigin>>,
     /// Another coordinator passed the call on, and records whatever no command carries.
     is_passed_on: bool,
 }
 
 impl Guard {
-    pub(super) fn new(inner: Coordinator, session: Session, is_passed_on: bool) -> Self {
+    pub(super) fn new(inner: Coordinator, session: CallerOrigin, is_passed_on: bool) -> Self {
         Self {
             inner,
             session: Arc::new(Mutex::new(session)),
@@ -120,7 +120,7 @@ impl Guard {
     }
 
     /// Returns the caller's rights if they satisfy the rule.
-    pub(super) async fn admit(&self, session: &Session, rule: &Rule) -> Result<Rights, Fault> {
+    pub(super) async fn admit(&self, session: &CallerOrigin, rule: &Rule) -> Result<Rights, Fault> {
         let core = self.core();
         let subject = &session.subject;
         let mut checked = self.check(session, rule);
@@ -149,14 +149,14 @@ impl Guard {
         checked.map_err(|fault| self.failed(session, rule, fault))
     }
 
-    fn check(&self, session: &Session, rule: &Rule) -> Result<Rights, Fault> {
+    fn check(&self, session: &CallerOrigin, rule: &Rule) -> Result<Rights, Fault> {
         let rights = session.subject.rights(self.core())?;
         rule.check(self.core(), &session.subject, &rights)?;
         Ok(rights)
     }
 
     /// Records an error if it is a refusal.
-    pub(super) fn failed(&self, session: &Session, rule: &Rule, fault: Fault) -> Fault {
+    pub(super) fn failed(&self, session: &CallerOrigin, rule: &Rule, fault: Fault) -> Fault {
         if is_refusal(fault.code) && !self.is_passed_on {
             audit::refused(self.core(), rule.entry(self.core(), session), &fault);
         }

@@ -16,7 +16,7 @@ use super::call::CALLER;
 use super::guard::{confirm, is_current};
 use super::rights::{Subject, not_accepted};
 use super::shares::Share;
-use super::{Guard, Session, audit};
+use super::{CallerOrigin, Guard, audit};
 use crate::api::{Coordinator, PASSED_ON, users};
 use crate::core::Core;
 
@@ -84,20 +84,20 @@ pub(crate) async fn of_request(
     Ok(Guard::new(answering, session, false))
 }
 
-fn anonymous(origin: Origin) -> Session {
+fn anonymous(origin: Origin) -> CallerOrigin {
     let interface = match origin.interface {
         Interface::Grpc => "grpc",
         Interface::Sql => "sql",
         Interface::Http => "http",
     };
-    Session {
+    CallerOrigin {
         subject: Subject::Anonymous,
         address: origin.address,
         interface: interface.to_owned(),
     }
 }
 
-async fn authenticate(core: &Core, origin: Origin, proof: Proof) -> Result<Session, Fault> {
+async fn authenticate(core: &Core, origin: Origin, proof: Proof) -> Result<CallerOrigin, Fault> {
     let mut session = anonymous(origin);
     session.subject = match proof {
         Proof::Connection(Identity::Plaintext | Identity::Anonymous) => Subject::Anonymous,
@@ -132,7 +132,7 @@ async fn authenticate(core: &Core, origin: Origin, proof: Proof) -> Result<Sessi
 
 async fn subject_of(
     core: &Core,
-    session: &Session,
+    session: &CallerOrigin,
     credentials: Credentials,
 ) -> Result<Subject, Fault> {
     match credentials {
@@ -154,7 +154,7 @@ async fn subject_of(
 /// Returns the verifier that the password fits. An unknown user takes as long as a known one.
 async fn check_password(
     core: &Core,
-    session: &Session,
+    session: &CallerOrigin,
     user: &str,
     password: Secret,
 ) -> Result<Option<ScramVerifier>, Fault> {
@@ -177,7 +177,7 @@ async fn check_password(
 /// Ends an attempt with a password, when its turn has come.
 async fn conclude(
     core: &Core,
-    session: &Session,
+    session: &CallerOrigin,
     user: &str,
     matched: Option<ScramVerifier>,
 ) -> Result<Subject, Fault> {
@@ -213,7 +213,7 @@ async fn conclude(
 
 fn slow_login<'a>(
     core: &'a Core,
-    session: &Session,
+    session: &CallerOrigin,
 ) -> Result<(Share, SemaphorePermit<'a>), Fault> {
     let share = core.access.slow_logins_of_hosts.take(&session.address);
     share
@@ -232,13 +232,13 @@ fn too_many() -> Fault {
     Fault::new(ErrorCode::ResourceExhausted, message).hint("try again in a few seconds")
 }
 
-fn refuse(core: &Core, session: &Session, fault: Fault) -> Fault {
+fn refuse(core: &Core, session: &CallerOrigin, fault: Fault) -> Fault {
     audit::refused(core, session.entry(core, "Authenticate"), &fault);
     fault
 }
 
 /// Records the name only if it is a user's. Otherwise it may be a password in the wrong field.
-fn refuse_password(core: &Core, session: &Session, user: &str, fault: Fault) -> Fault {
+fn refuse_password(core: &Core, session: &CallerOrigin, user: &str, fault: Fault) -> Fault {
     let name = user.parse::<UserName>().ok();
     let name = name.filter(|name| core.replica.read(|ledger| ledger.user(name).is_some()));
     let mut entry = session.entry(core, "Authenticate");

@@ -4,7 +4,7 @@ use holdfast_ledger::AuditEntry;
 use holdfast_types::{Fault, Role, RoleGrant, UserName};
 use std::collections::BTreeSet;
 
-use super::rights::{Rights, Session, Subject, expired, no_credentials, not_accepted};
+use super::rights::{CallerOrigin, Rights, Subject, expired, no_credentials, not_accepted};
 use crate::core::Core;
 
 impl Subject {
@@ -51,7 +51,7 @@ impl Subject {
     }
 }
 
-impl Session {
+impl CallerOrigin {
     /// Begins the audit entry of a call.
     pub(super) fn entry(&self, core: &Core, action: &str) -> AuditEntry {
         AuditEntry {

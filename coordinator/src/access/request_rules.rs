@@ -4,10 +4,10 @@ use holdfast_proto::v1;
 use holdfast_types::Role;
 
 use super::prefix;
-use super::rule::Need::{self, ChangeSchedule, ClusterAdmin, Source};
+use super::rule::NeededRight::{self, ChangeSchedule, ClusterAdmin, Source};
 use super::rule::Rule;
 
-pub(super) fn unless_dry(is_dry_run: bool, action: &'static str, need: Need) -> Rule {
+pub(super) fn unless_dry(is_dry_run: bool, action: &'static str, need: NeededRight) -> Rule {
     if is_dry_run {
         Rule::read(action, need)
     } else {

@@ -24,7 +24,7 @@ pub(super) enum Subject {
 
 /// A caller, and where it comes from.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Session {
+pub(crate) struct CallerOrigin {
     pub(super) subject: Subject,
     /// The client's `host:port`.
     pub(super) address: String,
@@ -70,7 +70,7 @@ impl Subject {
     }
 }
 
-impl Session {
+impl CallerOrigin {
     /// The client's address without its port.
     pub(super) fn host(&self) -> &str {
         let host = self.address.rsplit_once(':').map(|(host, _)| host);

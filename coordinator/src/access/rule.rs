@@ -6,12 +6,12 @@ use holdfast_types::{Fault, HoldId, JobId, Role, ScheduleId, SourceName};
 use std::fmt::{Display, Write};
 
 use super::rights::{Rights, Subject, list_roles, require, sees_job};
-use super::{Session, audit, prefix};
+use super::{CallerOrigin, audit, prefix};
 use crate::core::Core;
 
 /// The right that a call needs. Admins of the cluster have every right.
 #[derive(Debug)]
-pub(super) enum Need {
+pub(super) enum NeededRight {
     /// None: the call concerns only the caller.
     Nothing,
     /// A role anywhere. The answer is filtered by scope.
@@ -47,7 +47,7 @@ pub(super) struct Rule {
     pub(super) is_change: bool,
     /// The call founds the cluster, so there is no ledger yet.
     pub(super) founds: bool,
-    need: Need,
+    need: NeededRight,
     /// The URIs of the stores and KMS keys that the call names.
     uris: Vec<zeroize::Zeroizing<String>>,
     /// The call makes a schedule remove backups, which needs `admin` on its source.
@@ -64,7 +64,7 @@ pub(super) struct Rule {
 }
 
 impl Rule {
-    pub(super) fn read(action: &'static str, need: Need) -> Self {
+    pub(super) fn read(action: &'static str, need: NeededRight) -> Self {
         Self {
             action,
             is_change: false,
@@ -80,7 +80,7 @@ impl Rule {
         }
     }
 
-    pub(super) fn change(action: &'static str, need: Need) -> Self {
+    pub(super) fn change(action: &'static str, need: NeededRight) -> Self {
         Self {
             is_change: true,
             ..Self::read(action, need)
@@ -108,7 +108,7 @@ impl Rule {
             .rules()
             .fold(self, |rule, (name, periods)| rule.with(name, periods));
         // An expiry has its own need.
-        let is_of_schedule = !matches!(rule.need, Need::Stores(_));
+        let is_of_schedule = !matches!(rule.need, NeededRight::Stores(_));
         rule.with("shed", calendar.sheds)
             .removing_backups(wire.is_some() && is_of_schedule)
     }
@@ -216,21 +216,21 @@ impl Rule {
     /// The source that the call concerns, as far as the request and the ledger show it.
     fn source(&self, ledger: &Ledger) -> Option<String> {
         let source = match &self.need {
-            Need::Source(_, source) => return Some(source.clone()),
-            Need::SeeJob(job) | Need::ControlJob(job) => {
+            NeededRight::Source(_, source) => return Some(source.clone()),
+            NeededRight::SeeJob(job) | NeededRight::ControlJob(job) => {
                 ledger.job(JobId(*job))?.spec().source()?
             }
-            Need::RunSchedule(id) | Need::ChangeSchedule(id) => {
+            NeededRight::RunSchedule(id) | NeededRight::ChangeSchedule(id) => {
                 &ledger.schedule(ScheduleId(*id))?.template.source
             }
-            Need::DropHold(hold) => &ledger.hold(HoldId(*hold))?.source,
+            NeededRight::DropHold(hold) => &ledger.hold(HoldId(*hold))?.source,
             _ => return Some(self.about.clone()).filter(|it| !it.is_empty()),
         };
         Some(source.to_string())
     }
 
     /// The audit entry of the call, as if it had succeeded.
-    pub(super) fn entry(&self, core: &Core, session: &Session) -> AuditEntry {
+    pub(super) fn entry(&self, core: &Core, session: &CallerOrigin) -> AuditEntry {
         // The stores come first, because a long entry is cut.
         let uris = self.uris.iter().take(8).map(|uri| prefix::redact_uri(uri));
         let uris: String = uris.map(|uri| format!(" uri={uri}")).collect();
@@ -260,7 +260,7 @@ impl Rule {
         let has_any = |roles: &[Role], scope: Option<&str>| require(rights, roles, scope).is_ok();
         // A backup goes only where the readers of its own source may read it.
         prefix::check(core, rights, &self.uris, |scope| match &self.need {
-            Need::Stores(roles) => has_any(roles, scope),
+            NeededRight::Stores(roles) => has_any(roles, scope),
             _ if scope.is_none() => has_any(&[Role::Operator], None),
             _ => scope == source.as_deref(),
         })
@@ -277,29 +277,29 @@ impl Rule {
         let job = |id: &u64| ledger.job(JobId(*id)).filter(|job| sees_job(rights, job));
         // The errors do not name a source that the caller has not named.
         let (is_met, needed) = match &self.need {
-            Need::Nothing => (true, ""),
-            Need::AnyRole => (rights.has_anywhere(Role::Viewer), "a role"),
-            Need::ClusterAdmin => (false, "the role admin on the cluster"),
-            Need::Source(roles, source) => {
+            NeededRight::Nothing => (true, ""),
+            NeededRight::AnyRole => (rights.has_anywhere(Role::Viewer), "a role"),
+            NeededRight::ClusterAdmin => (false, "the role admin on the cluster"),
+            NeededRight::Source(roles, source) => {
                 (require(rights, roles, Some(source)).map(|()| true)?, "")
             }
-            Need::Stores(roles) if roles.iter().any(|role| rights.has_anywhere(*role)) => {
+            NeededRight::Stores(roles) if roles.iter().any(|role| rights.has_anywhere(*role)) => {
                 (true, "")
             }
-            Need::Stores(roles) => return Err(rights.denied(list_roles(roles))),
-            Need::SeeJob(id) => (
+            NeededRight::Stores(roles) => return Err(rights.denied(list_roles(roles))),
+            NeededRight::SeeJob(id) => (
                 has(Role::Viewer) || job(id).is_some(),
                 "a role on the job's source",
             ),
-            Need::ControlJob(id) => (
+            NeededRight::ControlJob(id) => (
                 has(Role::Operator) || job(id).is_some_and(|job| may_control(rights, job)),
                 "the role operator on the job's source",
             ),
-            Need::RunSchedule(_) => (
+            NeededRight::RunSchedule(_) => (
                 has(Role::Operator),
                 "the role operator on the schedule's source",
             ),
-            Need::ChangeSchedule(id) => {
+            NeededRight::ChangeSchedule(id) => {
                 let schedule = ledger.schedule(ScheduleId(*id));
                 let owns = schedule.is_some_and(|schedule| rights.owns(&schedule.owner));
                 (
@@ -307,14 +307,14 @@ impl Rule {
                     "the role admin on the schedule's source, or operator as its owner",
                 )
             }
-            Need::DropHold(_) => (has(Role::Admin), "the role admin on the hold's source"),
-            Need::OwnPassword(user) => (
+            NeededRight::DropHold(_) => (has(Role::Admin), "the role admin on the hold's source"),
+            NeededRight::OwnPassword(user) => (
                 rights.is_user(user)
                     && rights.has_anywhere(Role::Viewer)
                     && !matches!(who, Subject::Token(_)),
                 "the role admin on the cluster, or that user's own password or certificate",
             ),
-            Need::OwnToken(name) => {
+            NeededRight::OwnToken(name) => {
                 let mut tokens = ledger.tokens();
                 let token = tokens.find(|token| token.name.as_str() == name);
                 (
@@ -335,7 +335,7 @@ impl Rule {
             }
         }
         // Moving a schedule that removes backups would remove them in the new place.
-        let moves_retention = matches!(self.need, Need::ChangeSchedule(id)
+        let moves_retention = matches!(self.need, NeededRight::ChangeSchedule(id)
             if !self.uris.is_empty() && ledger.keep(ScheduleId(id)).is_some());
         if (self.removes_backups || moves_retention) && !has(Role::Admin) {
             Err(rights.denied("the role admin on the source, because it removes backups"))

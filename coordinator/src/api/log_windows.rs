@@ -18,7 +18,7 @@ const AT_ONCE: usize = 8;
 const MAX_READS: usize = 4;
 
 /// One database after one layer.
-struct WindowStart<'a> {
+struct LogWindowStart<'a> {
     layer: &'a Manifest,
     /// The end of the next layer.
     limit: Option<Timestamp>,
@@ -34,12 +34,12 @@ pub(super) async fn log_windows(
     store: &CollectionStore,
     layers: &[&Manifest],
 ) -> Result<Vec<v1::LogWindow>, Fault> {
-    let mut logs: BTreeMap<(u16, RelationId), Vec<WindowStart<'_>>> = BTreeMap::new();
+    let mut logs: BTreeMap<(u16, RelationId), Vec<LogWindowStart<'_>>> = BTreeMap::new();
     for (number, layer) in layers.iter().enumerate() {
         for (index, member) in (0u16..).zip(&layer.members) {
             let (position, databases) = layer.logs_of(member).unwrap_or_default();
             for (id, database) in databases {
-                logs.entry((index, id)).or_default().push(WindowStart {
+                logs.entry((index, id)).or_default().push(LogWindowStart {
                     layer,
                     limit: layers.get(number + 1).map(|next| next.ended_by().wall),
                     member: &member.name,
@@ -78,7 +78,7 @@ pub(super) async fn log_end(
 async fn of_database(
     store: &CollectionStore,
     (member, database): (u16, RelationId),
-    starts: &[WindowStart<'_>],
+    starts: &[LogWindowStart<'_>],
 ) -> Result<Vec<(Hlc, v1::LogWindow)>, Fault> {
     let Some(first) = starts.first() else {
         return Ok(Vec::new());

@@ -30,7 +30,8 @@ pub(crate) async fn alter(
     submit::catch_up(core).await?;
     let now = core.env.clock.now();
     let id = ScheduleId(request.schedule);
-    let Pair { full, incremental } = core.replica.read(|ledger| Pair::find(ledger, id))?;
+    let SchedulePair { full, incremental } =
+        core.replica.read(|ledger| SchedulePair::find(ledger, id))?;
     let keep = read_keep(
         request.keep.as_deref(),
         request.keep_fulls,
@@ -159,7 +160,7 @@ pub(crate) async fn alter(
     }
     let pair = core
         .replica
-        .read(|ledger| Pair::find(ledger, full.id))
+        .read(|ledger| SchedulePair::find(ledger, full.id))
         .map(|pair| pair.ids())
         .unwrap_or_default();
     Ok(v1::ListSchedulesResponse {
@@ -198,12 +199,12 @@ where
 }
 
 /// A full schedule and its incremental schedule.
-struct Pair {
+struct SchedulePair {
     full: ScheduleRecord,
     incremental: Option<ScheduleRecord>,
 }
 
-impl Pair {
+impl SchedulePair {
     fn find(ledger: &Ledger, id: ScheduleId) -> Result<Self, Fault> {
         let record = ledger.schedule(id).ok_or_else(|| no_such_schedule(id))?;
         let partner = record.partner.and_then(|id| ledger.schedule(id));

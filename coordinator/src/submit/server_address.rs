@@ -14,7 +14,7 @@ const SECRETS: [&str; 3] = ["password", "passfile", "sslpassword"];
 /// The server and role of a connection string. A password stays valid for any string with the same
 /// server and role.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ServerAddress {
+pub(super) struct ServerLogin {
     host: String,
     port: u16,
     role: String,
@@ -27,7 +27,7 @@ fn invalid(why: &str) -> Fault {
     )
 }
 
-impl ServerAddress {
+impl ServerLogin {
     /// Parses `postgres://role@host:port/database?name=value&…`.
     ///
     /// # Errors
@@ -152,8 +152,8 @@ mod tests {
     use super::*;
     use holdfast_types::ErrorCode;
 
-    fn address(host: &str, port: u16, role: &str) -> ServerAddress {
-        ServerAddress {
+    fn address(host: &str, port: u16, role: &str) -> ServerLogin {
+        ServerLogin {
             host: host.into(),
             port,
             role: role.into(),
@@ -188,7 +188,7 @@ mod tests {
                 address("h", 5432, "a"),
             ),
         ] {
-            assert_eq!(ServerAddress::read(text), Ok(expected), "{text}");
+            assert_eq!(ServerLogin::read(text), Ok(expected), "{text}");
         }
     }
 
@@ -228,13 +228,13 @@ mod tests {
                 "holds a private key",
             ),
         ] {
-            let fault = ServerAddress::read(text).expect_err(text);
+            let fault = ServerLogin::read(text).expect_err(text);
             assert_eq!(fault.code, ErrorCode::InvalidArgument);
             assert!(fault.message.contains(why), "{text}: {fault}");
             assert!(!fault.to_string().contains("canary"), "{fault}");
             assert!(fault.hint.is_some(), "{fault}");
         }
         let long = format!("postgres://a@h/{}", "x".repeat(MAX_LENGTH));
-        assert!(ServerAddress::read(&long).is_err());
+        assert!(ServerLogin::read(&long).is_err());
     }
 }

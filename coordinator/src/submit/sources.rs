@@ -9,7 +9,7 @@ use holdfast_types::{
 };
 use std::ops::RangeInclusive;
 
-use super::server_address::ServerAddress;
+use super::server_address::ServerLogin;
 
 /// The maximum number of members in a source.
 const MAX_MEMBERS: usize = 4096;
@@ -85,7 +85,7 @@ fn read_member(
             None
         }
         AddressSyntax::PostgresUrl => {
-            let place = ServerAddress::read(&wire.address).map_err(of_member)?;
+            let place = ServerLogin::read(&wire.address).map_err(of_member)?;
             secret(&wire, &place, before, key).map_err(of_member)?
         }
     };
@@ -191,7 +191,7 @@ fn check_no_password(wire: &v1::Member, kind: SourceKind) -> Result<(), Fault> {
 /// address has the same server and role.
 fn secret(
     wire: &v1::Member,
-    place: &ServerAddress,
+    place: &ServerLogin,
     before: Option<&MemberRecord>,
     key: &ClusterKey,
 ) -> Result<Option<SealedBytes>, Fault> {
@@ -216,7 +216,7 @@ fn secret(
     if member.address == wire.address {
         return Ok(Some(sealed.clone()));
     }
-    if ServerAddress::read(&member.address).as_ref() != Ok(place) {
+    if ServerLogin::read(&member.address).as_ref() != Ok(place) {
         return Ok(None);
     }
     let opened = key.open_secret(&member.address, sealed)?;

@@ -23,7 +23,7 @@ const MARGIN: f64 = 0.1;
 
 /// A part of a stacked bar.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Segment {
+pub(crate) struct BarPart {
     /// The class that gives it its colour.
     pub(crate) class: &'static str,
     pub(crate) value: u64,
@@ -34,7 +34,7 @@ pub(crate) struct Segment {
 pub(crate) struct Bar {
     pub(crate) period: Period,
     /// From the bottom up.
-    pub(crate) segments: Vec<Segment>,
+    pub(crate) segments: Vec<BarPart>,
     /// The tooltip, which also names the link.
     pub(crate) title: String,
     pub(crate) link: Option<String>,
@@ -43,7 +43,7 @@ pub(crate) struct Bar {
 }
 
 impl Bar {
-    pub(crate) fn new(period: Period, segments: Vec<Segment>, title: String) -> Self {
+    pub(crate) fn new(period: Period, segments: Vec<BarPart>, title: String) -> Self {
         Self {
             period,
             segments,
@@ -92,7 +92,7 @@ impl BarChart<'_> {
     }
 
     fn render_bar(&self, bar: &Bar, scale: Scale) -> Markup {
-        let column = Column::of(bar.period, self.period);
+        let column = BarPlace::of(bar.period, self.period);
         let content = html! {
             title { (bar.title) }
             @if bar.link.is_some() { (column.render("slot", 0.0, HEADROOM + HEIGHT)) }
@@ -112,12 +112,12 @@ impl BarChart<'_> {
 }
 
 /// The horizontal place of a bar, in percent of the chart's width.
-pub(crate) struct Column {
+pub(crate) struct BarPlace {
     left: f64,
     width: f64,
 }
 
-impl Column {
+impl BarPlace {
     pub(crate) fn of(part: Period, whole: Period) -> Self {
         let left = whole.percent(part.from);
         let width = whole.percent(part.to) - left;
@@ -144,7 +144,7 @@ struct SegmentBox {
     height: f64,
 }
 
-fn stack(segments: &[Segment], scale: Scale) -> Vec<SegmentBox> {
+fn stack(segments: &[BarPart], scale: Scale) -> Vec<SegmentBox> {
     let mut top = HEADROOM + HEIGHT;
     let mut boxes = Vec::new();
     for segment in segments.iter().filter(|segment| segment.value > 0) {
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_spike_fills_the_chart_and_hides_no_single_row() {
-        let segments = [1, 0, 1, 1_999_998].map(|value| Segment { class: "ok", value });
+        let segments = [1, 0, 1, 1_999_998].map(|value| BarPart { class: "ok", value });
         let boxes = stack(&segments, Scale::fit(Unit::Count, 2_000_000));
         let heights = Vec::from_iter(boxes.iter().map(|it| it.height.round()));
         assert_eq!(heights, [LEAST_HEIGHT, LEAST_HEIGHT, HEIGHT]);

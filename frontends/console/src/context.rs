@@ -9,7 +9,7 @@ use http::request::Parts;
 use maud::{Markup, html};
 use std::sync::Arc;
 
-use crate::layout::{self, Section};
+use crate::layout::{self, NavigationEntry};
 use crate::reply::{self, PageError};
 use crate::session::{Browser, Cookie};
 
@@ -119,7 +119,7 @@ impl Context {
     }
 
     /// Puts the content of a page into the console's frame.
-    pub(crate) fn page(&self, section: Section, title: &str, content: Markup) -> Response {
+    pub(crate) fn page(&self, section: NavigationEntry, title: &str, content: Markup) -> Response {
         reply::html(layout::page(self, Some(section), title, &content))
     }
 

@@ -10,7 +10,7 @@ use crate::ui::{self, Tone};
 
 /// An entry of the navigation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Section {
+pub(crate) enum NavigationEntry {
     Overview,
     Restore,
     Jobs,
@@ -24,19 +24,19 @@ pub(crate) enum Section {
 
 /// Each section with its title, its path, and the outline of its icon in a square of 16 units.
 #[rustfmt::skip]
-const SECTIONS: [(Section, &str, &str, &str); 9] = [
-    (Section::Overview, "Overview", "/", "M8 1.8 13.2 3.6V8c0 3-2.2 5.2-5.2 6.2C5 13.2 2.8 11 2.8 8V3.6ZM5.8 8l1.6 1.6 2.9-3"),
-    (Section::Restore, "Restore", "/restore", "M2.5 8a5.5 5.5 0 1 0 1.7-4L2.5 5.6m0-3.1v3.1h3.1M8 5.2V8l2 1.3"),
-    (Section::Jobs, "Jobs", "/jobs", "M1.8 8h2.7l2-5 3 10 2-5h2.7"),
-    (Section::Schedules, "Schedules", "/schedules", "M2.5 3.5h11v10h-11ZM2.5 6.8h11M5.5 2v2.5m5-2.5v2.5"),
-    (Section::Collections, "Collections", "/collections", "M8 2 14 5 8 8 2 5ZM2 8l6 3 6-3M2 11l6 3 6-3"),
-    (Section::Workers, "Workers", "/workers", "M2.5 2.5h11V7h-11Zm0 6.5h11v4.5h-11ZM5 4.75h.1M5 11.25h.1"),
-    (Section::Notifications, "Notifications", "/notifications", "M4 6.5a4 4 0 0 1 8 0c0 3.5 1.5 5 1.5 5h-11S4 10 4 6.5ZM6.7 14h2.6"),
-    (Section::Users, "Users", "/users", "M8 2.3a2.7 2.7 0 1 0 0 5.4 2.7 2.7 0 0 0 0-5.4ZM2.8 13.7c.5-2.4 2.5-3.7 5.2-3.7s4.7 1.3 5.2 3.7"),
-    (Section::Audit, "Audit log", "/audit", "M3.5 2h9v12h-9ZM6 5.3h4M6 8h4m-4 2.7h2.2"),
+const SECTIONS: [(NavigationEntry, &str, &str, &str); 9] = [
+    (NavigationEntry::Overview, "Overview", "/", "M8 1.8 13.2 3.6V8c0 3-2.2 5.2-5.2 6.2C5 13.2 2.8 11 2.8 8V3.6ZM5.8 8l1.6 1.6 2.9-3"),
+    (NavigationEntry::Restore, "Restore", "/restore", "M2.5 8a5.5 5.5 0 1 0 1.7-4L2.5 5.6m0-3.1v3.1h3.1M8 5.2V8l2 1.3"),
+    (NavigationEntry::Jobs, "Jobs", "/jobs", "M1.8 8h2.7l2-5 3 10 2-5h2.7"),
+    (NavigationEntry::Schedules, "Schedules", "/schedules", "M2.5 3.5h11v10h-11ZM2.5 6.8h11M5.5 2v2.5m5-2.5v2.5"),
+    (NavigationEntry::Collections, "Collections", "/collections", "M8 2 14 5 8 8 2 5ZM2 8l6 3 6-3M2 11l6 3 6-3"),
+    (NavigationEntry::Workers, "Workers", "/workers", "M2.5 2.5h11V7h-11Zm0 6.5h11v4.5h-11ZM5 4.75h.1M5 11.25h.1"),
+    (NavigationEntry::Notifications, "Notifications", "/notifications", "M4 6.5a4 4 0 0 1 8 0c0 3.5 1.5 5 1.5 5h-11S4 10 4 6.5ZM6.7 14h2.6"),
+    (NavigationEntry::Users, "Users", "/users", "M8 2.3a2.7 2.7 0 1 0 0 5.4 2.7 2.7 0 0 0 0-5.4ZM2.8 13.7c.5-2.4 2.5-3.7 5.2-3.7s4.7 1.3 5.2 3.7"),
+    (NavigationEntry::Audit, "Audit log", "/audit", "M3.5 2h9v12h-9ZM6 5.3h4M6 8h4m-4 2.7h2.2"),
 ];
 
-impl Section {
+impl NavigationEntry {
     fn is_offered(self, cx: &Context) -> bool {
         match self {
             Self::Restore => cx.may_somewhere(Role::Restorer),
@@ -83,7 +83,7 @@ pub(crate) fn bare_page(title: &str, content: &Markup) -> Markup {
 
 pub(crate) fn page(
     cx: &Context,
-    section: Option<Section>,
+    section: Option<NavigationEntry>,
     title: &str,
     content: &Markup,
 ) -> Markup {

@@ -10,10 +10,10 @@ use holdfast_types::{JobState, Millis, Role};
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::pages::jobs;
 use crate::reply::Reply;
-use crate::source::history::History;
+use crate::source::history::SourcePast;
 use crate::source::storage::{CollectedLogs, list_remembered_jobs};
 use crate::source::{self, acknowledgements, status};
 use crate::ui::{self, Tone};
@@ -58,7 +58,11 @@ async fn show(cx: Context) -> Reply {
             (ui::card("Running now", running(&cx, jobs, &found.sources)))
         }
     };
-    Ok(cx.page(Section::Overview, "Overview", ui::live("overview", content)))
+    Ok(cx.page(
+        NavigationEntry::Overview,
+        "Overview",
+        ui::live("overview", content),
+    ))
 }
 
 /// Draws the history of the first sources that have a backup.
@@ -71,7 +75,7 @@ async fn render_histories(
     let backed_up = sources.iter().filter(|it| it.protected_until.is_some());
     let cards = backed_up.take(MAX_HISTORIES).map(|status| async move {
         let source = source::find(&health.sources, &status.name).ok()?;
-        let history = History::load(cx, health, source, jobs).await.ok()??;
+        let history = SourcePast::load(cx, health, source, jobs).await.ok()??;
         Some(history_card::render(cx, &source.name, &history))
     });
     let cards = join_all(Vec::from_iter(cards)).await;

@@ -33,13 +33,13 @@ use axum::routing::{get, post};
 use holdfast_client::protected_until;
 use maud::html;
 
-pub(crate) use self::backups::{first_and_others, keys, known_collections, without_secrets};
-pub(crate) use self::form::render_form;
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::overview::no_sources;
 use crate::reply::{self, Reply};
 use crate::ui;
+pub(crate) use backups::{first_and_others, keys, known_collections, without_secrets};
+pub(crate) use form::render_form;
 
 pub(crate) fn routes() -> Router {
     let backup = get(catch_up::progress).post(catch_up::start);
@@ -79,5 +79,5 @@ async fn choose_source(cx: Context) -> Reply {
         (ui::heading("Restore", subtitle, html! {}))
         (ui::card("Which source lost data?", list))
     };
-    Ok(cx.page(Section::Restore, "Restore", content))
+    Ok(cx.page(NavigationEntry::Restore, "Restore", content))
 }

@@ -13,7 +13,7 @@ use holdfast_types::{ErrorCode, Fault};
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::{self, Reply};
 use crate::ui;
 
@@ -72,7 +72,7 @@ fn render_step(cx: &Context, step: &str, error: Option<&Fault>, content: Markup)
         ol.steps { @for title in STEPS { li aria-current=[(title == step).then_some("step")] { (title) } } }
         div.stack.form { @if let Some(error) = error { (ui::fault(error)) } (content) }
     };
-    let page = cx.page(Section::Overview, "Protect a server", content);
+    let page = cx.page(NavigationEntry::Overview, "Protect a server", content);
     Ok(match error {
         Some(error) => reply::refused(page, error),
         None => page,

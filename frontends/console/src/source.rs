@@ -17,7 +17,7 @@ use holdfast_types::{Fault, Role, SourceKind};
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::pages::schedules::run_action;
 use crate::reply::Reply;
 use crate::{changes, restore, setup, ui};
@@ -92,11 +92,11 @@ fn render_page(
 }
 
 /// Returns the entry of the navigation that all pages of a source belong to.
-pub(crate) fn choose_section(cx: &Context) -> Section {
+pub(crate) fn choose_section(cx: &Context) -> NavigationEntry {
     if cx.may_somewhere(Role::Restorer) {
-        Section::Restore
+        NavigationEntry::Restore
     } else {
-        Section::Overview
+        NavigationEntry::Overview
     }
 }
 

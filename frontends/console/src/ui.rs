@@ -11,7 +11,7 @@ pub(crate) use blocks::{
     callout, card, empty, facts, fault, heading, list, live, report, table, tabs,
 };
 pub(crate) use forms::{
-    Action, checkbox, command, copyable, equivalent, field, folded_equivalent, input, secret,
+    ActionButton, checkbox, command, copyable, equivalent, field, folded_equivalent, input, secret,
     select,
 };
 pub(crate) use links::{href, job_link, segment, source_link};

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::SqlError;
-use crate::exec::{Executor, SqlSession, StatementResult, Transaction, local};
+use crate::exec::{Executor, SqlSession, StatementResult, TransactionBlock, local};
 use crate::rows::Value;
 use crate::syntax::ast::Statement;
 use crate::syntax::parse;
@@ -102,8 +102,8 @@ impl SqlConsole {
                         .collect(),
                 }),
                 Err(error) => {
-                    if self.session.transaction == Transaction::Open {
-                        self.session.transaction = Transaction::Failed;
+                    if self.session.transaction == TransactionBlock::Open {
+                        self.session.transaction = TransactionBlock::Failed;
                     }
                     return Err(fault(error));
                 }

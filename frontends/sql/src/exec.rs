@@ -41,9 +41,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{SqlError, state};
 use crate::query::EvalContext;
-use crate::rows::{Column, Rows, Value};
+use crate::rows::{ResultColumn, Rows, Value};
 use crate::syntax::ast::Statement;
-pub(crate) use session::{SqlSession, Transaction};
+pub(crate) use session::{SqlSession, TransactionBlock};
 
 /// The result of a statement.
 #[derive(Debug, PartialEq)]
@@ -110,7 +110,7 @@ impl Executor {
         &self,
         session: &SqlSession,
         statement: &Statement,
-    ) -> Result<Option<Vec<Column>>, SqlError> {
+    ) -> Result<Option<Vec<ResultColumn>>, SqlError> {
         columns::columns_of(session, statement)
     }
 

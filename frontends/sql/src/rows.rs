@@ -19,12 +19,12 @@ pub(crate) enum ColumnType {
 
 /// A column's name and type.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Column {
+pub(crate) struct ResultColumn {
     pub(crate) name: String,
     pub(crate) kind: ColumnType,
 }
 
-impl Column {
+impl ResultColumn {
     pub(crate) fn new(name: impl Into<String>, kind: ColumnType) -> Self {
         Self {
             name: name.into(),
@@ -34,8 +34,8 @@ impl Column {
 }
 
 /// Builds columns from names and types.
-pub(crate) fn columns(list: &[(&str, ColumnType)]) -> Vec<Column> {
-    let column = |(name, kind): &(&str, ColumnType)| Column::new(*name, *kind);
+pub(crate) fn columns(list: &[(&str, ColumnType)]) -> Vec<ResultColumn> {
+    let column = |(name, kind): &(&str, ColumnType)| ResultColumn::new(*name, *kind);
     list.iter().map(column).collect()
 }
 
@@ -86,12 +86,12 @@ impl Value {
 /// Rows that share the same columns.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Rows {
-    pub(crate) columns: Vec<Column>,
+    pub(crate) columns: Vec<ResultColumn>,
     pub(crate) rows: Vec<Vec<Value>>,
 }
 
 impl Rows {
-    pub(crate) fn new(columns: Vec<Column>) -> Self {
+    pub(crate) fn new(columns: Vec<ResultColumn>) -> Self {
         Self {
             columns,
             rows: Vec::new(),

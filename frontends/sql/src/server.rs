@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 pub use certificate::CertificateFiles;
-use certificate::{Certificate, Identity};
+use certificate::{Certificate, ServerCertificate};
 use registry::Registry;
 use session::ClientConnection;
 use wire::Wire;
@@ -115,14 +115,14 @@ pub(crate) struct ServerContext {
 
 impl ServerContext {
     /// Returns the settings for a TLS handshake, if the port offers one now.
-    async fn identity(&self) -> Option<Identity> {
+    async fn identity(&self) -> Option<ServerCertificate> {
         let own = match &self.certificate {
             Some(certificate) => Some(certificate.identity().await),
             None => None,
         };
         let stands_in = own.is_none() && self.logins.requires_authentication();
         match (self.tls.as_ref()).filter(|tls| stands_in || tls.has_certs_dir()) {
-            Some(tls) => Identity::of_process(tls, own),
+            Some(tls) => ServerCertificate::of_process(tls, own),
             None => own,
         }
     }

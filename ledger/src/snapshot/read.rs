@@ -45,7 +45,7 @@ impl Ledger {
         let mut ledger = Self::new();
         loop {
             let (tag, bytes) = reader.section()?;
-            let payload = Payload { version, bytes };
+            let payload = SectionPayload { version, bytes };
             if (tag == Tag::Head) != (reader.next == 1) {
                 return Err(corrupted("the head of the ledger snapshot is misplaced"));
             }
@@ -68,12 +68,12 @@ impl Ledger {
 }
 
 /// The payload of a section, with the version of its snapshot.
-struct Payload {
+struct SectionPayload {
     version: u16,
     bytes: Vec<u8>,
 }
 
-impl Payload {
+impl SectionPayload {
     fn decode<T: Serialize + DeserializeOwned>(&self) -> Result<T, Fault> {
         match self.version {
             1 => codec::decode_positional(&self.bytes),
@@ -150,7 +150,7 @@ impl<R: Read> SectionReader<R> {
         Ok((tag, payload))
     }
 
-    fn end(&mut self, payload: &Payload) -> Result<(), Fault> {
+    fn end(&mut self, payload: &SectionPayload) -> Result<(), Fault> {
         let count: u32 = payload.decode()?;
         if count + 1 != self.next {
             return Err(corrupted("the ledger snapshot lacks sections"));
@@ -189,7 +189,7 @@ impl<R: Read> SectionReader<R> {
     }
 }
 
-fn take(ledger: &mut Ledger, tag: Tag, payload: &Payload) -> Result<(), Fault> {
+fn take(ledger: &mut Ledger, tag: Tag, payload: &SectionPayload) -> Result<(), Fault> {
     match tag {
         Tag::Head => {
             let head: HeadSection<Settings> = payload.decode()?;

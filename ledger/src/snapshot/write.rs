@@ -24,12 +24,12 @@ impl Ledger {
     pub fn write_snapshot(&self, output: &mut impl Write) -> io::Result<()> {
         let mut probe = SectionWriter {
             output: &mut *output,
-            mode: Mode::Probe,
+            mode: WriteMode::Probe,
             next: 0,
         };
         let (mode, version) = match self.write_sections(&mut probe) {
-            Ok(()) => (Mode::Version1, 1),
-            Err(_) => (Mode::Version2, SNAPSHOT_VERSION),
+            Ok(()) => (WriteMode::Version1, 1),
+            Err(_) => (WriteMode::Version2, SNAPSHOT_VERSION),
         };
         output.write_all(MAGIC)?;
         output.write_all(&version.to_le_bytes())?;
@@ -102,7 +102,7 @@ pub(crate) fn digest(ledger: &Ledger) -> Digest {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
+enum WriteMode {
     /// Writes nothing, and fails at the first section that version 1 cannot express.
     Probe,
     Version1,
@@ -112,7 +112,7 @@ enum Mode {
 /// Writes a snapshot's sections in order.
 struct SectionWriter<'a, W> {
     output: &'a mut W,
-    mode: Mode,
+    mode: WriteMode,
     next: u32,
 }
 
@@ -120,11 +120,13 @@ impl<W: Write> SectionWriter<'_, W> {
     fn put<T: Serialize>(&mut self, tag: Tag, value: &T) -> io::Result<()> {
         let too_new = || io::Error::other(format!("version 1 cannot express the {}", tag.name()));
         let payload = match self.mode {
-            Mode::Probe if tag.is_in_version_1() && codec::is_positional(value) => return Ok(()),
-            Mode::Probe => return Err(too_new()),
-            Mode::Version1 => codec::positional(value, Vec::new()).ok_or_else(too_new)?,
-            Mode::Version2 if tag == Tag::Chunks => codec::encode(value),
-            Mode::Version2 => codec::encode_tagged(value),
+            WriteMode::Probe if tag.is_in_version_1() && codec::is_positional(value) => {
+                return Ok(());
+            }
+            WriteMode::Probe => return Err(too_new()),
+            WriteMode::Version1 => codec::positional(value, Vec::new()).ok_or_else(too_new)?,
+            WriteMode::Version2 if tag == Tag::Chunks => codec::encode(value),
+            WriteMode::Version2 => codec::encode_tagged(value),
         };
         let digest = section_digest(self.next, tag as u8, &payload);
         self.output.write_all(&[tag as u8])?;
@@ -157,7 +159,7 @@ impl<W: Write> SectionWriter<'_, W> {
 
     fn job(&mut self, job: &Job) -> io::Result<()> {
         self.put(Tag::Job, job)?;
-        if self.mode != Mode::Version2 && !job.findings().is_empty() {
+        if self.mode != WriteMode::Version2 && !job.findings().is_empty() {
             self.put(Tag::Findings, &(job.id, job.findings()))?;
         }
         for (place, step) in (0u32..).zip(&job.tasks.plans.steps) {

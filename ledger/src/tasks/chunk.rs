@@ -1,10 +1,9 @@
 //! A fixed number of neighbouring spans that share their bounds.
 
-use holdfast_types::{Epoch, ObjectRef, SealedBytes};
+use holdfast_types::{Epoch, ObjectRef, SealedBytes, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::work::{Lease, LeaseState};
-use holdfast_types::Timestamp;
 
 /// Spans per chunk: few enough that finished work is freed soon, and enough that a chunk's overhead
 /// is negligible.
@@ -35,7 +34,7 @@ pub(crate) struct ActiveSpan {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-enum SlotState {
+enum SpanSlotState {
     /// Never leased.
     #[default]
     Fresh,
@@ -52,7 +51,7 @@ struct SpanSlot {
     /// The end offset of the span's start bound in the chunk's `bounds`. It begins where the
     /// previous one ends.
     bound_end: u32,
-    state: SlotState,
+    state: SpanSlotState,
 }
 
 /// The state of a span.
@@ -143,9 +142,9 @@ impl Chunk {
     pub(crate) fn slot(&self, slot: u32) -> Option<SlotRef<'_>> {
         match self {
             Self::Open(open) => open.slots.get(slot as usize).map(|slot| match &slot.state {
-                SlotState::Fresh => SlotRef::Fresh,
-                SlotState::Open(active) => SlotRef::Open(active),
-                SlotState::Done(epoch) => SlotRef::Done(Some(*epoch)),
+                SpanSlotState::Fresh => SlotRef::Fresh,
+                SpanSlotState::Open(active) => SlotRef::Open(active),
+                SpanSlotState::Done(epoch) => SlotRef::Done(Some(*epoch)),
             }),
             Self::Done { slots, .. } => (slot < *slots).then_some(SlotRef::Done(None)),
         }
@@ -155,8 +154,8 @@ impl Chunk {
     pub(crate) fn active_mut(&mut self, slot: u32) -> Option<&mut ActiveSpan> {
         let Self::Open(open) = self else { return None };
         match &mut open.slots.get_mut(slot as usize)?.state {
-            SlotState::Open(active) => Some(active),
-            SlotState::Fresh | SlotState::Done(_) => None,
+            SpanSlotState::Open(active) => Some(active),
+            SpanSlotState::Fresh | SpanSlotState::Done(_) => None,
         }
     }
 
@@ -169,7 +168,7 @@ impl Chunk {
                 // A planner's bounds are at most 64 KiB each, so a chunk of them stays far below 4
                 // GiB.
                 bound_end: u32::try_from(open.bounds.len()).unwrap_or(u32::MAX),
-                state: SlotState::Fresh,
+                state: SpanSlotState::Fresh,
             });
             open.ready += 1;
         }
@@ -188,8 +187,8 @@ impl Chunk {
         let Self::Open(open) = self else { return None };
         let start = open.start(slot as usize).map(SealedBytes::from_sealed);
         let state = &mut open.slots.get_mut(slot as usize)?.state;
-        if matches!(state, SlotState::Fresh) {
-            *state = SlotState::Open(Box::new(ActiveSpan {
+        if matches!(state, SpanSlotState::Fresh) {
+            *state = SpanSlotState::Open(Box::new(ActiveSpan {
                 work: LeaseState::default(),
                 frontier: start?,
                 credited: 0,
@@ -197,7 +196,7 @@ impl Chunk {
                 entries: Vec::new(),
             }));
         }
-        let SlotState::Open(active) = state else {
+        let SpanSlotState::Open(active) = state else {
             return None;
         };
         if active.work.lease.is_some() {
@@ -221,10 +220,11 @@ impl Chunk {
         let Self::Open(open) = self else { return None };
         let state = &mut open.slots.get_mut(slot as usize)?.state;
         let epoch = match state {
-            SlotState::Open(active) => active.work.epoch,
-            SlotState::Fresh | SlotState::Done(_) => return None,
+            SpanSlotState::Open(active) => active.work.epoch,
+            SpanSlotState::Fresh | SpanSlotState::Done(_) => return None,
         };
-        let SlotState::Open(active) = std::mem::replace(state, SlotState::Done(epoch)) else {
+        let SpanSlotState::Open(active) = std::mem::replace(state, SpanSlotState::Done(epoch))
+        else {
             return None;
         };
         open.done += 1;
@@ -261,8 +261,8 @@ impl Chunk {
         (0u32..)
             .zip(slots)
             .filter_map(|(index, slot)| match &slot.state {
-                SlotState::Open(active) => Some((index, active.as_ref())),
-                SlotState::Fresh | SlotState::Done(_) => None,
+                SpanSlotState::Open(active) => Some((index, active.as_ref())),
+                SpanSlotState::Fresh | SpanSlotState::Done(_) => None,
             })
     }
 
@@ -290,14 +290,14 @@ impl Chunk {
 impl SpanSlot {
     fn is_ready(&self) -> bool {
         match &self.state {
-            SlotState::Fresh => true,
-            SlotState::Open(active) => active.work.lease.is_none(),
-            SlotState::Done(_) => false,
+            SpanSlotState::Fresh => true,
+            SpanSlotState::Open(active) => active.work.lease.is_none(),
+            SpanSlotState::Done(_) => false,
         }
     }
 
     fn is_leased(&self) -> bool {
-        matches!(&self.state, SlotState::Open(active) if active.work.lease.is_some())
+        matches!(&self.state, SpanSlotState::Open(active) if active.work.lease.is_some())
     }
 }
 

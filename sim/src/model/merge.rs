@@ -5,7 +5,7 @@ use futures::StreamExt;
 use holdfast_postgres::layer::rows::{read_final_row, read_version_row, relation_range};
 use holdfast_postgres::log::changes::{Event, Truncation};
 use holdfast_postgres::log::fold::{
-    ChangedKeys, Entry, Fold, KeepVersions, NetChanges, Op, Version,
+    ChangedKeys, Fold, FoldEntry, KeepVersions, NetChanges, Op, Version,
 };
 use holdfast_postgres::server::layout::{Layout, Oid, WalPosition};
 use holdfast_source::{LayerReader, LogReader, LoggedRestore};
@@ -389,13 +389,13 @@ fn heirs(client: &ModelClient, changed: &NetChanges) -> Result<ChangedKeys, Faul
     let disk = Arc::clone(&client.env.disk);
     let mut fold = Fold::new(KeepVersions::Last, disk, &room(&client.env)?, MEMORY);
     let mut entries = changed.rows();
-    while let Some(Entry { version, op }) = entries.next_entry()? {
+    while let Some(FoldEntry { version, op }) = entries.next_entry()? {
         if let Op::Put {
             row,
             origin: Some(key),
         } = op
         {
-            fold.put(Entry {
+            fold.put(FoldEntry {
                 version: Version { key, ..version },
                 op: Op::Put { row, origin: None },
             })?;

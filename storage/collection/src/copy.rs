@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 use crate::error::{is_damage, is_refused_removal};
 use crate::layout;
-use crate::store::{CollectionStore, Purpose, StoredObject, check_length};
+use crate::store::{CollectionStore, ObjectPurpose, StoredObject, check_length};
 use crate::uri::StoreLocality;
 pub use log::{LogScan, LogToCopy};
 
@@ -60,11 +60,11 @@ impl ObjectToCopy {
         }
     }
 
-    fn purpose(&self) -> Purpose {
+    fn purpose(&self) -> ObjectPurpose {
         if matches!(self.at.extension(), Some("hfs" | "hft")) {
-            Purpose::Data
+            ObjectPurpose::Data
         } else {
-            Purpose::Metadata
+            ObjectPurpose::Metadata
         }
     }
 }
@@ -291,12 +291,12 @@ impl CollectionStore {
         &self,
         at: &Path,
         bytes: Bytes,
-        purpose: Purpose,
+        purpose: ObjectPurpose,
     ) -> Result<(), Fault> {
         let chunks = vec![bytes];
         let stored = self.digested(&chunks).await;
         self.put_known(at, chunks, stored, purpose).await?;
-        let has_class = purpose == Purpose::Data && self.store_uri().data_class().is_some();
+        let has_class = purpose == ObjectPurpose::Data && self.store_uri().data_class().is_some();
         match self.compare(at, stored).await {
             // An archive class cannot be read back, so only the length is compared.
             Err(fault) if has_class && fault.code == ErrorCode::FailedPrecondition => {
@@ -305,7 +305,7 @@ impl CollectionStore {
             }
             // The next copy would take it for a good one. An outage is no reason to remove
             // metadata, because readers may already depend on it.
-            Err(fault) if fault.code == ErrorCode::Corrupted || purpose == Purpose::Data => {
+            Err(fault) if fault.code == ErrorCode::Corrupted || purpose == ObjectPurpose::Data => {
                 self.make_way(at).await?;
                 Err(fault)
             }

@@ -12,7 +12,7 @@ use object_store::path::Path;
 use crate::claim::Claim;
 use crate::layout;
 use crate::names::{DataName, PartName};
-use crate::store::{CONCURRENCY, CollectionStore, Purpose, StoredObject};
+use crate::store::{CONCURRENCY, CollectionStore, ObjectPurpose, StoredObject};
 
 /// The length of the magic bytes at the start of a file.
 const MAGIC_LENGTH: u64 = 8;
@@ -139,8 +139,8 @@ impl CollectionStore {
         let at = layout::data(path).join(object.name.as_str());
         let sealed = self.seal(&at, chunks, object.digest).await?;
         let purpose = match kind {
-            ObjectKind::Catalog => Purpose::Metadata,
-            _ => Purpose::Data,
+            ObjectKind::Catalog => ObjectPurpose::Metadata,
+            _ => ObjectPurpose::Data,
         };
         let stored = self.put_framed(&at, sealed, purpose).await?;
         Ok(ObjectRef {
@@ -163,7 +163,9 @@ impl CollectionStore {
     ) -> Result<PartRef, Fault> {
         let at = layout::parts(path).join(name.to_string());
         let sealed = self.seal(&at, chunks, summary.digest).await?;
-        let stored = self.put_framed(&at, sealed, Purpose::Metadata).await?;
+        let stored = self
+            .put_framed(&at, sealed, ObjectPurpose::Metadata)
+            .await?;
         Ok(PartRef {
             length: stored.length,
             digest: stored.digest,
@@ -206,7 +208,7 @@ impl CollectionStore {
         let sealed = self.seal(&at, vec![clear], digest).await?;
         let default_store = self.default_store();
         let stored = match default_store
-            .put_framed(&at, sealed, Purpose::Metadata)
+            .put_framed(&at, sealed, ObjectPurpose::Metadata)
             .await
         {
             Err(fault) if fault.code == ErrorCode::AlreadyExists => {

@@ -23,14 +23,14 @@ const HEAD: &str = "holdfast-part 1";
 
 /// Identifies the part of a layer that a store holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Description {
+struct PlacementMark {
     cluster: ClusterId,
     job: JobId,
     path: String,
     tier: Tier,
 }
 
-impl Description {
+impl PlacementMark {
     fn encode(&self) -> String {
         let text = format!(
             "{HEAD}\ncluster {}\njob {}\npath {}\ntier {}\n",
@@ -63,7 +63,7 @@ pub(crate) struct Placements(Mutex<BTreeMap<LayerPath, Arc<Placement>>>);
 #[derive(Debug)]
 struct Placement {
     /// The expected descriptions, by store number from 1.
-    expected: Vec<Description>,
+    expected: Vec<PlacementMark>,
     /// The number of each member's store.
     members: Vec<u16>,
     /// For each store number from 1, the index of the given store in which that part was found.
@@ -76,7 +76,7 @@ impl Placements {
         if manifest.tiers.is_empty() {
             return;
         }
-        let describe = |tier: &Tier| Description {
+        let describe = |tier: &Tier| PlacementMark {
             cluster: manifest.cluster,
             job: manifest.job,
             path: manifest.path.to_string(),
@@ -157,7 +157,7 @@ impl CollectionStore {
     async fn find_parts(
         &self,
         path: &LayerPath,
-        expected: &[Description],
+        expected: &[PlacementMark],
     ) -> Result<Vec<usize>, Fault> {
         let mut found = Vec::new();
         for (number, description) in (1..).zip(expected) {
@@ -189,7 +189,7 @@ impl CollectionStore {
         &self,
         path: &LayerPath,
         number: usize,
-        description: &Description,
+        description: &PlacementMark,
         at: usize,
     ) -> Result<bool, Fault> {
         let key = layout::descriptor(path, number, &description.tier);
@@ -218,7 +218,7 @@ impl CollectionStore {
         claim: Claim,
     ) -> Result<(), Fault> {
         for (number, tier) in (1..).zip(self.location().tiers()) {
-            let description = Description {
+            let description = PlacementMark {
                 cluster: claim.cluster,
                 job: claim.job,
                 path: path.to_string(),
@@ -248,7 +248,7 @@ impl CollectionStore {
         let mut objects = 0;
         let mut bytes = 0;
         for (number, tier) in (1..).zip(self.location().tiers()) {
-            let description = Description {
+            let description = PlacementMark {
                 cluster: claim.cluster,
                 job: claim.job,
                 path: path.to_string(),

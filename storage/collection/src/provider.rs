@@ -14,7 +14,7 @@ use std::sync::Arc;
 use crate::cloud;
 use crate::confined_store::ConfinedStore;
 use crate::options::StoreOptions;
-use crate::rate_limits::{LimitedStore, Limits};
+use crate::rate_limits::{LimitedStore, StoreRateLimits};
 use crate::uri::{CollectionUri, Scheme};
 
 /// The maximum number of cached clients. Beyond it, the whole cache is cleared.
@@ -71,7 +71,7 @@ pub struct SystemStores {
     env: Env,
     options: StoreOptions,
     clouds: cloud::ClientContext,
-    limits: Limits,
+    limits: StoreRateLimits,
     memory: Mutex<BTreeMap<String, Arc<InMemory>>>,
     clients: Mutex<BTreeMap<CollectionUri, Arc<dyn ObjectStore>>>,
 }
@@ -100,7 +100,7 @@ impl SystemStores {
         Self {
             env: env.clone(),
             clouds: cloud::ClientContext::new(env, &options),
-            limits: Limits::new(Arc::clone(&env.clock), &options.limits),
+            limits: StoreRateLimits::new(Arc::clone(&env.clock), &options.limits),
             options,
             memory: Mutex::default(),
             clients: Mutex::default(),

@@ -21,7 +21,7 @@ use crate::uri::Scheme;
 
 /// The limits of a process, by kind of store. All stores of one kind share them.
 #[derive(Debug)]
-pub(crate) struct Limits(BTreeMap<Scheme, Arc<Limit>>);
+pub(crate) struct StoreRateLimits(BTreeMap<Scheme, Arc<Limit>>);
 
 /// The limits for one kind of store.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct Limit {
     requests: Option<TokenBucket>,
 }
 
-impl Limits {
+impl StoreRateLimits {
     pub(crate) fn new(clock: Arc<dyn Clock>, limits: &[StoreLimit]) -> Self {
         let schemes = limits.iter().map(|limit| limit.scheme);
         let of = |scheme: Scheme| {
@@ -310,7 +310,7 @@ mod tests {
             limit(LimitKind::Write, 500),
             limit(LimitKind::Requests, 1000),
         ];
-        let limits = Limits::new(clock, &limits);
+        let limits = StoreRateLimits::new(clock, &limits);
         assert!(limits.of(Scheme::Google).is_none());
         let limit = limits.of(Scheme::S3).expect("a limit");
         let store = LimitedStore::new(Arc::new(InMemory::new()), limit);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use holdfast_format::{Block, Entry, Frame, GroupValues, SpanIndex, SpanTail};
+use holdfast_format::{Entry, Frame, GroupValues, SpanBlock, SpanIndex, SpanTail};
 use holdfast_types::{Fault, KeyRange, LayerPath, ObjectRef};
 use object_store::path::Path;
 use std::ops::Range;
@@ -18,7 +18,7 @@ const READ_SIZE: u64 = 1 << 20;
 const READ_AHEAD: usize = 2;
 
 /// Decodes the part of a stored block that lies within a key range.
-type Decode<T> = fn(&SpanIndex, &Block, Bytes, &KeyRange) -> Result<Vec<T>, Fault>;
+type Decode<T> = fn(&SpanIndex, &SpanBlock, Bytes, &KeyRange) -> Result<Vec<T>, Fault>;
 
 /// An open span file in a collection. Every block is checked against the index, the index against
 /// its digest, and its totals against the manifest. (The digest of the whole object is compared by
@@ -183,7 +183,7 @@ fn length(range: &Range<u64>) -> u64 {
 }
 
 /// Returns a block's bytes from the bytes of its run.
-fn slice(bytes: &Bytes, start: u64, block: &Block) -> Result<Bytes, Fault> {
+fn slice(bytes: &Bytes, start: u64, block: &SpanBlock) -> Result<Bytes, Fault> {
     let offset = |at: u64| usize::try_from(at.saturating_sub(start)).unwrap_or(usize::MAX);
     let range = offset(block.bytes.start)..offset(block.bytes.end);
     if range.end <= bytes.len() {

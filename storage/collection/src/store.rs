@@ -42,7 +42,7 @@ pub(crate) const CONCURRENCY: usize = 8;
 /// Manifests, claims and pointers are always in the default store.
 #[derive(Clone)]
 pub struct CollectionStore {
-    inner: Arc<Inner>,
+    inner: Arc<StoreParts>,
     /// The index of the store that this handle uses for data.
     at: usize,
     /// How the bodies of its objects are framed.
@@ -64,7 +64,7 @@ struct StoreHandle {
     objects: Arc<dyn ObjectStore>,
 }
 
-struct Inner {
+struct StoreParts {
     default: StoreHandle,
     /// The stores of individual localities, numbered from 1.
     others: Vec<StoreHandle>,
@@ -77,7 +77,7 @@ struct Inner {
 /// The purpose of an object. Only rows may use another storage class. Backups read the others again,
 /// and they are too small for a class with a minimum size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum ObjectPurpose {
     Metadata,
     Data,
 }
@@ -126,7 +126,7 @@ impl CollectionStore {
         };
         let (default, others) = env.blocking(opening).await?;
         Ok(Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(StoreParts {
                 default,
                 others,
                 location: location.clone(),

@@ -23,7 +23,7 @@ pub(crate) struct ObjectFrame {
 
 /// The last bytes of a file.
 #[derive(Debug)]
-pub(crate) struct Tail {
+pub(crate) struct FileTail {
     pub(crate) bytes: Bytes,
     /// The length of the file.
     pub(crate) length: u64,
@@ -84,11 +84,11 @@ impl CollectionStore {
     }
 
     /// Reads the end of a file, including its trailer.
-    pub(crate) async fn get_tail(&self, at: &Path, stored: u64) -> Result<Tail, Fault> {
+    pub(crate) async fn get_tail(&self, at: &Path, stored: u64) -> Result<FileTail, Fault> {
         let opened = self.open_object(at, stored).await?;
         let length = opened.frame.length();
         let start = length.saturating_sub(TAIL_GUESS);
-        Ok(Tail {
+        Ok(FileTail {
             bytes: self.get_part(at, &opened, start..length).await?,
             length,
             opened,
@@ -99,7 +99,7 @@ impl CollectionStore {
     pub(crate) async fn get_ends(
         &self,
         at: &Path,
-        tail: &Tail,
+        tail: &FileTail,
         footer: Range<u64>,
     ) -> Result<(Bytes, Bytes), Fault> {
         // All indexed files have the same header length.

@@ -52,7 +52,7 @@ pub use part::{ManifestEntry, PartReader, PartSummary, PartWriter};
 pub use read_at::ReadAt;
 pub use segment::{Segment, SegmentGaps, SegmentPoints};
 pub use span_file::{
-    Block, GroupValues, SpanFileOptions, SpanFileReader, SpanFileSummary, SpanFileWriter,
+    GroupValues, SpanBlock, SpanFileOptions, SpanFileReader, SpanFileSummary, SpanFileWriter,
     SpanIndex, SpanTail,
 };
 pub use tuple_file::{

@@ -12,7 +12,7 @@ mod summary;
 mod writer;
 
 pub use block::GroupValues;
-pub use index::{Block, SpanIndex, SpanTail};
+pub use index::{SpanBlock, SpanIndex, SpanTail};
 pub use reader::SpanFileReader;
 pub use summary::SpanFileSummary;
 pub use writer::{SpanFileOptions, SpanFileWriter};

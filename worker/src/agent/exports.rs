@@ -52,9 +52,9 @@ type ByName = BTreeMap<Digest, (Arc<OpenExport>, Arc<Notify>)>;
 
 /// The open exports.
 #[derive(Default)]
-pub(crate) struct Exports(Arc<Mutex<ByName>>);
+pub(crate) struct RunningExports(Arc<Mutex<ByName>>);
 
-impl std::fmt::Debug for Exports {
+impl std::fmt::Debug for RunningExports {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Exports").finish_non_exhaustive()
     }
@@ -65,7 +65,7 @@ fn lost() -> Fault {
         .hint("run the command again")
 }
 
-impl Exports {
+impl RunningExports {
     /// Returns the encoded chunk that an order asks for.
     pub(crate) async fn read(&self, shared: &Core, order: &ExportOrder) -> Result<Bytes, Fault> {
         let Some(part) = order.part else {

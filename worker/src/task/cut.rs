@@ -19,14 +19,14 @@ struct WeightedRange {
 /// Collects the start keys of all layers' objects and splits the key space at them. Small adjacent
 /// objects of one layer are combined, so memory grows with the number of spans instead of objects.
 #[derive(Debug)]
-pub(crate) struct Cutter {
+pub(crate) struct SpanCutter {
     span_size: u64,
     pieces: Vec<WeightedRange>,
     /// Whether the last piece may still grow.
     growing: bool,
 }
 
-impl Cutter {
+impl SpanCutter {
     /// Creates a cutter for spans of about `span_size` bytes.
     pub(crate) fn new(span_size: ByteCount) -> Self {
         Self {
@@ -101,7 +101,7 @@ mod tests {
             ),
             span_size in 1u64..3000,
         ) {
-            let mut cutter = Cutter::new(ByteCount(span_size));
+            let mut cutter = SpanCutter::new(ByteCount(span_size));
             for layer in &layers {
                 for (start, weight) in layer {
                     cutter.add(&start.to_be_bytes().to_vec().into(), ByteCount(*weight));
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn memory_goes_with_spans_and_not_with_objects() {
-        let mut cutter = Cutter::new(ByteCount(1 << 20));
+        let mut cutter = SpanCutter::new(ByteCount(1 << 20));
         for object in 0u32..1_000_000 {
             cutter.add(&object.to_be_bytes().to_vec().into(), ByteCount(100));
         }
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_key_that_is_too_long_for_a_bound_is_no_bound() {
-        let mut cutter = Cutter::new(ByteCount(10));
+        let mut cutter = SpanCutter::new(ByteCount(10));
         for key in [vec![1], vec![2; BOUND_LENGTH + 1], vec![3]] {
             cutter.add(&key.into(), ByteCount(100));
             cutter.end_layer();

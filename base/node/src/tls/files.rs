@@ -17,7 +17,7 @@ pub(super) const GIVEN_AUTHORITY: &str =
 
 /// The content of the files that [`TlsOptions`] names.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct CertificateFiles {
+pub(super) struct CertificateBytes {
     /// Authorities for the certificates of servers.
     pub(super) server_authorities: Vec<PemFile>,
     /// Authorities for the certificates of clients.
@@ -35,7 +35,7 @@ pub(super) struct KeyFiles {
     key: PemFile,
 }
 
-impl CertificateFiles {
+impl CertificateBytes {
     pub(super) async fn read(env: &Env, options: &TlsOptions) -> Result<Self, Fault> {
         let disk = Arc::clone(&env.disk);
         let options = options.clone();

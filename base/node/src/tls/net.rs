@@ -13,7 +13,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::authority::NODE_HOST;
 use super::errors::{explain, is_first_contact, is_foreign, is_not_tls, tls_error};
-use super::socket::{Condition, GuardedSocket, OpenSocket};
+use super::socket::{ConnectionLimit, GuardedSocket, OpenSocket};
 use super::{Tls, settings};
 
 /// The first byte of every TLS connection. HTTP/2 without TLS begins with `P`.
@@ -82,7 +82,7 @@ impl TlsNet {
         // A server refuses a client's certificate only after the client's handshake has ended. An
         // HTTP/2 server sends its settings at once, so waiting for them shows the refusal here.
         stream.fill_buf().await?;
-        let condition = Condition::Trusted(self.tls.clone(), generation);
+        let condition = ConnectionLimit::Trusted(self.tls.clone(), generation);
         Ok(OpenSocket::new(Box::new(stream), condition))
     }
 }
@@ -112,7 +112,8 @@ impl Net for TlsNet {
                     tracing::info!(reason, times, "continuing without TLS");
                 }
                 let socket = net.connect_within(address, round_trip).await?.socket;
-                let open = OpenSocket::new(socket, Condition::Allowed(self.plaintext.clone()));
+                let open =
+                    OpenSocket::new(socket, ConnectionLimit::Allowed(self.plaintext.clone()));
                 Ok(Connection::new(Box::new(GuardedSocket::Open(open)), peer))
             }
             Some(error) => Err(io::Error::other(explain(
@@ -186,7 +187,7 @@ async fn open(
     let first = socket.read_u8().await?;
     if first != HANDSHAKE_RECORD {
         identity.set(Identity::Plaintext);
-        return Ok(OpenSocket::new(socket, Condition::None).after(first));
+        return Ok(OpenSocket::new(socket, ConnectionLimit::None).after(first));
     }
     let (settings, generation) = tls.settings();
     let mut config = settings.server.clone().ok_or(io::ErrorKind::Unsupported)?;
@@ -202,6 +203,6 @@ async fn open(
     let stream = accepting.await?;
     let chain = stream.get_ref().1.peer_certificates();
     identity.set(settings::identity(chain.and_then(<[_]>::first)));
-    let condition = Condition::Trusted(tls.clone(), generation);
+    let condition = ConnectionLimit::Trusted(tls.clone(), generation);
     Ok(OpenSocket::new(Box::new(stream), condition))
 }

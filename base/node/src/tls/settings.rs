@@ -18,7 +18,7 @@ use std::time::Duration;
 use x509_parser::parse_x509_certificate;
 
 use super::authority::{Authority, NODE_HOST};
-use super::files::{CertificateFiles, KeyFiles};
+use super::files::{CertificateBytes, KeyFiles};
 use super::pem_file::{PemFile, unusable};
 use super::{NODE_USER, TlsOptions};
 use crate::ClusterKey;
@@ -27,7 +27,7 @@ use crate::ClusterKey;
 const PROTOCOL: &[u8] = b"h2";
 
 /// The configuration of new connections.
-pub(super) struct Settings {
+pub(super) struct ConnectionSettings {
     pub(super) client: Arc<ClientConfig>,
     /// `None` for a client, which has no certificate to serve with.
     pub(super) server: Option<Arc<ServerConfig>>,
@@ -38,11 +38,11 @@ pub(super) struct Settings {
     authorities: Vec<TrustAnchor<'static>>,
 }
 
-impl Settings {
+impl ConnectionSettings {
     pub(super) fn new(
         env: &Env,
         options: &TlsOptions,
-        files: &CertificateFiles,
+        files: &CertificateBytes,
     ) -> Result<Self, Fault> {
         let mut provider = rustls::crypto::aws_lc_rs::default_provider();
         // The fastest suite comes first: all rows of `mvcc` members pass through it.

@@ -11,7 +11,7 @@ use super::Tls;
 
 /// What must hold for a connection to stay open. HTTP/2 pings make even an idle connection check
 /// it every few seconds.
-pub(super) enum Condition {
+pub(super) enum ConnectionLimit {
     None,
     /// No authority has lost its trust since this generation of the settings.
     Trusted(Tls, u64),
@@ -21,13 +21,13 @@ pub(super) enum Condition {
 
 pub(super) struct OpenSocket {
     socket: Box<dyn Socket>,
-    condition: Condition,
+    condition: ConnectionLimit,
     /// A byte that was already taken from the socket.
     unread: Option<u8>,
 }
 
 impl OpenSocket {
-    pub(super) fn new(socket: Box<dyn Socket>, condition: Condition) -> Self {
+    pub(super) fn new(socket: Box<dyn Socket>, condition: ConnectionLimit) -> Self {
         Self {
             socket,
             condition,
@@ -45,10 +45,12 @@ impl OpenSocket {
 
     fn check(&self) -> io::Result<()> {
         let reason = match &self.condition {
-            Condition::Trusted(tls, generation) if tls.generation() != *generation => {
+            ConnectionLimit::Trusted(tls, generation) if tls.generation() != *generation => {
                 "the trusted authorities have changed"
             }
-            Condition::Allowed(policy) if !policy.is_allowed() => "the cluster now requires TLS",
+            ConnectionLimit::Allowed(policy) if !policy.is_allowed() => {
+                "the cluster now requires TLS"
+            }
             _ => return Ok(()),
         };
         Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason))

@@ -5,13 +5,13 @@ use holdfast_client::{ControlApi, find_schedules, has_recovery_point, v1};
 use holdfast_postgres_local::server_address::is_same_login;
 use holdfast_types::{Age, Fault, MemberName, ScheduledLayer};
 
-use super::plan::Plan;
+use super::plan::ProtectPlan;
 use crate::args::{MemberAddress, ONLY_MEMBER, ProtectArgs};
 use crate::commands::place_of;
 use crate::context::Context;
 
 /// Registers the source, unless the cluster has it. Returns whether it is new.
-pub(super) async fn register(api: &dyn ControlApi, plan: &Plan<'_>) -> Result<bool, Fault> {
+pub(super) async fn register(api: &dyn ControlApi, plan: &ProtectPlan<'_>) -> Result<bool, Fault> {
     let name = &plan.protection.source;
     if let Some(known) = api
         .list_sources()
@@ -43,7 +43,7 @@ pub(super) async fn register(api: &dyn ControlApi, plan: &Plan<'_>) -> Result<bo
 /// Returns the full schedule, if it exists. Fails if it is for something else.
 pub(super) async fn find_schedule(
     api: &dyn ControlApi,
-    plan: &Plan<'_>,
+    plan: &ProtectPlan<'_>,
 ) -> Result<Option<v1::Schedule>, Fault> {
     let name = &plan.protection.source;
     let mut schedules = api.list_schedules().await?.schedules;
@@ -97,7 +97,7 @@ pub(super) fn names_changes(arguments: &ProtectArgs) -> bool {
 async fn renew_login(
     context: &Context,
     api: &dyn ControlApi,
-    plan: &Plan<'_>,
+    plan: &ProtectPlan<'_>,
 ) -> Result<bool, Fault> {
     let name = &plan.protection.source;
     let Err(fault) = plan.protection.review(api).await else {
@@ -132,7 +132,7 @@ async fn renew_login(
 async fn check_keys(
     context: &Context,
     api: &dyn ControlApi,
-    plan: &Plan<'_>,
+    plan: &ProtectPlan<'_>,
     schedule: &v1::Schedule,
 ) -> Result<(), Fault> {
     let is_named = plan.key.file().is_none() || plan.arguments.keys.passphrase_file.is_some();
@@ -164,7 +164,7 @@ async fn check_keys(
 pub(super) async fn change(
     context: &Context,
     api: &dyn ControlApi,
-    plan: &Plan<'_>,
+    plan: &ProtectPlan<'_>,
     schedule: &v1::Schedule,
 ) -> Result<(), Fault> {
     let name = &plan.protection.source;

@@ -14,7 +14,7 @@ use crate::keys::find_writer;
 use crate::one_shot::{open_server, read_server};
 use crate::own_cluster::OwnCluster;
 
-pub(super) struct Plan<'a> {
+pub(super) struct ProtectPlan<'a> {
     pub(super) arguments: &'a ProtectArgs,
     pub(super) server: ServerAddress,
     pub(super) protection: Protection,
@@ -25,7 +25,7 @@ pub(super) struct Plan<'a> {
     pub(super) is_repeated: bool,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> ProtectPlan<'a> {
     pub(super) async fn read(
         context: &Context,
         arguments: &'a ProtectArgs,

@@ -5,7 +5,7 @@ use holdfast_types::check::{Lack, Need};
 use holdfast_types::{Fault, count_of};
 use serde_json::{Map, json};
 
-use super::plan::Plan;
+use super::plan::ProtectPlan;
 use crate::commands::typed_collection;
 use crate::context::Context;
 use crate::views::sheet;
@@ -16,7 +16,7 @@ const WEAK_TABLES_SHOWN: usize = 3;
 /// Prints the plan. With `--json`, it is the result of a dry run.
 pub(super) fn report_plan(
     context: &Context,
-    plan: &Plan<'_>,
+    plan: &ProtectPlan<'_>,
     review: &Review,
     existing: &ExistingBackups,
     cluster: String,

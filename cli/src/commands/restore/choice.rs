@@ -20,7 +20,7 @@ const CHAINS: usize = 20;
 
 /// A chain with its scope.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct ChainContents {
+struct ScopedChain {
     subdir: String,
     what: ChainScope,
 }
@@ -42,7 +42,7 @@ struct FoundDatabase {
     subdir: String,
 }
 
-impl ChainContents {
+impl ScopedChain {
     /// Reads the scope from the last layer that a restore would use.
     fn read(shown: v1::ShowBackupResponse) -> Self {
         let layers = shown.layers;
@@ -79,7 +79,7 @@ fn databases_of(tables: &[v1::LayerTable]) -> Vec<String> {
 }
 
 /// Lists each database once, with the first chain that contains it.
-fn candidates<'a>(chains: impl IntoIterator<Item = &'a ChainContents>) -> Vec<FoundDatabase> {
+fn candidates<'a>(chains: impl IntoIterator<Item = &'a ScopedChain>) -> Vec<FoundDatabase> {
     let mut found: Vec<FoundDatabase> = Vec::new();
     for chain in chains {
         for database in chain.databases() {
@@ -125,7 +125,7 @@ impl RestoreInvocation {
         api: &dyn ControlApi,
     ) -> Result<Option<String>, Fault> {
         let shown = self.show_chain(api).await?;
-        let newest = ChainContents::read(shown);
+        let newest = ScopedChain::read(shown);
         if let ChainScope::Tables(tables) = newest.what {
             self.arguments.target.table = tables;
             return Ok(None);
@@ -166,7 +166,7 @@ impl RestoreInvocation {
     }
 
     /// Returns the readable chains before the newest. Others may be encrypted with different keys.
-    async fn older_chains(&self, api: &dyn ControlApi, newest: &str) -> Vec<ChainContents> {
+    async fn older_chains(&self, api: &dyn ControlApi, newest: &str) -> Vec<ScopedChain> {
         let request = v1::ListBackupsRequest {
             collection: self.from.0.clone(),
             ..v1::ListBackupsRequest::default()
@@ -179,10 +179,7 @@ impl RestoreInvocation {
             .iter()
             .map(|chain| api.show_backup(self.chain(&chain.subdir)));
         let read = join_all(reading).await;
-        read.into_iter()
-            .flatten()
-            .map(ChainContents::read)
-            .collect()
+        read.into_iter().flatten().map(ScopedChain::read).collect()
     }
 
     /// Asks the user which database to restore (`None` means all). If it cannot prompt, fails with
@@ -310,7 +307,7 @@ mod tests {
         }
     }
 
-    fn chain(subdir: &str, databases: &[&str], tables: Vec<v1::LayerTable>) -> ChainContents {
+    fn chain(subdir: &str, databases: &[&str], tables: Vec<v1::LayerTable>) -> ScopedChain {
         let target = v1::Target {
             databases: databases.iter().map(ToString::to_string).collect(),
             tables: Vec::new(),
@@ -321,7 +318,7 @@ mod tests {
             is_read: true,
             ..v1::Layer::default()
         };
-        ChainContents::read(v1::ShowBackupResponse {
+        ScopedChain::read(v1::ShowBackupResponse {
             subdir: subdir.into(),
             layers: vec![v1::Layer::default(), layer],
             ..v1::ShowBackupResponse::default()

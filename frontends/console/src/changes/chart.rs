@@ -4,7 +4,7 @@ use holdfast_client::v1::ChangeBucket;
 use holdfast_types::{Millis, Timestamp};
 use maud::{Markup, html};
 
-use crate::chart::{Bar, BarChart, Period, Segment, Unit, render_key};
+use crate::chart::{Bar, BarChart, BarPart, Period, Unit, render_key};
 use crate::context::Context;
 use crate::ui;
 
@@ -63,7 +63,7 @@ pub(super) fn render(
         let kinds = KINDS.into_iter().zip(counts(bucket));
         Some(Bar {
             period: Period { from, to },
-            segments: Vec::from_iter(kinds.map(|((class, _), value)| Segment { class, value })),
+            segments: Vec::from_iter(kinds.map(|((class, _), value)| BarPart { class, value })),
             title: describe(cx, bucket, from),
             link: Some(link(bucket)),
             is_marked: is_marked(bucket),

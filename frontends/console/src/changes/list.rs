@@ -27,7 +27,7 @@ const RANGES: [(u64, &str); 4] = [(1, "Last hour"), (6, "6 hours"), (24, "Day"),
 const FILTERS: [&str; 6] = ["from", "table", "kind", "column", "where", "order"];
 
 /// A period, and what a worker has answered about it.
-struct Listing {
+struct ListedPeriod {
     changes: SourceChanges,
     period: Period,
     answer: v1::ListChangesResponse,
@@ -69,7 +69,7 @@ async fn list_changes(
     cx.api.list_changes(request).await
 }
 
-impl Listing {
+impl ListedPeriod {
     async fn ask(cx: &Context, source: &str, limit: u32) -> Result<Self, Fault> {
         let changes = SourceChanges::find(cx, source).await?;
         let period = read_period(cx);
@@ -129,7 +129,7 @@ fn link(cx: &Context, source: &str, fields: &[(&str, &str)]) -> String {
 
 /// Draws the bars above a source's timeline, whose axis they use.
 pub(super) async fn render_activity(cx: &Context, source: &str) -> Result<Markup, Fault> {
-    let Listing { period, answer, .. } = Listing::ask(cx, source, 1).await?;
+    let ListedPeriod { period, answer, .. } = ListedPeriod::ask(cx, source, 1).await?;
     Ok(html! {
         @if !answer.continuation.is_empty() {
             p.muted data-continuation=(answer.continuation) { "Reading the changes…" }
@@ -142,7 +142,7 @@ pub(super) async fn render_activity(cx: &Context, source: &str) -> Result<Markup
 }
 
 pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> {
-    let listing = Listing::ask(cx, source, TRANSACTIONS).await?;
+    let listing = ListedPeriod::ask(cx, source, TRANSACTIONS).await?;
     let [since, until] = &[listing.period.from, listing.period.to].map(|it| it.to_string());
     let answer = &listing.answer;
     if !answer.continuation.is_empty() {
@@ -193,7 +193,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
 }
 
 /// Offers the undos that are of no single line of the list.
-fn render_wider_undos(cx: &Context, source: &str, listing: &Listing) -> Markup {
+fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Markup {
     let undo = path_of(source, "undo");
     let [since, until] = &[listing.period.from, listing.period.to].map(|it| it.to_string());
     let mut fields = Vec::from(FILTERS.map(|name| (name, cx.param(name))));

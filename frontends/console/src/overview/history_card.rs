@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 
-use crate::chart::Column;
+use crate::chart::BarPlace;
 use crate::context::Context;
-use crate::source::history::{History, Interval, RunKind};
+use crate::source::history::{Interval, RunKind, SourcePast};
 use crate::source::trends::{name_interval, render_stored};
 use crate::ui;
 
@@ -19,7 +19,7 @@ const ROWS: [(RunKind, &str); 3] = [
 const ROW_HEIGHT: f64 = 18.0;
 const MARK_HEIGHT: f64 = 10.0;
 
-pub(super) fn render(cx: &Context, source: &str, history: &History) -> Markup {
+pub(super) fn render(cx: &Context, source: &str, history: &SourcePast) -> Markup {
     html! {
         section.card id={ "history-" (source) } {
             div.step-title {
@@ -41,20 +41,20 @@ pub(super) fn render(cx: &Context, source: &str, history: &History) -> Markup {
     }
 }
 
-fn has_failure(history: &History, interval: &Interval, kind: RunKind) -> bool {
+fn has_failure(history: &SourcePast, interval: &Interval, kind: RunKind) -> bool {
     let mut runs = history.runs.iter();
     runs.any(|run| run.has_failed && run.kind == kind && interval.includes(run))
 }
 
 /// Marks each interval that has a run of one kind. A failure is red, and taller.
-fn render_row(cx: &Context, history: &History, kind: RunKind, label: &str) -> Markup {
+fn render_row(cx: &Context, history: &SourcePast, kind: RunKind, label: &str) -> Markup {
     let top = (ROW_HEIGHT - MARK_HEIGHT) / 2.0;
     html! {
         svg.bars height=(ROW_HEIGHT) role="img" aria-label={ (label) " over time" } {
             (history.period.render_grid(&cx.zone))
             text.value x="-8" y="50%" { (label) }
             @for interval in &history.intervals {
-                @let column = Column::of(interval.period, history.period);
+                @let column = BarPlace::of(interval.period, history.period);
                 @let time = name_interval(cx, history, interval);
                 @if has_failure(history, interval, kind) {
                     g { title { (time) ": failed" } (column.render("bad", 1.0, ROW_HEIGHT - 2.0)) }

@@ -4,7 +4,7 @@ use holdfast_client::{read_audit_log, v1};
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::Reply;
 use crate::ui::{self, Filter, Tone};
 
@@ -91,7 +91,7 @@ pub(super) async fn list(cx: Context) -> Reply {
             }
         }))
     };
-    Ok(cx.page(Section::Audit, "Audit log", content))
+    Ok(cx.page(NavigationEntry::Audit, "Audit log", content))
 }
 
 fn row(cx: &Context, entry: &v1::AuditEntry) -> Markup {

@@ -5,10 +5,10 @@ use holdfast_types::{Fault, Role};
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::{self, Reply};
 use crate::restore::keys;
-use crate::ui::{self, Action, Tone};
+use crate::ui::{self, ActionButton, Tone};
 
 /// Returns the keys for a chain if it is encrypted, and whether the reader must type them.
 async fn find_keys(
@@ -59,7 +59,7 @@ fn ask_for_key(cx: &Context, error: Option<&Fault>) -> Reply {
             div.actions { button.button.primary { "Open the chain" } }
         }
     };
-    let page = cx.page(Section::Collections, &title, content);
+    let page = cx.page(NavigationEntry::Collections, &title, content);
     Ok(match error {
         Some(error) => reply::refused(page, error),
         None => page,
@@ -135,7 +135,7 @@ pub(super) async fn layers(cx: Context) -> Reply {
         }
     };
     let of_chain = format!("BACKUP FROM {} IN {stores};", quote_text(&chain.subdir));
-    let verify = Action {
+    let verify = ActionButton {
         label: "Verify",
         title: "Verify the chain",
         effect: "A job reads every object of the chain, and checks it against its digest.",
@@ -145,7 +145,7 @@ pub(super) async fn layers(cx: Context) -> Reply {
         ),
         sql: &format!("VERIFY {of_chain}"),
         fields: html! { input type="hidden" name="request_key" value=(cx.request_key()); @if is_typed { (key_fields()) } },
-        ..Action::default()
+        ..ActionButton::default()
     };
     let title = format!("Chain {}", chain.subdir);
     let back = html! { a href=(ui::href("/collections/chains", &[("uri", uri)])) { (ui::collection_name(uri)) } };
@@ -158,7 +158,7 @@ pub(super) async fn layers(cx: Context) -> Reply {
         (pager)
         (ui::equivalent(&format!("SHOW {of_chain}"), ""))
     };
-    Ok(cx.page(Section::Collections, &title, content))
+    Ok(cx.page(NavigationEntry::Collections, &title, content))
 }
 
 pub(super) async fn verify(cx: Context) -> Reply {

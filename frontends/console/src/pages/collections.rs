@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::schedules::describe_target;
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::Reply;
 use crate::ui::{self, Filter};
 
@@ -96,7 +96,7 @@ pub(super) async fn list(cx: Context) -> Reply {
             html! { div.card { (ui::list("Collections", &columns, rows)) } (pager) },
         ))
     };
-    Ok(cx.page(Section::Collections, "Collections", content))
+    Ok(cx.page(NavigationEntry::Collections, "Collections", content))
 }
 
 /// Lists the chains. That reads the store, so the page is not live.
@@ -132,7 +132,7 @@ pub(super) async fn chains(cx: Context) -> Reply {
         (pager)
         (ui::equivalent(&format!("SHOW BACKUPS IN {};", quote_text(uri)), ""))
     };
-    Ok(cx.page(Section::Collections, "Chains", content))
+    Ok(cx.page(NavigationEntry::Collections, "Chains", content))
 }
 
 fn chain_row(cx: &Context, uri: &str, chain: &v1::Chain) -> Markup {

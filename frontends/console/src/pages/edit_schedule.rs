@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::schedules::{fetch_pair, may_change};
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::{self, Reply};
 use crate::ui;
 
@@ -172,7 +172,7 @@ async fn render(cx: &Context, id: &str, error: Option<&Fault>) -> Reply {
             }
         }
     };
-    Ok(cx.page(Section::Schedules, &title, content))
+    Ok(cx.page(NavigationEntry::Schedules, &title, content))
 }
 
 fn controls(values: &Values, full: &v1::Schedule) -> Markup {

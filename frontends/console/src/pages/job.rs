@@ -7,10 +7,10 @@ use maud::{Markup, Render, html};
 
 use super::{collections, jobs};
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::Reply;
 use crate::source::status;
-use crate::ui::{self, Action, Tone};
+use crate::ui::{self, ActionButton, Tone};
 
 /// Each verb with its name, and what it does.
 const VERBS: [(ControlVerb, &str, &str); 3] = [
@@ -51,7 +51,7 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
         // Screen readers announce a change of state, but not each step of progress.
         p.visually-hidden id="job-state" role="status" data-live { "Job " (job.state) }
     };
-    Ok(cx.page(Section::Jobs, &title, page))
+    Ok(cx.page(NavigationEntry::Jobs, &title, page))
 }
 
 pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)>) -> Reply {
@@ -82,14 +82,14 @@ fn actions(cx: &Context, job: &v1::Job) -> Markup {
         @for (verb, name, effect) in VERBS {
             @let outcome = state.next(JobEvent::Control(verb), job.error.is_some());
             @if matches!(outcome, Ok(EventOutcome::Move(_))) {
-                (Action {
+                (ActionButton {
                     label: &ui::sentence(name),
                     title: &format!("{} the job", ui::sentence(name)),
                     effect,
                     path: &format!("/jobs/{}/{name}", job.id),
                     sql: &format!("{} JOB {};", name.to_uppercase(), job.id),
                     is_destructive: verb == ControlVerb::Cancel,
-                    ..Action::default()
+                    ..ActionButton::default()
                 }.render(cx))
             }
         }

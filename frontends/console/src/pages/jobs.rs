@@ -6,7 +6,7 @@ use holdfast_types::{JobKind, JobState, Millis, Timestamp};
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::Reply;
 use crate::ui::{self, Filter, Tone};
 
@@ -62,7 +62,7 @@ pub(super) async fn list(cx: Context) -> Reply {
             }
         }))
     };
-    Ok(cx.page(Section::Jobs, "Jobs", content))
+    Ok(cx.page(NavigationEntry::Jobs, "Jobs", content))
 }
 
 pub(super) fn table<'a>(cx: &Context, jobs: impl ExactSizeIterator<Item = &'a v1::Job>) -> Markup {

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::{restore_tests, storage_estimate};
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::{self, Reply};
 use crate::restore::without_secrets;
 use crate::ui;
@@ -228,7 +228,7 @@ async fn render(cx: &Context, error: Option<&Fault>) -> Reply {
         @if let Some(error) = error { (ui::fault(error)) }
         (body)
     };
-    Ok(cx.page(Section::Schedules, "New schedule", content))
+    Ok(cx.page(NavigationEntry::Schedules, "New schedule", content))
 }
 
 /// Returns the stores to suggest.

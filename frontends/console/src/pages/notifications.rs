@@ -6,10 +6,10 @@ use holdfast_types::{ChannelKind, Fault};
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::Reply;
 use crate::source::status;
-use crate::ui::{self, Action, Tone};
+use crate::ui::{self, ActionButton, Tone};
 
 pub(super) async fn list(cx: Context) -> Reply {
     let all = cx.api.list_channels().await?;
@@ -22,7 +22,7 @@ pub(super) async fn list(cx: Context) -> Reply {
             (ui::card("Current notifications", notifications(&cx, &all.notifications)))
         }))
     };
-    Ok(cx.page(Section::Notifications, "Notifications", content))
+    Ok(cx.page(NavigationEntry::Notifications, "Notifications", content))
 }
 
 pub(super) async fn change(cx: Context, Path(verb): Path<String>) -> Reply {
@@ -77,7 +77,7 @@ fn add(cx: &Context, sources: &[v1::Source]) -> Markup {
         .iter()
         .map(|source| (source.name.as_str(), source.name.as_str()));
     let sources = std::iter::once(("", "All sources")).chain(sources);
-    let action = Action {
+    let action = ActionButton {
         label: "Add channel",
         title: "Add the channel",
         effect: "The cluster stores the address and the secret encrypted, and never shows them.",
@@ -110,7 +110,7 @@ fn add(cx: &Context, sources: &[v1::Source]) -> Markup {
                 (ui::field("To", "Separate addresses with commas.", html! { input name="to"; }))
             }
         },
-        ..Action::default()
+        ..ActionButton::default()
     };
     action.render(cx)
 }
@@ -176,7 +176,7 @@ fn delivery(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
 fn actions(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
     let name = channel.name.as_str();
     let action = |verb: &str, effect| {
-        let action = Action {
+        let action = ActionButton {
             label: &ui::sentence(verb),
             title: &format!("{} the channel", ui::sentence(verb)),
             effect,
@@ -187,7 +187,7 @@ fn actions(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
                 quote_name(name)
             ),
             is_destructive: verb == "drop",
-            ..Action::default()
+            ..ActionButton::default()
         };
         action.render(cx)
     };

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use super::schedules::in_words;
 use crate::context::Context;
 use crate::reply::Reply;
-use crate::ui::{self, Action, Tone};
+use crate::ui::{self, ActionButton, Tone};
 
 /// The cadences that forms offer.
 const CADENCES: [(&str, &str); 4] = [
@@ -119,13 +119,13 @@ pub(crate) fn run_action(cx: &Context, full: &v1::Schedule, next: &str) -> Marku
         return html! {};
     }
     let id = full.id;
-    let action = Action {
+    let action = ActionButton {
         label: "Test now",
         title: "Start the test",
         effect: "The newest backup is restored under a scratch name, checked and dropped.",
         path: &ui::href(&format!("/schedules/{id}/test"), &[("next", next)]),
         sql: &format!("ALTER BACKUP SCHEDULE {id} EXECUTE RESTORE TEST IMMEDIATELY;"),
-        ..Action::default()
+        ..ActionButton::default()
     };
     action.render(cx)
 }
@@ -136,7 +136,7 @@ fn change_action(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> M
     }
     let id = full.id;
     let test = full.restore_test.clone().unwrap_or_default();
-    let action = Action {
+    let action = ActionButton {
         label: match full.restore_test {
             Some(_) => "Change",
             None => "Add a test",
@@ -149,7 +149,7 @@ fn change_action(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> M
              SET SCHEDULE OPTION restore_test_into = {{scratch:text}};"
         ),
         fields: controls(cx, sources, &test.recurrence, &test.into_source),
-        ..Action::default()
+        ..ActionButton::default()
     };
     action.render(cx)
 }

@@ -7,9 +7,9 @@ use maud::{Markup, html};
 
 use super::{collections, jobs, restore_tests};
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::Reply;
-use crate::ui::{self, Action, Filter, Tone};
+use crate::ui::{self, ActionButton, Filter, Tone};
 
 /// The number of runs on a schedule's page.
 const RECENT_RUNS: u32 = 10;
@@ -79,7 +79,7 @@ pub(super) async fn list(cx: Context) -> Reply {
             (pager)
         }))
     };
-    Ok(cx.page(Section::Schedules, "Schedules", content))
+    Ok(cx.page(NavigationEntry::Schedules, "Schedules", content))
 }
 
 /// The row of one schedule, or of a pair whose incremental schedule comes first.
@@ -161,7 +161,7 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
         (ui::folded_equivalent(&format!("SHOW CREATE SCHEDULE {};", full.id), &format!("holdfast schedule show {}", full.id)))
     };
     Ok(cx.page(
-        Section::Schedules,
+        NavigationEntry::Schedules,
         &full.label,
         ui::live("schedule", content),
     ))
@@ -343,7 +343,7 @@ pub(crate) fn run_action(cx: &Context, schedule: &v1::Schedule) -> Markup {
         ScheduledLayer::Full => ("A full", "FULL "),
         ScheduledLayer::Incremental => ("An incremental", ""),
     };
-    let action = Action {
+    let action = ActionButton {
         label: "Run now",
         title: "Start the backup",
         effect: &format!("{kind} backup of {} starts now.", schedule.source),
@@ -352,7 +352,7 @@ pub(crate) fn run_action(cx: &Context, schedule: &v1::Schedule) -> Markup {
             "ALTER BACKUP SCHEDULE {} EXECUTE {keyword}IMMEDIATELY;",
             schedule.id
         ),
-        ..Action::default()
+        ..ActionButton::default()
     };
     action.render(cx)
 }
@@ -364,14 +364,14 @@ pub(super) fn may_change(cx: &Context, schedule: &v1::Schedule) -> bool {
 
 fn state_actions(cx: &Context, schedule: &v1::Schedule) -> Markup {
     let action = |verb: &str, effect: &str| {
-        let action = Action {
+        let action = ActionButton {
             label: &ui::sentence(verb),
             title: &format!("{} the schedule", ui::sentence(verb)),
             effect,
             path: &format!("/schedules/{}/{verb}", schedule.id),
             sql: &format!("{} SCHEDULE {};", verb.to_uppercase(), schedule.id),
             is_destructive: verb == "drop",
-            ..Action::default()
+            ..ActionButton::default()
         };
         action.render(cx)
     };

@@ -6,9 +6,9 @@ use maud::{Markup, html};
 
 use super::users;
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::Reply;
-use crate::ui::{self, Action, Filter, Tone};
+use crate::ui::{self, ActionButton, Filter, Tone};
 
 pub(super) async fn list(cx: Context) -> Reply {
     let role_controls = users::role_controls(&cx).await?;
@@ -47,7 +47,7 @@ pub(super) async fn list(cx: Context) -> Reply {
         "Expires|num",
         "Actions|unseen",
     ];
-    let create = Action {
+    let create = ActionButton {
         label: "Create token",
         title: "Create the token",
         effect: "A token lets a program act with one role. Its secret is shown once.",
@@ -61,7 +61,7 @@ pub(super) async fn list(cx: Context) -> Reply {
             }
             (role_controls)
         },
-        ..Action::default()
+        ..ActionButton::default()
     };
     let subtitle = html! { "Credentials of programs, and the sessions of users." };
     let content = html! {
@@ -74,7 +74,7 @@ pub(super) async fn list(cx: Context) -> Reply {
         ))
         (ui::live("tokens", html! { div.card { (ui::list("Tokens", &columns, rows)) } (pager) }))
     };
-    Ok(cx.page(Section::Users, "Tokens", content))
+    Ok(cx.page(NavigationEntry::Users, "Tokens", content))
 }
 
 fn rights(token: &v1::Token) -> String {
@@ -89,14 +89,14 @@ fn rights(token: &v1::Token) -> String {
 }
 
 fn revoke_action(cx: &Context, name: &str) -> Markup {
-    let action = Action {
+    let action = ActionButton {
         label: "Revoke",
         title: "Revoke the token",
         effect: &format!("Whoever uses {name} is locked out within seconds."),
         path: &ui::href("/tokens/revoke", &[("name", name)]),
         sql: &format!("DROP TOKEN {};", quote_name(name)),
         is_destructive: true,
-        ..Action::default()
+        ..ActionButton::default()
     };
     action.render(cx)
 }
@@ -128,7 +128,7 @@ pub(super) async fn create(cx: Context) -> Reply {
         (ui::copyable(&[("Secret", &created.secret)]))
         div { a.button href="/tokens" { "Done" } }
     };
-    Ok(cx.page(Section::Users, "New token", content))
+    Ok(cx.page(NavigationEntry::Users, "New token", content))
 }
 
 pub(super) async fn revoke(cx: Context) -> Reply {

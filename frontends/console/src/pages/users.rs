@@ -6,9 +6,9 @@ use holdfast_types::{Fault, Role};
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::Reply;
-use crate::ui::{self, Action, Filter};
+use crate::ui::{self, ActionButton, Filter};
 
 pub(super) async fn list(cx: Context) -> Reply {
     let all = cx.api.list_users().await?.users;
@@ -64,7 +64,7 @@ pub(super) async fn list(cx: Context) -> Reply {
         (ui::filters(&cx, "Search users", &menus))
         (ui::live("users", html! { div.card { (ui::list("Users", &columns, rows)) } (pager) }))
     };
-    Ok(cx.page(Section::Users, "Users", content))
+    Ok(cx.page(NavigationEntry::Users, "Users", content))
 }
 
 pub(super) async fn change(cx: Context, Path(verb): Path<String>) -> Reply {
@@ -139,7 +139,7 @@ fn password_field() -> Markup {
 }
 
 fn add(cx: &Context) -> Markup {
-    let action = Action {
+    let action = ActionButton {
         label: "Add user",
         title: "Add the user",
         effect: "Grant the user a role afterwards.",
@@ -149,7 +149,7 @@ fn add(cx: &Context) -> Markup {
             (ui::field("Name", "", html! { input name="user" autocomplete="off" required; }))
             (password_field())
         },
-        ..Action::default()
+        ..ActionButton::default()
     };
     action.render(cx)
 }
@@ -157,32 +157,32 @@ fn add(cx: &Context) -> Markup {
 fn actions(cx: &Context, user: &str, role_controls: &Markup) -> Markup {
     let path = |verb| ui::href(&format!("/users/{verb}"), &[("user", user)]);
     let name = quote_name(user);
-    let grant = Action {
+    let grant = ActionButton {
         label: "Grant",
         title: "Grant the role",
         effect: &format!("The role takes effect at once, also in open sessions of {user}."),
         path: &path("grant"),
         template: "GRANT {role:word}[ ON SOURCE {source:name}] TO {user:name};",
         fields: html! { input type="hidden" name="user" value=(user); (role_controls) },
-        ..Action::default()
+        ..ActionButton::default()
     };
-    let password = Action {
+    let password = ActionButton {
         label: "Password",
         title: "Set the password",
         effect: &format!("All sessions of {user} end."),
         path: &path("password"),
         sql: &format!("ALTER USER {name} WITH PASSWORD :'password';"),
         fields: password_field(),
-        ..Action::default()
+        ..ActionButton::default()
     };
-    let drop = Action {
+    let drop = ActionButton {
         label: "Drop",
         title: "Drop the user",
         effect: &format!("{user} can no longer log in. Their jobs and schedules continue."),
         path: &path("drop"),
         sql: &format!("DROP USER {name};"),
         is_destructive: true,
-        ..Action::default()
+        ..ActionButton::default()
     };
     html! { (grant.render(cx)) (password.render(cx)) (drop.render(cx)) }
 }
@@ -200,7 +200,7 @@ fn revoke(cx: &Context, grant: &v1::UserGrant) -> Markup {
         ("role", &grant.role),
         ("source", &grant.source),
     ];
-    let action = Action {
+    let action = ActionButton {
         label: "Revoke",
         title: "Revoke the role",
         effect: &format!(
@@ -215,7 +215,7 @@ fn revoke(cx: &Context, grant: &v1::UserGrant) -> Markup {
             quote_name(&grant.user)
         ),
         is_destructive: true,
-        ..Action::default()
+        ..ActionButton::default()
     };
     action.render(cx)
 }

@@ -4,7 +4,7 @@ use holdfast_client::v1;
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::layout::Section;
+use crate::layout::NavigationEntry;
 use crate::reply::Reply;
 use crate::ui::{self, Filter, Tone};
 
@@ -67,7 +67,7 @@ pub(super) async fn list(cx: Context) -> Reply {
         }))
         (ui::equivalent("SHOW WORKERS; SHOW COORDINATORS;", "holdfast status"))
     };
-    Ok(cx.page(Section::Workers, "Workers", content))
+    Ok(cx.page(NavigationEntry::Workers, "Workers", content))
 }
 
 fn worker_state(worker: &v1::Worker) -> (Tone, &'static str) {

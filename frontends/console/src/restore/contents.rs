@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use super::backups::{SourceBackups, track_key, typed_stores};
 use super::form::hidden;
 use super::object_list::{self, ServerCheck};
-use super::objects::Object;
-use super::resolution::{ChainSet, Resolution, Selection};
+use super::objects::RestorableObject;
+use super::resolution::{ChainSet, ReaderChoice, Resolution};
 use super::timeline;
 use super::tracks::Track;
 use crate::context::Context;
@@ -126,13 +126,13 @@ fn selection<'a>(
     track: &Track,
     chains: &ChainSet,
     requested: Option<Timestamp>,
-) -> Selection<'a> {
+) -> ReaderChoice<'a> {
     let value = cx.raw_param("object");
     let time = requested.unwrap_or(track.end());
-    let object = Object::parse(value);
+    let object = RestorableObject::parse(value);
     let is_dropped = (object.as_ref()).is_some_and(|it| !chains.history.is_in_newest(it));
     let is_gone = is_dropped || cx.params("missing").contains(&value);
-    Selection {
+    ReaderChoice {
         time,
         // The listed end of another cluster's encrypted chain is a little too early.
         is_end: time == track.end() || time > track.end() && track.target.is_none(),
@@ -163,10 +163,10 @@ fn explanation(
     track: &Track,
     time: Timestamp,
     found: &Resolution,
-    missing: &BTreeSet<Object>,
+    missing: &BTreeSet<RestorableObject>,
 ) -> Markup {
-    let object = Object::parse(cx.raw_param("object"));
-    let name = object.as_ref().map_or("", Object::name);
+    let object = RestorableObject::parse(cx.raw_param("object"));
+    let name = object.as_ref().map_or("", RestorableObject::name);
     let at = cx.time(found.instant().wall);
     let is_missing = object.as_ref().is_some_and(|it| missing.contains(it));
     html! {

@@ -3,7 +3,7 @@
 use holdfast_client::{v1, window_rows};
 use holdfast_types::{ALL_DATABASES, Millis, Timestamp};
 
-use super::objects::Object;
+use super::objects::RestorableObject;
 
 /// The databases of a running follower end at most this far apart.
 const USUAL_LAG: Millis = Millis(60_000);
@@ -111,15 +111,15 @@ impl LogPeriod {
 
     /// Returns the last time at which the log restores an object, and the reason if a gap of its
     /// own follows. A gap inside a database does not count, because the dry run names it.
-    pub(super) fn reach(&self, object: Option<&Object>) -> (Timestamp, Option<&str>) {
+    pub(super) fn reach(&self, object: Option<&RestorableObject>) -> (Timestamp, Option<&str>) {
         let Some(object) = object else {
             return (self.until(), None);
         };
         let holds = |window: &&v1::LogWindow| match object {
             _ if window.database == ALL_DATABASES.1 => true,
-            Object::Source => true,
-            Object::Database(name) => *name == window.database,
-            Object::Table(name) => name.starts_with(&format!("{}.", window.database)),
+            RestorableObject::Source => true,
+            RestorableObject::Database(name) => *name == window.database,
+            RestorableObject::Table(name) => name.starts_with(&format!("{}.", window.database)),
         };
         let mut limits = Vec::new();
         for window in self.windows.iter().filter(holds) {
@@ -190,7 +190,7 @@ pub(super) mod tests {
             ("database:new", 10, None),
             ("source:", 20, None),
         ] {
-            let reach = periods[0].reach(Object::parse(object).as_ref());
+            let reach = periods[0].reach(RestorableObject::parse(object).as_ref());
             assert_eq!(reach, (at(until), reason), "{object}");
         }
         let gaps = periods[0].gaps();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::backups::track_key;
 use super::form::hidden;
-use super::objects::{Fate, Object, ObjectEntry};
+use super::objects::{Fate, ObjectEntry, RestorableObject};
 use super::tracks::Track;
 use crate::context::Context;
 use crate::ui;
@@ -25,7 +25,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// A lost server would delay the list, so the script asks for the check after the list is shown.
 /// The form then carries the result, so that the servers are asked only once.
 pub(super) struct ServerCheck {
-    pub(super) missing: BTreeSet<Object>,
+    pub(super) missing: BTreeSet<RestorableObject>,
     /// The track and member that were checked. `None`: the check is still due.
     scope: Option<String>,
 }
@@ -42,7 +42,7 @@ impl ServerCheck {
         let missing = match layer {
             _ if cx.param("checked") == scope => {
                 let values = cx.params("missing").into_iter();
-                values.filter_map(Object::parse).collect()
+                values.filter_map(RestorableObject::parse).collect()
             }
             Some(layer) if cx.flag("check") => ask_servers(cx, source, &layer.tables).await,
             _ => {
@@ -56,17 +56,24 @@ impl ServerCheck {
     }
 }
 
-async fn ask_servers(cx: &Context, source: &str, tables: &[v1::LayerTable]) -> BTreeSet<Object> {
+async fn ask_servers(
+    cx: &Context,
+    source: &str,
+    tables: &[v1::LayerTable],
+) -> BTreeSet<RestorableObject> {
     let member = cx.param("member");
-    let mut held: BTreeSet<(&str, Object)> = BTreeSet::new();
+    let mut held: BTreeSet<(&str, RestorableObject)> = BTreeSet::new();
     for table in tables
         .iter()
         .filter(|table| member.is_empty() || table.member == member)
     {
-        held.insert((&table.member, Object::Database(table.database.clone())));
+        held.insert((
+            &table.member,
+            RestorableObject::Database(table.database.clone()),
+        ));
         if !table.table.is_empty() {
             let name = format!("{}.{}", table.database, table.table);
-            held.insert((&table.member, Object::Table(name)));
+            held.insert((&table.member, RestorableObject::Table(name)));
         }
     }
     let mut databases = v1::Target::default();
@@ -86,12 +93,15 @@ async fn ask_servers(cx: &Context, source: &str, tables: &[v1::LayerTable]) -> B
         tokio::join!(lacking(cx, source, databases), lacking(cx, source, tables));
     let mut missing = BTreeSet::new();
     for (reports, object) in [
-        (databases, Object::Database as fn(String) -> Object),
-        (tables, Object::Table),
+        (
+            databases,
+            RestorableObject::Database as fn(String) -> RestorableObject,
+        ),
+        (tables, RestorableObject::Table),
     ] {
         for (member, names) in reports {
             // A member also lacks the objects that it never had.
-            let was_there = |it: &Object| held.contains(&(member.as_str(), it.clone()));
+            let was_there = |it: &RestorableObject| held.contains(&(member.as_str(), it.clone()));
             missing.extend(names.into_iter().map(object).filter(was_there));
         }
     }
@@ -141,7 +151,7 @@ pub(super) fn list(
     check: &ServerCheck,
     unread: usize,
 ) -> Markup {
-    let chosen = Object::parse(cx.raw_param("object"));
+    let chosen = RestorableObject::parse(cx.raw_param("object"));
     // The script searches a complete list by itself.
     let is_partial = entries.len() > MAX_ROWS;
     let search = cx.param("q").to_lowercase();
@@ -186,12 +196,12 @@ pub(super) fn list(
     }
 }
 
-fn row(cx: &Context, entry: &ObjectEntry<'_>, chosen: Option<&Object>) -> Markup {
+fn row(cx: &Context, entry: &ObjectEntry<'_>, chosen: Option<&RestorableObject>) -> Markup {
     let object = entry.object;
     let (kind, (prefix, name)) = match object {
-        Object::Source => ("source", ("", object.name())),
-        Object::Database(name) => ("database", ("", name.as_str())),
-        Object::Table(name) => (
+        RestorableObject::Source => ("source", ("", object.name())),
+        RestorableObject::Database(name) => ("database", ("", name.as_str())),
+        RestorableObject::Table(name) => (
             "table",
             name.split_at(name.rfind('.').map_or(0, |dot| dot + 1)),
         ),

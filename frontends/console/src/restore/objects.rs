@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Something that can be restored.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Object {
+pub(super) enum RestorableObject {
     Source,
     Database(String),
     /// A table, with its database and schema.
     Table(String),
 }
 
-impl Object {
+impl RestorableObject {
     /// Parses the result of [`Self::value`].
     pub(super) fn parse(value: &str) -> Option<Self> {
         match value.split_once(':')? {
@@ -59,7 +59,7 @@ pub(super) struct LayerObjects {
     pub(super) chain: String,
     pub(super) end: Hlc,
     /// The size of each object's rows in this layer.
-    objects: BTreeMap<Object, u64>,
+    objects: BTreeMap<RestorableObject, u64>,
 }
 
 /// What became of an object.
@@ -77,7 +77,7 @@ pub(super) enum Fate {
 /// A row of the list of objects.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ObjectEntry<'a> {
-    pub(super) object: &'a Object,
+    pub(super) object: &'a RestorableObject,
     pub(super) fate: Fate,
     /// Its largest size in one layer, which approximates its whole size.
     pub(super) bytes: u64,
@@ -95,16 +95,18 @@ impl ObjectHistory {
                 continue;
             };
             let target = layer.target.clone().unwrap_or_default();
-            let mut objects: BTreeMap<Object, u64> = BTreeMap::new();
+            let mut objects: BTreeMap<RestorableObject, u64> = BTreeMap::new();
             for table in
                 (layer.tables.iter()).filter(|table| member.is_empty() || table.member == member)
             {
                 let database = &table.database;
                 let name = &table.table;
                 let holders = [
-                    (!name.is_empty()).then(|| Object::Table(format!("{database}.{name}"))),
-                    (target.tables.is_empty()).then(|| Object::Database(database.clone())),
-                    (target == v1::Target::default()).then_some(Object::Source),
+                    (!name.is_empty())
+                        .then(|| RestorableObject::Table(format!("{database}.{name}"))),
+                    (target.tables.is_empty())
+                        .then(|| RestorableObject::Database(database.clone())),
+                    (target == v1::Target::default()).then_some(RestorableObject::Source),
                 ];
                 for holder in holders.into_iter().flatten() {
                     *objects.entry(holder).or_default() += table.size_bytes;
@@ -122,11 +124,11 @@ impl ObjectHistory {
 
     /// Returns whether an object can be restored from a chain as of `at`. Inside a layer, it must
     /// exist at both ends of that layer.
-    pub(super) fn has(&self, object: &Object, chain: &str, at: Hlc) -> bool {
+    pub(super) fn has(&self, object: &RestorableObject, chain: &str, at: Hlc) -> bool {
         is_in_both(self.around(chain, at), object)
     }
 
-    pub(super) fn is_in_newest(&self, object: &Object) -> bool {
+    pub(super) fn is_in_newest(&self, object: &RestorableObject) -> bool {
         (self.0.last()).is_some_and(|layer| layer.objects.contains_key(object))
     }
 
@@ -140,7 +142,7 @@ impl ObjectHistory {
     }
 
     /// Returns the last layer with the object that ends at or before `at`, or else the first one.
-    pub(super) fn nearest_with(&self, object: &Object, at: Hlc) -> Option<&LayerObjects> {
+    pub(super) fn nearest_with(&self, object: &RestorableObject, at: Hlc) -> Option<&LayerObjects> {
         let layers = || self.0.iter().filter(|it| it.objects.contains_key(object));
         layers()
             .rfind(|layer| layer.end <= at)
@@ -153,9 +155,9 @@ impl ObjectHistory {
         &self,
         chain: &str,
         at: Hlc,
-        missing: &BTreeSet<Object>,
+        missing: &BTreeSet<RestorableObject>,
     ) -> Vec<ObjectEntry<'_>> {
-        let mut all: BTreeMap<&Object, (Hlc, u64)> = BTreeMap::new();
+        let mut all: BTreeMap<&RestorableObject, (Hlc, u64)> = BTreeMap::new();
         for layer in &self.0 {
             for (object, bytes) in &layer.objects {
                 let (last, most) = all.entry(object).or_insert((layer.end, 0));
@@ -192,7 +194,7 @@ impl ObjectHistory {
     }
 }
 
-fn is_in_both(layers: [Option<&LayerObjects>; 2], object: &Object) -> bool {
+fn is_in_both(layers: [Option<&LayerObjects>; 2], object: &RestorableObject) -> bool {
     (layers.iter()).all(|layer| layer.is_some_and(|it| it.objects.contains_key(object)))
 }
 
@@ -204,8 +206,8 @@ mod tests {
         Hlc::at(Timestamp::from_millis(second * 1000))
     }
 
-    fn table(name: &str) -> Object {
-        Object::Table(format!("shop.{name}"))
+    fn table(name: &str) -> RestorableObject {
+        RestorableObject::Table(format!("shop.{name}"))
     }
 
     /// Each layer is its end and its tables, which are all on the member `m`.
@@ -271,7 +273,7 @@ mod tests {
         let orders = table("orders");
         assert!(history.has(&orders, "b", at(30)) && history.has(&orders, "a", at(15)));
         assert!(!history.has(&orders, "b", at(31)));
-        let nearest = |object: &Object, second| {
+        let nearest = |object: &RestorableObject, second| {
             let layer = history.nearest_with(object, at(second))?;
             Some((layer.chain.as_str(), layer.end))
         };
@@ -294,11 +296,15 @@ mod tests {
 
     #[test]
     fn an_object_survives_a_form() {
-        for object in [Object::Source, Object::Database("a:b".into()), table(" x")] {
-            assert_eq!(Object::parse(&object.value()), Some(object));
+        for object in [
+            RestorableObject::Source,
+            RestorableObject::Database("a:b".into()),
+            table(" x"),
+        ] {
+            assert_eq!(RestorableObject::parse(&object.value()), Some(object));
         }
         assert_eq!(
-            ["", "table:", "view:v"].map(Object::parse),
+            ["", "table:", "view:v"].map(RestorableObject::parse),
             [None, None, None]
         );
     }

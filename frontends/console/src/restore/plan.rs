@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::form::{has_definitions, hidden};
 use super::object_list::lacking;
-use super::objects::Object;
+use super::objects::RestorableObject;
 use super::request;
 use crate::context::Context;
 use crate::reply::{self, Reply};
@@ -91,9 +91,9 @@ fn read(
     cx: &Context,
     source: &v1::Source,
     proposed: &str,
-) -> Result<(Object, v1::SubmitRestoreRequest), Fault> {
+) -> Result<(RestorableObject, v1::SubmitRestoreRequest), Fault> {
     let (object, mut request) = request::read(cx, &source.name)?;
-    if let Object::Database(own) = &object {
+    if let RestorableObject::Database(own) = &object {
         let name = if cx.flag("new_name") {
             cx.param("new_name")
         } else {
@@ -129,7 +129,7 @@ pub(super) async fn dry_run(cx: Context, Path(name): Path<String>) -> Reply {
     let sources = cx.api.list_sources().await?.sources;
     let source = source::find(&sources, &name)?;
     let proposed = match read(&cx, source, "")? {
-        (Object::Database(own), request) if !cx.flag("new_name") => {
+        (RestorableObject::Database(own), request) if !cx.flag("new_name") => {
             propose_name(&cx, &request, &own).await
         }
         _ => String::new(),
@@ -153,9 +153,9 @@ pub(super) async fn dry_run(cx: Context, Path(name): Path<String>) -> Reply {
         None => &request.new_db_name,
     };
     let (placeholder, label) = match &object {
-        Object::Source => ("", "Restore everything"),
-        Object::Database(_) => (new_name, "Restore database"),
-        Object::Table(_) => (
+        RestorableObject::Source => ("", "Restore everything"),
+        RestorableObject::Database(_) => (new_name, "Restore database"),
+        RestorableObject::Table(_) => (
             new_name.rsplit('.').next().unwrap_or_default(),
             "Restore table",
         ),
@@ -192,7 +192,7 @@ pub(super) async fn dry_run(cx: Context, Path(name): Path<String>) -> Reply {
 
 fn summary(
     cx: &Context,
-    object: &Object,
+    object: &RestorableObject,
     new_name: &str,
     request: &v1::SubmitRestoreRequest,
 ) -> Markup {

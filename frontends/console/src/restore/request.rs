@@ -4,7 +4,7 @@ use holdfast_client::{quote_name, quote_text, v1};
 use holdfast_types::Fault;
 
 use super::backups::{first_and_others, keys, typed_stores, without_secrets};
-use super::objects::Object;
+use super::objects::RestorableObject;
 use crate::context::Context;
 use crate::ui;
 
@@ -65,8 +65,8 @@ pub(super) static SWITCHES: [Switch; 5] = [
 ];
 
 /// Reads the form of a source's page. A database gets no new name here.
-pub(super) fn read(cx: &Context, source: &str) -> Result<(Object, Request), Fault> {
-    let object = Object::parse(cx.raw_param("object"));
+pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Request), Fault> {
+    let object = RestorableObject::parse(cx.raw_param("object"));
     // Without these, the cluster would restore the newest backup of everything.
     let Some(object) = object.filter(|_| cx.flag("chain") && cx.flag("as_of")) else {
         let fault = Fault::invalid("the form is incomplete");
@@ -97,7 +97,7 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(Object, Request), Faul
         encryption: key_schedule.and_then(|schedule| keys(cx, schedule)),
         ..Request::default()
     };
-    let is_table = matches!(object, Object::Table(_));
+    let is_table = matches!(object, RestorableObject::Table(_));
     if is_table {
         request.into_db = text("into_db");
         request.new_table_name = text("new_name");
@@ -125,11 +125,11 @@ pub(super) fn has_secrets(request: &Request) -> bool {
 }
 
 /// The statement that makes the same request.
-pub(super) fn sql(object: &Object, request: &Request) -> String {
+pub(super) fn sql(object: &RestorableObject, request: &Request) -> String {
     let mut target = match object {
-        Object::Source => String::new(),
-        Object::Database(name) => format!(" DATABASE {}", quote_name(name)),
-        Object::Table(name) => {
+        RestorableObject::Source => String::new(),
+        RestorableObject::Database(name) => format!(" DATABASE {}", quote_name(name)),
+        RestorableObject::Table(name) => {
             let parts: Vec<_> = name.splitn(3, '.').map(quote_name).collect();
             format!(" TABLE {}", parts.join("."))
         }
@@ -179,11 +179,11 @@ pub(super) fn sql(object: &Object, request: &Request) -> String {
 }
 
 /// The command that makes the same request.
-pub(super) fn command(object: &Object, request: &Request) -> String {
+pub(super) fn command(object: &RestorableObject, request: &Request) -> String {
     let mut values: Vec<(&str, &str)> = match object {
-        Object::Source => Vec::new(),
-        Object::Database(name) => vec![("--database", name.as_str())],
-        Object::Table(name) => vec![("--table", name.as_str())],
+        RestorableObject::Source => Vec::new(),
+        RestorableObject::Database(name) => vec![("--database", name.as_str())],
+        RestorableObject::Table(name) => vec![("--table", name.as_str())],
     };
     values.extend(stores(request).map(|uri| ("--from", uri)));
     values.extend([
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn names_stay_names_in_sql_and_in_the_shell() {
-        let object = Object::Table("shop.public.it's \"a\"; $(x).y".to_owned());
+        let object = RestorableObject::Table("shop.public.it's \"a\"; $(x).y".to_owned());
         let request = Request {
             new_table_name: "-old".to_owned(),
             owners: Some(false),
@@ -271,8 +271,8 @@ mod tests {
             }),
             ..request()
         };
-        let sql = sql(&Object::Source, &request);
-        let command = command(&Object::Source, &request);
+        let sql = sql(&RestorableObject::Source, &request);
+        let command = command(&RestorableObject::Source, &request);
         assert!(
             sql.contains("IN ('external://vault/shop', 's3://b/p')"),
             "{sql}"

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::backups::SourceBackups;
 use super::log::LogPeriod;
-use super::objects::{Object, ObjectHistory};
+use super::objects::{ObjectHistory, RestorableObject};
 use super::tracks::{Track, snap};
 use crate::context::Context;
 
@@ -39,11 +39,11 @@ impl Resolution {
 }
 
 /// What the reader has chosen.
-pub(super) struct Selection<'a> {
+pub(super) struct ReaderChoice<'a> {
     pub(super) time: Timestamp,
     /// Whether `time` stands for the end of the chain, which may be a little later.
     pub(super) is_end: bool,
-    pub(super) object: Option<Object>,
+    pub(super) object: Option<RestorableObject>,
     /// Whether to go beyond `time` to the end of the collected log.
     pub(super) seeks_latest: bool,
     /// Whether the server or the newest backup lacks the object.
@@ -116,7 +116,7 @@ impl ChainSet {
     }
 
     /// Returns the instant that comes closest to the chosen time.
-    pub(super) fn resolve(&self, selection: &Selection<'_>) -> Result<Resolution, Fault> {
+    pub(super) fn resolve(&self, selection: &ReaderChoice<'_>) -> Result<Resolution, Fault> {
         let candidates = self.candidates.iter();
         let found = candidates.filter_map(|chain| self.resolve_in(chain, selection));
         // An instant after the chosen time is the last resort.
@@ -129,7 +129,7 @@ impl ChainSet {
         })
     }
 
-    fn resolve_in(&self, chain: &str, selection: &Selection<'_>) -> Option<Resolution> {
+    fn resolve_in(&self, chain: &str, selection: &ReaderChoice<'_>) -> Option<Resolution> {
         let shown = self.find(chain)?;
         // The listing's windows can be wider than these, which come from the manifests.
         let windows = shown.restorable_times();
@@ -212,10 +212,10 @@ mod tests {
     /// Returns the chain, the second and whether a gap is named. No time is the newest backup of a
     /// table that is gone.
     fn resolve(chains: &ChainSet, table: &str, time: Option<u64>) -> (String, u64, bool) {
-        let selection = Selection {
+        let selection = ReaderChoice {
             time: at(time.unwrap_or(30)),
             is_end: time.is_none(),
-            object: Some(Object::Table(format!("shop.{table}"))),
+            object: Some(RestorableObject::Table(format!("shop.{table}"))),
             seeks_latest: time.is_none(),
             is_gone: time.is_none(),
             member: "",
@@ -257,8 +257,8 @@ mod tests {
             ..ChainSet::default()
         };
         chains.add(chain("a", &[(30, "s.t")], window("shop", 30, 50, &[])), "");
-        for object in [None, Object::parse("table:shop.s.t")] {
-            let selection = Selection {
+        for object in [None, RestorableObject::parse("table:shop.s.t")] {
+            let selection = ReaderChoice {
                 time: at(30),
                 is_end: true,
                 object,

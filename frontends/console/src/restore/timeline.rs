@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::backups::{track_key, without_secrets};
 use super::log::ObjectGap;
-use super::tracks::{Gap, GapReason, Track, TrackChain};
+use super::tracks::{GapReason, Track, TrackChain, TrackGap};
 use crate::chart::Period;
 use crate::context::Context;
 use crate::ui;
@@ -306,7 +306,7 @@ fn partial_row(cx: &Context, gap: &ObjectGap) -> Markup {
     }
 }
 
-fn gap_row(cx: &Context, gap: &Gap, failed: &[v1::Job]) -> Markup {
+fn gap_row(cx: &Context, gap: &TrackGap, failed: &[v1::Job]) -> Markup {
     let is_inside = |time: Timestamp| gap.from < time && time <= gap.to;
     let cause = failed
         .iter()

@@ -85,7 +85,7 @@ pub(super) struct Track {
 
 /// A period in which nothing can be restored, apart from the ends of backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Gap {
+pub(super) struct TrackGap {
     pub(super) from: Timestamp,
     pub(super) to: Timestamp,
     pub(super) reason: GapReason,
@@ -234,8 +234,8 @@ impl Track {
     }
 
     /// Returns the gaps, oldest first. Gaps that touch and have the same reason are joined.
-    pub(super) fn gaps(&self) -> Vec<Gap> {
-        let mut gaps: Vec<Gap> = Vec::new();
+    pub(super) fn gaps(&self) -> Vec<TrackGap> {
+        let mut gaps: Vec<TrackGap> = Vec::new();
         let mut from = self.start();
         let mut had_history = false;
         let mut had_log = false;
@@ -251,7 +251,7 @@ impl Track {
             match gaps.last_mut() {
                 _ if to <= from => {}
                 Some(gap) if gap.to == from && gap.reason == reason => gap.to = to,
-                _ => gaps.push(Gap { from, to, reason }),
+                _ => gaps.push(TrackGap { from, to, reason }),
             }
             if window.until.wall >= from {
                 is_unread = chain.log.is_none();

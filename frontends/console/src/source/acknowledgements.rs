@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use crate::context::Context;
 use crate::reply::Reply;
-use crate::ui::{self, Action};
+use crate::ui::{self, ActionButton};
 
 /// The time that the form proposes.
 const WEEK: Millis = Millis(7 * 24 * 3600 * 1000);
@@ -17,13 +17,13 @@ fn hidden_fields(cx: &Context) -> Markup {
 
 pub(super) fn render_action(cx: &Context, problem: &Problem) -> Markup {
     let date = html! { input type="date" name="until" value=(cx.zone.format(cx.now.plus(WEEK), "%Y-%m-%d")) required; };
-    let action = Action {
+    let action = ActionButton {
         label: "Acknowledge",
         title: "Acknowledge the warning",
         effect: "Until then it counts neither here nor in the health check. If it becomes critical, it counts at once.",
         path: &ui::href("/acknowledge", &[("warning", &problem.id())]),
         fields: html! { (hidden_fields(cx)) (ui::field("Until", "", date)) },
-        ..Action::default()
+        ..ActionButton::default()
     };
     action.render(cx)
 }

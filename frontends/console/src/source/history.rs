@@ -85,7 +85,7 @@ impl Interval {
 }
 
 /// The past of a source that has a backup.
-pub(crate) struct History {
+pub(crate) struct SourcePast {
     /// The time that all its charts cover.
     pub(crate) period: Period,
     /// Oldest first.
@@ -107,7 +107,7 @@ pub(crate) fn period_of(day: &v1::TrendDay) -> Period {
     Period { from, to }
 }
 
-impl History {
+impl SourcePast {
     /// Reads a source's daily figures. `jobs` are all that the cluster remembers. Returns `None`
     /// before the first backup.
     pub(crate) async fn load(
@@ -240,7 +240,7 @@ mod tests {
     }
 
     /// A source that stores 120 bytes at noon of day 40, and has figures since `first_day`.
-    fn history(first_day: u64, jobs: &[v1::Job]) -> Option<History> {
+    fn history(first_day: u64, jobs: &[v1::Job]) -> Option<SourcePast> {
         let source = v1::Source {
             name: "shop".to_owned(),
             stored_bytes: 120,
@@ -251,7 +251,7 @@ mod tests {
             stored_bytes: day * 3,
             ..v1::TrendDay::default()
         });
-        History::new(&source, &[], jobs, days.collect(), at(NOON))
+        SourcePast::new(&source, &[], jobs, days.collect(), at(NOON))
     }
 
     #[test]

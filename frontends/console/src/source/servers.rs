@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::{fetch_health, find, render_page};
 use crate::context::Context;
 use crate::reply::Reply;
-use crate::ui::{self, Action, Tone};
+use crate::ui::{self, ActionButton, Tone};
 
 /// The time that the servers have for their check. The rest of the page does not need it.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
@@ -67,7 +67,7 @@ fn change_action(cx: &Context, source: &v1::Source, member: &v1::Member) -> Mark
             placeholder,
         )
     };
-    let action = Action {
+    let action = ActionButton {
         label: "Change",
         title: "Change the server",
         effect: "If the address leads to another server, the next backup must be a full one.",
@@ -89,7 +89,7 @@ fn change_action(cx: &Context, source: &v1::Source, member: &v1::Member) -> Mark
                 }
             }
         },
-        ..Action::default()
+        ..ActionButton::default()
     };
     action.render(cx)
 }

@@ -36,7 +36,7 @@ impl StoredSize {
 }
 
 /// The log that one follow job has stored.
-struct JobLog {
+struct FollowedLog {
     collection: String,
     /// The directory of its chain.
     chain: String,
@@ -48,7 +48,7 @@ struct JobLog {
 }
 
 /// The logs of a source's follow jobs.
-pub(crate) struct CollectedLogs(Vec<JobLog>);
+pub(crate) struct CollectedLogs(Vec<FollowedLog>);
 
 impl CollectedLogs {
     pub(crate) fn of(source: &str, jobs: &[v1::Job], now: Timestamp) -> Self {
@@ -58,7 +58,7 @@ impl CollectedLogs {
                 let mut chains = other.expired.iter();
                 chains.any(|chain| chain.subdir == job.path) && other.collection == job.collection
             });
-            JobLog {
+            FollowedLog {
                 collection: job.collection.clone(),
                 chain: job.path.clone(),
                 period: Period {
@@ -72,7 +72,7 @@ impl CollectedLogs {
         Self(logs.collect())
     }
 
-    fn kept(&self) -> impl Iterator<Item = &JobLog> {
+    fn kept(&self) -> impl Iterator<Item = &FollowedLog> {
         self.0.iter().filter(|log| log.removed.is_none())
     }
 
@@ -86,7 +86,7 @@ impl CollectedLogs {
 
     /// Returns the bytes of one chain's log. `collection` is an address, as in a job.
     pub(crate) fn count_chain(&self, collection: &str, chain: &str) -> u64 {
-        let is_own = |log: &&JobLog| log.collection == collection && log.chain == chain;
+        let is_own = |log: &&FollowedLog| log.collection == collection && log.chain == chain;
         self.kept().filter(is_own).map(|log| log.bytes).sum()
     }
 

@@ -4,10 +4,10 @@ use axum::extract::Path;
 use holdfast_types::Timestamp;
 use maud::{Markup, html};
 
-use super::history::{History, Interval, RunKind, period_of};
+use super::history::{Interval, RunKind, SourcePast, period_of};
 use super::storage::list_remembered_jobs;
 use super::{fetch_health, find, render_page};
-use crate::chart::{Bar, BarChart, Period, Segment, Unit, render_key};
+use crate::chart::{Bar, BarChart, BarPart, Period, Unit, render_key};
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::ui;
@@ -22,7 +22,7 @@ const DURATIONS: [(RunKind, &str); 3] = [
 pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     let (health, jobs) = tokio::try_join!(fetch_health(&cx), list_remembered_jobs(&cx))?;
     let source = find(&health.sources, &name)?;
-    let content = match History::load(&cx, &health, source, &jobs).await? {
+    let content = match SourcePast::load(&cx, &health, source, &jobs).await? {
         Some(history) => render_charts(&cx, &history),
         None => {
             let advice = html! { "The charts appear after the first backup." };
@@ -33,7 +33,7 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     Ok(render_page(&cx, (&health, source), "Trends", content))
 }
 
-fn render_charts(cx: &Context, history: &History) -> Markup {
+fn render_charts(cx: &Context, history: &SourcePast) -> Markup {
     html! {
         section.card {
             h2 { "Stored" }
@@ -53,7 +53,7 @@ fn render_charts(cx: &Context, history: &History) -> Markup {
 }
 
 /// Names the time of a bar.
-pub(crate) fn name_interval(cx: &Context, history: &History, interval: &Interval) -> String {
+pub(crate) fn name_interval(cx: &Context, history: &SourcePast, interval: &Interval) -> String {
     if history.is_daily {
         name_day(interval.period.from)
     } else {
@@ -66,11 +66,11 @@ fn name_day(start: Timestamp) -> String {
 }
 
 /// Draws the stored bytes with their legend, and without the time axis.
-pub(crate) fn render_stored(cx: &Context, history: &History) -> Markup {
+pub(crate) fn render_stored(cx: &Context, history: &SourcePast) -> Markup {
     let bars = history.intervals.iter().map(|interval| {
         let size = interval.stored;
         let segments = [("backups", size.backups), ("log", size.log)];
-        let segments = segments.map(|(class, value)| Segment { class, value });
+        let segments = segments.map(|(class, value)| BarPart { class, value });
         let time = name_interval(cx, history, interval);
         let title = format!("{time}: {}", ui::size(size.total()));
         Bar::new(interval.period, segments.into(), title)
@@ -98,7 +98,7 @@ pub(crate) fn render_stored(cx: &Context, history: &History) -> Markup {
 }
 
 fn make_duration_bar(period: Period, time: &str, millis: u64) -> Bar {
-    let segment = Segment {
+    let segment = BarPart {
         class: "busy",
         value: millis,
     };
@@ -106,7 +106,7 @@ fn make_duration_bar(period: Period, time: &str, millis: u64) -> Bar {
     Bar::new(period, vec![segment], title)
 }
 
-fn render_lags(cx: &Context, history: &History) -> Markup {
+fn render_lags(cx: &Context, history: &SourcePast) -> Markup {
     const TITLE: &str = "Most time at risk in a day";
     // The cluster keeps one figure for each day, and a single one makes no chart.
     if let [day] = history.days.as_slice() {
@@ -124,7 +124,7 @@ fn render_lags(cx: &Context, history: &History) -> Markup {
     render_durations(cx, TITLE, history.period, bars.collect())
 }
 
-fn list_runs(cx: &Context, history: &History, kind: RunKind) -> Vec<Bar> {
+fn list_runs(cx: &Context, history: &SourcePast, kind: RunKind) -> Vec<Bar> {
     let intervals = history.intervals.iter();
     let bars = intervals.filter(|it| it.longest(kind) > 0).map(|interval| {
         let time = name_interval(cx, history, interval);

@@ -84,7 +84,7 @@ pub(crate) fn copyable(texts: &[(&str, &str)]) -> Markup {
 /// A button that changes something. It opens a dialog that explains the change, shows its SQL and
 /// asks for confirmation. The dialog needs no script.
 #[derive(Default)]
-pub(crate) struct Action<'a> {
+pub(crate) struct ActionButton<'a> {
     /// The text of the button.
     pub(crate) label: &'a str,
     /// The title of the dialog, and the text of its button: `Pause job 7`.
@@ -104,7 +104,7 @@ pub(crate) struct Action<'a> {
     pub(crate) is_destructive: bool,
 }
 
-impl Action<'_> {
+impl ActionButton<'_> {
     pub(crate) fn render(&self, cx: &Context) -> Markup {
         let digest = Digest::of(self.path.as_bytes()).to_string();
         let id = format!("action-{digest:.12}");

@@ -11,7 +11,7 @@ use super::{Execution, StatementResult};
 use crate::error::{SqlError, state};
 use crate::query::constant;
 use crate::rows::ColumnType::{Int, Text, Time};
-use crate::rows::{Column, ColumnType, Rows, Value, columns};
+use crate::rows::{ColumnType, ResultColumn, Rows, Value, columns};
 use crate::syntax::ast::{ChangeScope, Undo};
 use crate::syntax::expression::{Expr, Str};
 use crate::syntax::options::{OptionValue, Options};
@@ -26,7 +26,7 @@ const TRANSACTION: [(&str, ColumnType); 6] = [
     ("database_name", Text),
 ];
 
-pub(super) fn columns_of_changes() -> Vec<Column> {
+pub(super) fn columns_of_changes() -> Vec<ResultColumn> {
     let own = [
         ("object_name", Text),
         ("inserted", Int),
@@ -37,7 +37,7 @@ pub(super) fn columns_of_changes() -> Vec<Column> {
     columns(&[&TRANSACTION[..], &own].concat())
 }
 
-pub(super) fn columns_of_row() -> Vec<Column> {
+pub(super) fn columns_of_row() -> Vec<ResultColumn> {
     let own = [
         ("change", Text),
         ("column_name", Text),
@@ -47,7 +47,7 @@ pub(super) fn columns_of_row() -> Vec<Column> {
     columns(&[&TRANSACTION[..], &own].concat())
 }
 
-pub(super) fn columns_of_undo(undo: &Undo) -> Vec<Column> {
+pub(super) fn columns_of_undo(undo: &Undo) -> Vec<ResultColumn> {
     let options = &undo.scope.options;
     match (options.has("script"), undo.is_dry_run) {
         (true, _) => columns(&[("script", Text)]),

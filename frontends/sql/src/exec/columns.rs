@@ -8,7 +8,7 @@ use super::{changes, restore_test};
 use crate::error::SqlError;
 use crate::query::columns_of_select;
 use crate::rows::ColumnType::{Bool, Float, Int, Json, Text, TextArray, Time};
-use crate::rows::{Column, ColumnType, columns};
+use crate::rows::{ColumnType, ResultColumn, columns};
 use crate::syntax::ast::{BackupDetail, ShowBackup, ShowJobs, Statement};
 use crate::syntax::expression::{Query, RowSource, Select};
 
@@ -16,7 +16,7 @@ use crate::syntax::expression::{Query, RowSource, Select};
 pub(super) fn columns_of(
     session: &SqlSession,
     statement: &Statement,
-) -> Result<Option<Vec<Column>>, SqlError> {
+) -> Result<Option<Vec<ResultColumn>>, SqlError> {
     let fixed = |list: &[(&str, ColumnType)]| Ok(Some(columns(list)));
     match statement {
         Statement::Backup(backup) => Ok(Some(columns_of_job(backup.options.has("detached")))),
@@ -228,9 +228,9 @@ pub(super) fn columns_of(
         ]),
         Statement::ShowClusterSettings(None) => fixed(&[("variable", Text), ("value", Int)]),
         Statement::ShowClusterSettings(Some(name)) => {
-            Ok(Some(vec![Column::new(name.as_str(), Int)]))
+            Ok(Some(vec![ResultColumn::new(name.as_str(), Int)]))
         }
-        Statement::ShowVariable(name) => Ok(Some(vec![Column::new(name.as_str(), Text)])),
+        Statement::ShowVariable(name) => Ok(Some(vec![ResultColumn::new(name.as_str(), Text)])),
         Statement::Query(query) => columns_of_query(session, query, &[]).map(Some),
         Statement::Explain(_) => fixed(&[("info", Text)]),
         Statement::AlterBackup(_)
@@ -276,7 +276,7 @@ pub(super) fn tag_of(statement: &Statement) -> &'static str {
 }
 
 /// Returns the columns of BACKUP, RESTORE, VERIFY and COMPACT.
-pub(super) fn columns_of_job(is_detached: bool) -> Vec<Column> {
+pub(super) fn columns_of_job(is_detached: bool) -> Vec<ResultColumn> {
     if is_detached {
         columns(&[("job_id", Int)])
     } else {
@@ -290,7 +290,7 @@ pub(super) fn columns_of_job(is_detached: bool) -> Vec<Column> {
 }
 
 /// Returns the columns of CREATE SCHEDULE and ALTER BACKUP SCHEDULE.
-pub(super) fn columns_of_made_schedules() -> Vec<Column> {
+pub(super) fn columns_of_made_schedules() -> Vec<ResultColumn> {
     columns(&[
         ("schedule_id", Int),
         ("label", Text),
@@ -301,7 +301,7 @@ pub(super) fn columns_of_made_schedules() -> Vec<Column> {
     ])
 }
 
-fn columns_of_schedules(is_for_backup: bool) -> Vec<Column> {
+fn columns_of_schedules(is_for_backup: bool) -> Vec<ResultColumn> {
     let mut list = vec![
         ("id", Int),
         ("label", Text),
@@ -331,7 +331,7 @@ fn columns_of_schedules(is_for_backup: bool) -> Vec<Column> {
     columns(&list)
 }
 
-fn columns_of_jobs(show: &ShowJobs) -> Vec<Column> {
+fn columns_of_jobs(show: &ShowJobs) -> Vec<ResultColumn> {
     let mut list = vec![
         ("job_id", Int),
         ("job_type", Text),
@@ -361,7 +361,7 @@ fn columns_of_jobs(show: &ShowJobs) -> Vec<Column> {
     columns(&list)
 }
 
-fn columns_of_backup(show: &ShowBackup) -> Vec<Column> {
+fn columns_of_backup(show: &ShowBackup) -> Vec<ResultColumn> {
     if show.options.has("as_json") {
         return columns(&[("manifest", Json)]);
     }
@@ -433,8 +433,8 @@ fn recorded() -> impl Iterator<Item = (&'static str, ColumnType)> {
 pub(super) fn columns_of_query(
     session: &SqlSession,
     query: &Query,
-    with: &[(String, Vec<Column>)],
-) -> Result<Vec<Column>, SqlError> {
+    with: &[(String, Vec<ResultColumn>)],
+) -> Result<Vec<ResultColumn>, SqlError> {
     match query {
         Query::Values(rows) => {
             let known = session.eval_context(holdfast_types::Timestamp::default(), &[]);
@@ -450,8 +450,8 @@ pub(super) fn columns_of_query(
 fn columns_of_from(
     session: &SqlSession,
     select: &Select,
-    with: &[(String, Vec<Column>)],
-) -> Result<Vec<Column>, SqlError> {
+    with: &[(String, Vec<ResultColumn>)],
+) -> Result<Vec<ResultColumn>, SqlError> {
     let mut with = with.to_vec();
     for (name, rows) in &select.with {
         let columns = columns_of_rows(session, rows, &with)?;
@@ -467,8 +467,8 @@ fn columns_of_from(
 fn columns_of_rows(
     session: &SqlSession,
     rows: &RowSource,
-    with: &[(String, Vec<Column>)],
-) -> Result<Vec<Column>, SqlError> {
+    with: &[(String, Vec<ResultColumn>)],
+) -> Result<Vec<ResultColumn>, SqlError> {
     match rows {
         RowSource::Statement(statement) => Ok(columns_of(session, statement)?.unwrap_or_default()),
         RowSource::Query(query) => columns_of_query(session, query, with),

@@ -1,9 +1,9 @@
 //! Statements that affect only the session.
 
 use super::StatementResult;
-use super::session::{SqlSession, Transaction};
+use super::session::{SqlSession, TransactionBlock};
 use crate::error::{SqlError, state};
-use crate::rows::{Column, ColumnType, Rows, Value};
+use crate::rows::{ColumnType, ResultColumn, Rows, Value};
 use crate::syntax::ast::Statement;
 
 /// The result of a session statement.
@@ -24,7 +24,7 @@ pub(crate) fn perform(
     statement: &Statement,
 ) -> Result<Option<LocalResult>, SqlError> {
     let ends = matches!(statement, Statement::Commit | Statement::Rollback);
-    if session.transaction == Transaction::Failed && !ends {
+    if session.transaction == TransactionBlock::Failed && !ends {
         return Err(SqlError::new(
             state::IN_FAILED_TRANSACTION,
             "current transaction is aborted, commands ignored until end of transaction block",
@@ -38,16 +38,16 @@ pub(crate) fn perform(
     };
     match statement {
         Statement::Begin => {
-            session.transaction = Transaction::Open;
+            session.transaction = TransactionBlock::Open;
             done("BEGIN")
         }
         Statement::Commit => {
-            let failed = session.transaction == Transaction::Failed;
-            session.transaction = Transaction::Idle;
+            let failed = session.transaction == TransactionBlock::Failed;
+            session.transaction = TransactionBlock::Idle;
             done(if failed { "ROLLBACK" } else { "COMMIT" })
         }
         Statement::Rollback => {
-            session.transaction = Transaction::Idle;
+            session.transaction = TransactionBlock::Idle;
             done("ROLLBACK")
         }
         Statement::Set { variable, value } => Ok(Some(LocalResult {
@@ -58,7 +58,7 @@ pub(crate) fn perform(
             reported: session.reset(variable)?,
             answer: StatementResult::Done("RESET".to_owned()),
         })),
-        Statement::Discard if session.transaction != Transaction::Idle => Err(SqlError::new(
+        Statement::Discard if session.transaction != TransactionBlock::Idle => Err(SqlError::new(
             state::ACTIVE_TRANSACTION,
             "DISCARD ALL cannot run inside a transaction block",
         )),
@@ -70,7 +70,7 @@ pub(crate) fn perform(
         Statement::Deallocate(Some(_)) => done("DEALLOCATE"),
         Statement::ShowVariable(name) => {
             let value = session.show(name)?.to_owned();
-            let mut rows = Rows::new(vec![Column::new(name.as_str(), ColumnType::Text)]);
+            let mut rows = Rows::new(vec![ResultColumn::new(name.as_str(), ColumnType::Text)]);
             rows.push(vec![Value::Text(value)]);
             Ok(Some(LocalResult {
                 answer: StatementResult::Rows { tag: "SHOW", rows },

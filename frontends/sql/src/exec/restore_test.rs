@@ -5,7 +5,7 @@ use holdfast_client::v1;
 use super::{Execution, StatementResult};
 use crate::error::{SqlError, state};
 use crate::rows::ColumnType::{Int, Interval, Text, Time};
-use crate::rows::{Column, ColumnType, Rows, Value, columns};
+use crate::rows::{ColumnType, ResultColumn, Rows, Value, columns};
 use crate::syntax::ast::{CreateRestoreTest, ScheduleState};
 
 /// The columns of SHOW. Those from `result` to `error` describe the last test.
@@ -32,7 +32,7 @@ pub(super) const COLUMNS: [(&str, ColumnType); 19] = [
 ];
 
 /// Returns the columns of CREATE, which has no results to show yet.
-pub(super) fn created_columns() -> Vec<Column> {
+pub(super) fn created_columns() -> Vec<ResultColumn> {
     columns(COLUMNS.get(..6).unwrap_or_default())
 }
 

@@ -28,7 +28,7 @@ const REPORTED: [&str; 9] = [
 
 /// The state of a transaction block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Transaction {
+pub(crate) enum TransactionBlock {
     /// No transaction is open.
     #[default]
     Idle,
@@ -47,7 +47,7 @@ pub(crate) struct SqlSession {
     /// Every database that has been current, most recent first. The first one that is a source is
     /// the default source.
     databases: Vec<String>,
-    pub(crate) transaction: Transaction,
+    pub(crate) transaction: TransactionBlock,
     variables: BTreeMap<String, String>,
     /// The zone named by the variable `timezone`.
     zone: Zone,
@@ -66,7 +66,7 @@ impl SqlSession {
             user: user.to_owned(),
             database: database.to_owned(),
             databases: vec![database.to_owned()],
-            transaction: Transaction::Idle,
+            transaction: TransactionBlock::Idle,
             initial: variables.clone(),
             variables,
             zone: Zone::utc(),

@@ -5,7 +5,7 @@ use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_types::{AsOf, ErrorCode, Fault, Locality};
 
 use super::columns::columns_of_job;
-use super::session::Transaction;
+use super::session::TransactionBlock;
 use super::targets::{Naming, new_table_name, wire_target};
 use super::{Execution, StatementResult};
 use crate::error::{SqlError, state};
@@ -250,7 +250,7 @@ impl Execution<'_> {
     /// because it would wait for work that COMMIT has yet to confirm.
     pub(super) async fn detached(&self, what: &str, options: &Options) -> Result<bool, SqlError> {
         let is_detached = options.has("detached");
-        if self.session.transaction == Transaction::Idle {
+        if self.session.transaction == TransactionBlock::Idle {
             return Ok(is_detached);
         }
         if !is_detached {

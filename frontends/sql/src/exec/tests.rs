@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::fake::{FakeCluster, source};
-use super::session::Transaction;
+use super::session::TransactionBlock;
 use super::{Executor, SqlSession, StatementResult};
 use crate::error::SqlError;
 use crate::rows::{Rows, Value};
@@ -401,7 +401,7 @@ async fn bad_options_are_refused_before_there_is_a_job() {
         assert_eq!(error.state, code, "{sql}: {error:?}");
         assert!(error.message.contains(what), "{sql}: {error:?}");
     }
-    scene.session.transaction = Transaction::Open;
+    scene.session.transaction = TransactionBlock::Open;
     let error = scene.error("BACKUP INTO 'u'").await;
     assert_eq!(error.state, "25001");
     assert!(error.message.contains("inside a transaction block"));

@@ -6,7 +6,7 @@ use super::compare::order;
 use super::functions::{is_aggregate, unknown_function};
 use crate::error::{SqlError, state};
 use crate::rows::Value;
-use crate::syntax::expression::{Call, Expr};
+use crate::syntax::expression::{Expr, FunctionCall};
 
 /// Returns whether an expression contains an aggregate.
 pub(super) fn holds_aggregate(expr: &Expr) -> bool {
@@ -16,7 +16,7 @@ pub(super) fn holds_aggregate(expr: &Expr) -> bool {
 
 /// Computes an aggregate over its argument's values. For `count(*)`, pass one arbitrary value per
 /// row.
-pub(super) fn aggregate(call: &Call, mut values: Vec<Value>) -> Result<Value, SqlError> {
+pub(super) fn aggregate(call: &FunctionCall, mut values: Vec<Value>) -> Result<Value, SqlError> {
     if !call.is_of_rows {
         values.retain(|value| !value.is_null());
     }

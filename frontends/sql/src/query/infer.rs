@@ -2,9 +2,9 @@
 
 use super::scalar::find_column;
 use crate::error::SqlError;
-use crate::rows::{Column, ColumnType};
+use crate::rows::{ColumnType, ResultColumn};
 use crate::syntax::expression::{
-    BinaryOperator, Call, Expr, Select, SelectItem, TypeName, UnaryOperator,
+    BinaryOperator, Expr, FunctionCall, Select, SelectItem, TypeName, UnaryOperator,
 };
 
 /// Returns the result columns of a SELECT over `columns`.
@@ -13,8 +13,8 @@ use crate::syntax::expression::{
 /// If it names a column that does not exist.
 pub(crate) fn columns_of_select(
     select: &Select,
-    columns: &[Column],
-) -> Result<Vec<Column>, SqlError> {
+    columns: &[ResultColumn],
+) -> Result<Vec<ResultColumn>, SqlError> {
     let alias = select.from.as_ref().and_then(|from| from.alias.as_deref());
     let mut result = Vec::new();
     for item in &select.items {
@@ -22,7 +22,7 @@ pub(crate) fn columns_of_select(
             SelectItem::All => result.extend_from_slice(columns),
             SelectItem::Expr { expr, alias: name } => {
                 let name = name.clone().unwrap_or_else(|| name_of(expr));
-                result.push(Column::new(name, infer(expr, columns, alias)?));
+                result.push(ResultColumn::new(name, infer(expr, columns, alias)?));
             }
         }
     }
@@ -46,7 +46,7 @@ fn name_of(expr: &Expr) -> String {
 /// Returns the type of an expression over `columns`.
 pub(super) fn infer(
     expr: &Expr,
-    columns: &[Column],
+    columns: &[ResultColumn],
     alias: Option<&str>,
 ) -> Result<ColumnType, SqlError> {
     let of = |expr: &Expr| infer(expr, columns, alias);
@@ -121,8 +121,8 @@ fn result_of(operator: BinaryOperator, left: ColumnType, right: ColumnType) -> C
 }
 
 fn infer_call(
-    call: &Call,
-    columns: &[Column],
+    call: &FunctionCall,
+    columns: &[ResultColumn],
     alias: Option<&str>,
 ) -> Result<ColumnType, SqlError> {
     let mut arguments = Vec::new();

@@ -10,9 +10,9 @@ use super::context::EvalContext;
 use super::functions::unknown_function;
 use super::like::like;
 use crate::error::{SqlError, state};
-use crate::rows::{Column, ColumnType, Value};
+use crate::rows::{ColumnType, ResultColumn, Value};
 use crate::syntax::expression::{
-    BinaryOperator, Call, Case, ColumnName, Expr, TypeName, UnaryOperator,
+    BinaryOperator, Case, ColumnName, Expr, FunctionCall, TypeName, UnaryOperator,
 };
 use crate::syntax::words::nearest;
 use crate::times::{show_interval, time_in, time_of};
@@ -23,15 +23,15 @@ const MAX_CONCATENATED: usize = 1 << 20;
 
 /// A row with its columns.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Row<'a> {
-    pub(super) columns: &'a [Column],
+pub(super) struct NamedRow<'a> {
+    pub(super) columns: &'a [ResultColumn],
     pub(super) alias: Option<&'a str>,
     pub(super) values: &'a [Value],
 }
 
 /// Evaluates an expression that refers to no columns.
 pub(crate) fn constant(context: &EvalContext<'_>, expr: &Expr) -> Result<Value, SqlError> {
-    let row = Row {
+    let row = NamedRow {
         columns: &[],
         alias: None,
         values: &[],
@@ -41,7 +41,7 @@ pub(crate) fn constant(context: &EvalContext<'_>, expr: &Expr) -> Result<Value, 
 
 /// Returns the index of a column.
 pub(super) fn find_column(
-    columns: &[Column],
+    columns: &[ResultColumn],
     alias: Option<&str>,
     column: &ColumnName,
 ) -> Result<usize, SqlError> {
@@ -72,7 +72,7 @@ pub(super) fn find_column(
 /// Evaluates an expression for a row.
 pub(super) fn scalar(
     context: &EvalContext<'_>,
-    row: Row<'_>,
+    row: NamedRow<'_>,
     expr: &Expr,
 ) -> Result<Value, SqlError> {
     match expr {
@@ -155,7 +155,7 @@ pub(super) fn scalar(
 /// Evaluates `BETWEEN`. `None` is NULL.
 fn is_between(
     context: &EvalContext<'_>,
-    row: Row<'_>,
+    row: NamedRow<'_>,
     operand: &Expr,
     bounds: &[Expr; 2],
 ) -> Result<Option<bool>, SqlError> {
@@ -171,7 +171,7 @@ fn is_between(
     Ok(is_inside)
 }
 
-fn case(context: &EvalContext<'_>, row: Row<'_>, case: &Case) -> Result<Value, SqlError> {
+fn case(context: &EvalContext<'_>, row: NamedRow<'_>, case: &Case) -> Result<Value, SqlError> {
     let operand = case.operand.as_ref();
     let operand = operand.map(|operand| scalar(context, row, operand));
     let operand = operand.transpose()?;
@@ -469,7 +469,11 @@ pub(crate) fn to_int(value: Value) -> Result<i64, SqlError> {
     }
 }
 
-fn call(context: &EvalContext<'_>, row: Row<'_>, call: &Call) -> Result<Value, SqlError> {
+fn call(
+    context: &EvalContext<'_>,
+    row: NamedRow<'_>,
+    call: &FunctionCall,
+) -> Result<Value, SqlError> {
     let arguments: Vec<Value> = (call.arguments.iter())
         .map(|argument| scalar(context, row, argument))
         .collect::<Result<_, _>>()?;

@@ -7,9 +7,9 @@ use super::compare::order;
 use super::context::EvalContext;
 use super::functions::{is_aggregate, unknown_function};
 use super::infer::columns_of_select;
-use super::scalar::{Row, scalar, to_int, truth};
+use super::scalar::{NamedRow, scalar, to_int, truth};
 use crate::error::{SqlError, state};
-use crate::rows::{Column, Rows, Value};
+use crate::rows::{ResultColumn, Rows, Value};
 use crate::syntax::expression::{Expr, Order, Select, SelectItem};
 
 /// Returns the columns of `VALUES (…), (…)`. Each has the type of its first value.
@@ -19,7 +19,7 @@ use crate::syntax::expression::{Expr, Order, Select, SelectItem};
 pub(crate) fn columns_of_values(
     context: &EvalContext<'_>,
     rows: &[Vec<Expr>],
-) -> Result<Vec<Column>, SqlError> {
+) -> Result<Vec<ResultColumn>, SqlError> {
     let width = rows.first().map_or(0, Vec::len);
     if rows.iter().any(|row| row.len() != width) {
         return Err(SqlError::syntax("VALUES lists must all be the same length"));
@@ -32,7 +32,7 @@ pub(crate) fn columns_of_values(
             Some(kind) => kind,
             None => super::infer::infer(expr, &[], None)?,
         };
-        columns.push(Column::new(format!("column{}", index + 1), kind));
+        columns.push(ResultColumn::new(format!("column{}", index + 1), kind));
     }
     Ok(columns)
 }
@@ -133,7 +133,7 @@ fn sort(by: &[Order], left: &[Value], right: &[Value]) -> Ordering {
 
 struct Scope<'a> {
     context: &'a EvalContext<'a>,
-    columns: &'a [Column],
+    columns: &'a [ResultColumn],
     alias: Option<&'a str>,
 }
 
@@ -145,7 +145,7 @@ struct RowGroup<'a> {
 
 impl<'a> Scope<'a> {
     fn scalar(&self, row: &[Value], expr: &Expr) -> Result<Value, SqlError> {
-        let row = Row {
+        let row = NamedRow {
             columns: self.columns,
             alias: self.alias,
             values: row,
@@ -299,7 +299,7 @@ impl<'a> Scope<'a> {
     fn sort_keys(
         &self,
         select: &Select,
-        columns: &[Column],
+        columns: &[ResultColumn],
         group: &RowGroup<'_>,
         row: &[Value],
     ) -> Result<Vec<Value>, SqlError> {

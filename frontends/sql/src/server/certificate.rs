@@ -29,14 +29,14 @@ pub struct CertificateFiles {
 
 /// The data needed for a TLS handshake.
 #[derive(Clone)]
-pub(super) struct Identity {
+pub(super) struct ServerCertificate {
     pub(super) config: Arc<ServerConfig>,
     /// The certificate's digest for channel binding, or `None` if its signature algorithm defines
     /// none.
     pub(super) end_point: Option<Arc<[u8]>>,
 }
 
-impl Identity {
+impl ServerCertificate {
     /// Verifies clients as the process does. Shows the port's own certificate, if it has one.
     pub(super) fn of_process(tls: &Tls, own: Option<Self>) -> Option<Self> {
         let (mut config, certificate) = tls.server_config(PROTOCOL)?;
@@ -59,7 +59,7 @@ fn end_point(certificate: &CertificateDer<'_>) -> Option<Arc<[u8]>> {
     Some(Arc::from(digest::digest(algorithm, certificate).as_ref()))
 }
 
-impl fmt::Debug for Identity {
+impl fmt::Debug for ServerCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Identity").finish_non_exhaustive()
     }
@@ -77,7 +77,7 @@ pub(super) struct Certificate {
 /// The identity from the files, and when they were last checked.
 #[derive(Debug, Clone)]
 struct CachedIdentity {
-    identity: Identity,
+    identity: ServerCertificate,
     /// The digest of both files.
     mark: Vec<u8>,
     /// The monotonic time of the last check. `None` forces a check now.
@@ -109,7 +109,7 @@ impl Certificate {
     }
 
     /// Returns the current identity. While the files are unusable, returns the previous one.
-    pub(super) async fn identity(&self) -> Identity {
+    pub(super) async fn identity(&self) -> ServerCertificate {
         let now = self.env.clock.monotonic();
         let before = {
             let mut known = self.lock_identity();
@@ -142,7 +142,7 @@ async fn read(
     env: &Env,
     files: CertificateFiles,
     before: Vec<u8>,
-) -> Result<(Vec<u8>, Option<Identity>), Fault> {
+) -> Result<(Vec<u8>, Option<ServerCertificate>), Fault> {
     let disk = Arc::clone(&env.disk);
     env.blocking(move || {
         let read = |path: &str| {
@@ -170,7 +170,11 @@ fn unusable(path: &str, why: impl fmt::Display) -> Fault {
     ))
 }
 
-fn parse(files: &CertificateFiles, certificate: &[u8], key: &[u8]) -> Result<Identity, Fault> {
+fn parse(
+    files: &CertificateFiles,
+    certificate: &[u8],
+    key: &[u8],
+) -> Result<ServerCertificate, Fault> {
     let chain: Result<Vec<CertificateDer<'static>>, _> =
         CertificateDer::pem_slice_iter(certificate).collect();
     let chain = chain.unwrap_or_default();
@@ -201,7 +205,7 @@ fn parse(files: &CertificateFiles, certificate: &[u8], key: &[u8]) -> Result<Ide
         error => unusable(&files.certificate, error),
     })?;
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    Ok(Identity {
+    Ok(ServerCertificate {
         config: Arc::new(config),
         end_point,
     })

@@ -47,7 +47,7 @@ impl From<io::Error> for WireError {
 
 /// The codec of one connection.
 #[derive(Debug, Default)]
-pub(super) struct Codec {
+pub(super) struct ConnectionCodec {
     /// Whether the startup message has arrived. Later messages have a type byte.
     pub(super) is_started: bool,
     /// Whether the client has logged in. Until then, messages must be short.
@@ -58,7 +58,7 @@ fn protocol_error(message: &str) -> WireError {
     WireError::Broken(SqlError::new(state::PROTOCOL_VIOLATION, message))
 }
 
-impl Decoder for Codec {
+impl Decoder for ConnectionCodec {
     type Item = PgWireFrontendMessage;
     type Error = WireError;
 
@@ -127,7 +127,7 @@ fn read(mut message: BytesMut, is_started: bool) -> Result<PgWireFrontendMessage
     }
 }
 
-impl Encoder<PgWireBackendMessage> for Codec {
+impl Encoder<PgWireBackendMessage> for ConnectionCodec {
     type Error = WireError;
 
     fn encode(

@@ -3,12 +3,11 @@
 use bytes::{BufMut, BytesMut};
 use holdfast_client::Zone;
 use pgwire::messages::data::{DataRow, FieldDescription, RowDescription};
-use postgres_protocol::IsNull;
-use postgres_protocol::types;
+use postgres_protocol::{IsNull, types};
 
 use super::parameters::{EPOCH, oid};
 use crate::error::{SqlError, state};
-use crate::rows::{Column, ColumnType, Value};
+use crate::rows::{ColumnType, ResultColumn, Value};
 use crate::times::show_interval;
 
 /// The format that a client requested for each column.
@@ -64,7 +63,7 @@ fn type_of(kind: ColumnType) -> (u32, i16) {
 }
 
 /// Builds the row description message.
-pub(super) fn description(columns: &[Column], formats: &Formats) -> RowDescription {
+pub(super) fn description(columns: &[ResultColumn], formats: &Formats) -> RowDescription {
     let fields = columns.iter().enumerate().map(|(index, column)| {
         let (type_id, size) = type_of(column.kind);
         let code = formats.code(index);
@@ -79,7 +78,7 @@ pub(super) fn description(columns: &[Column], formats: &Formats) -> RowDescripti
 /// If a value does not match its column's type.
 pub(super) fn row(
     zone: &Zone,
-    columns: &[Column],
+    columns: &[ResultColumn],
     formats: &Formats,
     values: &[Value],
 ) -> Result<DataRow, SqlError> {
@@ -139,7 +138,7 @@ fn array(texts: &[String]) -> String {
 
 fn binary(
     zone: &Zone,
-    column: &Column,
+    column: &ResultColumn,
     value: &Value,
     data: &mut BytesMut,
 ) -> Result<(), SqlError> {
@@ -237,13 +236,13 @@ mod tests {
             ),
             (ColumnType::TextArray, Value::TextArray(Vec::new()), 12),
         ] {
-            let column = Column::new("c", kind);
+            let column = ResultColumn::new("c", kind);
             let formats = Formats::new(vec![1]);
             let values = std::slice::from_ref(&value);
             let row = row(&Zone::utc(), &[column], &formats, values).expect("legal");
             assert_eq!(row.data.len(), 4 + length, "{kind:?} {value:?}");
         }
-        let column = Column::new("c", ColumnType::Int);
+        let column = ResultColumn::new("c", ColumnType::Int);
         let formats = Formats::new(vec![1]);
         let error = row(&Zone::utc(), &[column], &formats, &[Value::text("x")]);
         assert_eq!(error.expect_err("no number").state, "42804");

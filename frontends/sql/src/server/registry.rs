@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 #[derive(Debug)]
 pub(super) struct Registry {
     entropy: Arc<dyn Entropy>,
-    sessions: Mutex<Sessions>,
+    sessions: Mutex<SessionList>,
 }
 
 #[derive(Debug, Default)]
-struct Sessions {
+struct SessionList {
     last: i32,
     known: HashMap<i32, RegistryEntry>,
 }
@@ -63,7 +63,7 @@ impl Registry {
         }
     }
 
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Sessions> {
+    fn lock(&self) -> parking_lot::MutexGuard<'_, SessionList> {
         self.sessions.lock()
     }
 

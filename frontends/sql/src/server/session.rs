@@ -19,10 +19,10 @@ use super::registry::Registration;
 use super::startup::NewSession;
 use super::statement::{PendingRows, Portal, PortalState, PreparedStatement};
 use super::timeout::{after, statement_timeout};
-use super::wire::{ConnectionLost, SendResult, Severity, Wire};
+use super::wire::{ConnectionLost, ErrorSeverity, SendResult, Wire};
 use crate::error::{SqlError, state};
-use crate::exec::{self, StatementResult, Transaction, local};
-use crate::rows::{Column, Rows, Value};
+use crate::exec::{self, StatementResult, TransactionBlock, local};
+use crate::rows::{ResultColumn, Rows, Value};
 use crate::syntax::ast::Statement;
 use crate::syntax::parse;
 
@@ -162,17 +162,17 @@ impl ClientConnection {
 
     /// Sends an error and marks an open transaction block as failed.
     async fn failed(&mut self, error: SqlError) -> SendResult {
-        if self.session.transaction == Transaction::Open {
-            self.session.transaction = Transaction::Failed;
+        if self.session.transaction == TransactionBlock::Open {
+            self.session.transaction = TransactionBlock::Failed;
         }
-        self.wire.error(Severity::Error, error).await
+        self.wire.error(ErrorSeverity::Error, error).await
     }
 
     fn status(&self) -> TransactionStatus {
         match self.session.transaction {
-            Transaction::Idle => TransactionStatus::Idle,
-            Transaction::Open => TransactionStatus::Transaction,
-            Transaction::Failed => TransactionStatus::Error,
+            TransactionBlock::Idle => TransactionStatus::Idle,
+            TransactionBlock::Open => TransactionStatus::Transaction,
+            TransactionBlock::Failed => TransactionStatus::Error,
         }
     }
 
@@ -283,7 +283,10 @@ impl ClientConnection {
         Ok(self.wire.feed(complete).await?)
     }
 
-    fn columns(&self, statement: Option<&Statement>) -> Result<Option<Vec<Column>>, SqlError> {
+    fn columns(
+        &self,
+        statement: Option<&Statement>,
+    ) -> Result<Option<Vec<ResultColumn>>, SqlError> {
         match statement {
             Some(statement) => self.executor.columns(&self.session, statement),
             None => Ok(None),

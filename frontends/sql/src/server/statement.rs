@@ -6,7 +6,7 @@ use super::encode::Formats;
 use super::parameters::{self, oid};
 use crate::error::{SqlError, state};
 use crate::query::EvalContext;
-use crate::rows::{Column, Value};
+use crate::rows::{ResultColumn, Value};
 use crate::syntax::ast::Statement;
 use crate::syntax::{parse, placeholders};
 
@@ -108,7 +108,7 @@ pub(super) enum PortalState {
 #[derive(Debug)]
 pub(super) struct PendingRows {
     pub(super) tag: &'static str,
-    pub(super) columns: Vec<Column>,
+    pub(super) columns: Vec<ResultColumn>,
     pub(super) rows: std::vec::IntoIter<Vec<Value>>,
     /// The number of rows sent since the last `Execute`.
     pub(super) sent: usize,

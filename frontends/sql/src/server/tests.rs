@@ -20,7 +20,7 @@ mod remote_net;
 mod tls;
 mod users;
 
-use super::codec::{Codec, MAX_MESSAGE, WireError};
+use super::codec::{ConnectionCodec, MAX_MESSAGE, WireError};
 use super::{Access, SqlOptions, SqlServer};
 use crate::exec::fake::FakeCluster;
 use users::FakeUsers;
@@ -514,7 +514,7 @@ proptest! {
         framed.put_i32(i32::try_from(bytes.len() + 4).expect("short"));
         framed.put_slice(&bytes);
         let length = framed.len();
-        let mut codec = Codec { is_started, is_admitted: is_started };
+        let mut codec = ConnectionCodec { is_started, is_admitted: is_started };
         match codec.decode(&mut framed) {
             // Exactly one frame was consumed.
             Ok(Some(_)) => prop_assert!(framed.is_empty(), "{length}"),

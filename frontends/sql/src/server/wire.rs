@@ -13,14 +13,14 @@ use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 use tokio::io::AsyncReadExt;
 use tokio_util::codec::Framed;
 
-use super::certificate::{Identity, PROTOCOL};
-use super::codec::{Codec, WireError};
+use super::certificate::{PROTOCOL, ServerCertificate};
+use super::codec::{ConnectionCodec, WireError};
 use crate::error::{SqlError, state};
 use crate::exec::Notice;
 
 /// The severity of an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Severity {
+pub(super) enum ErrorSeverity {
     /// The statement failed.
     Error,
     /// The session ends.
@@ -29,9 +29,9 @@ pub(super) enum Severity {
 
 /// A client connection.
 pub(super) struct Wire {
-    framed: Framed<Box<dyn Socket>, Codec>,
+    framed: Framed<Box<dyn Socket>, ConnectionCodec>,
     /// The TLS identity, if the connection is encrypted.
-    identity: Option<Identity>,
+    identity: Option<ServerCertificate>,
     /// What the client proved in the TLS handshake.
     client: holdfast_env::Identity,
 }
@@ -46,14 +46,14 @@ pub(super) type SendResult = Result<(), ConnectionLost>;
 impl Wire {
     pub(super) fn new(socket: Box<dyn Socket>) -> Self {
         Self {
-            framed: Framed::new(socket, Codec::default()),
+            framed: Framed::new(socket, ConnectionCodec::default()),
             identity: None,
             client: holdfast_env::Identity::Plaintext,
         }
     }
 
     /// Returns the TLS identity, or `None` if the connection is not encrypted.
-    pub(super) fn identity(&self) -> Option<&Identity> {
+    pub(super) fn identity(&self) -> Option<&ServerCertificate> {
         self.identity.as_ref()
     }
 
@@ -63,7 +63,7 @@ impl Wire {
     }
 
     /// Encrypts the connection after the client's TLS request was accepted.
-    pub(super) async fn encrypt(&mut self, identity: Identity) -> Result<(), WireError> {
+    pub(super) async fn encrypt(&mut self, identity: ServerCertificate) -> Result<(), WireError> {
         // A man in the middle may have injected any cleartext that followed the request.
         if !self.framed.read_buffer().is_empty() {
             return Err(WireError::Broken(SqlError::new(
@@ -77,7 +77,10 @@ impl Wire {
 
     /// Encrypts a connection whose client started directly with the handshake. The client must name
     /// this protocol through ALPN, because nothing else identifies it.
-    pub(super) async fn encrypt_at_once(&mut self, identity: Identity) -> Result<(), WireError> {
+    pub(super) async fn encrypt_at_once(
+        &mut self,
+        identity: ServerCertificate,
+    ) -> Result<(), WireError> {
         let read = self.framed.read_buffer_mut().split().freeze();
         let (reader, writer) = tokio::io::split(self.take());
         let clear = tokio::io::join(std::io::Cursor::new(read).chain(reader), writer);
@@ -95,7 +98,7 @@ impl Wire {
     async fn handshake(
         &mut self,
         clear: Box<dyn Socket>,
-        identity: Identity,
+        identity: ServerCertificate,
     ) -> Result<bool, WireError> {
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::clone(&identity.config));
         let accepted = Box::pin(acceptor.accept(clear)).await.map_err(|error| {
@@ -105,14 +108,14 @@ impl Wire {
         let is_named = accepted.get_ref().1.alpn_protocol() == Some(PROTOCOL);
         self.client = holdfast_node::client_identity(accepted.get_ref().1);
         let encrypted: Box<dyn Socket> = Box::new(accepted);
-        self.framed = Framed::new(encrypted, Codec::default());
+        self.framed = Framed::new(encrypted, ConnectionCodec::default());
         self.identity = Some(identity);
         Ok(is_named)
     }
 
     fn take(&mut self) -> Box<dyn Socket> {
         let nothing: Box<dyn Socket> = Box::new(tokio::io::empty());
-        let framed = Framed::new(nothing, Codec::default());
+        let framed = Framed::new(nothing, ConnectionCodec::default());
         std::mem::replace(&mut self.framed, framed).into_inner()
     }
 
@@ -141,10 +144,10 @@ impl Wire {
         self.framed.flush().await.map_err(|_| ConnectionLost)
     }
 
-    pub(super) async fn error(&mut self, severity: Severity, error: SqlError) -> SendResult {
+    pub(super) async fn error(&mut self, severity: ErrorSeverity, error: SqlError) -> SendResult {
         let severity = match severity {
-            Severity::Error => "ERROR",
-            Severity::Fatal => "FATAL",
+            ErrorSeverity::Error => "ERROR",
+            ErrorSeverity::Fatal => "FATAL",
         };
         let mut info = ErrorInfo::new(severity.to_owned(), error.state.to_owned(), error.message);
         info.severity_nonlocalized = Some(severity.to_owned());
@@ -158,7 +161,7 @@ impl Wire {
     /// Sends the error that ends a session.
     pub(super) async fn fatal(&mut self, error: SqlError) {
         // Ignore failures, because the client may already be gone.
-        if self.error(Severity::Fatal, error).await.is_ok() {
+        if self.error(ErrorSeverity::Fatal, error).await.is_ok() {
             let _ = self.flush().await;
         }
     }

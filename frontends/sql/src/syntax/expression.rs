@@ -41,7 +41,7 @@ pub(crate) enum Expr {
         bounds: Box<[Expr; 2]>,
         is_negated: bool,
     },
-    Call(Call),
+    Call(FunctionCall),
     Cast(Box<Expr>, TypeName),
     Case(Box<Case>),
 }
@@ -115,7 +115,7 @@ pub(crate) struct ColumnName {
 
 /// A function call.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Call {
+pub(crate) struct FunctionCall {
     pub(crate) function: String,
     pub(crate) arguments: Vec<Expr>,
     /// `count(*)`

@@ -144,7 +144,7 @@ fn expr() -> BoxedStrategy<Expr> {
             ("[a-z]{3,6}_f", vec(inner, 0..3), any::<bool>()).prop_map(
                 |(function, arguments, is_distinct)| {
                     let is_of_rows = arguments.is_empty() && is_distinct;
-                    Expr::Call(Call {
+                    Expr::Call(FunctionCall {
                         function,
                         is_of_rows,
                         is_distinct: is_distinct && !is_of_rows,

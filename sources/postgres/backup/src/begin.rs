@@ -257,7 +257,7 @@ async fn run_preflight(
     backup: &LoggedBackup,
     chosen: &[Database],
     request: Request,
-) -> Result<preflight::Report, Fault> {
+) -> Result<preflight::PreflightReport, Fault> {
     let exclude = &backup.job_options.exclude;
     let request = Request {
         target: backup.target.clone(),
@@ -286,7 +286,7 @@ async fn run_preflight(
 fn covered(
     backup: &LoggedBackup,
     database: &Database,
-    report: &preflight::Report,
+    report: &preflight::PreflightReport,
 ) -> Vec<RelationSize> {
     let own = report
         .databases
@@ -317,7 +317,7 @@ fn by_number<'a>(
 fn plan_snapshots(
     backup: &LoggedBackup,
     chosen: &[Database],
-    report: &preflight::Report,
+    report: &preflight::PreflightReport,
     identity: (u64, u32),
     is_exact: bool,
 ) -> Result<Vec<LoggedRelation>, Fault> {
@@ -340,7 +340,10 @@ fn plan_snapshots(
 
 /// Checks that each named table exists and that each schema pattern matches a table, to catch
 /// misspellings. An empty database is not an error.
-fn check_tables_exist(backup: &LoggedBackup, report: &preflight::Report) -> Result<(), Fault> {
+fn check_tables_exist(
+    backup: &LoggedBackup,
+    report: &preflight::PreflightReport,
+) -> Result<(), Fault> {
     let names = match &backup.target {
         Target::Tables(names) if !backup.partial => names,
         _ => return Ok(()),
@@ -444,7 +447,7 @@ async fn start(
     backup: &LoggedBackup,
     database: &Database,
     identity: &SystemIdentity,
-    report: &preflight::Report,
+    report: &preflight::PreflightReport,
 ) -> Result<Vec<LoggedRelation>, Fault> {
     let names = member.hold_names(backup.hold, database.oid)?;
     let mut seen = covered(backup, database, report);

@@ -9,7 +9,7 @@ use holdfast_source::{CheckFinding, CheckLevel, DatabaseSize, MemberCheck};
 use holdfast_types::Fault;
 use holdfast_types::check::ScheduleScope;
 
-use crate::preflight::{Mode, PublicationReason, Report, Request, Severity};
+use crate::preflight::{Mode, PreflightReport, PublicationReason, Request, Severity};
 use crate::{PostgresMember, hold_status, lacks, preflight, schedule_needs};
 
 /// The maximum number of relations without findings that are listed per database. The rest are only
@@ -72,7 +72,7 @@ pub(crate) async fn check(
     Ok(check)
 }
 
-fn mode(report: &Report) -> (&'static str, String) {
+fn mode(report: &PreflightReport) -> (&'static str, String) {
     match report.mode {
         Mode::Log => (
             "log mode",

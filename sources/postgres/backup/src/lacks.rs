@@ -6,13 +6,17 @@ use holdfast_types::check::{CheckFinding, CheckLevel, Lack, Need};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::preflight::{FOR_ALL_TABLES, Finding, Report, Severity};
+use crate::preflight::{FOR_ALL_TABLES, Finding, PreflightReport, Severity};
 
 /// The number of lacks that are listed for a member.
 const MAX_LACKS: usize = 100;
 
 /// Lists each remedy once. `tool` is the finding about pg_dump.
-pub(crate) fn list(report: &Report, tool: CheckFinding, may_create_databases: bool) -> Vec<Lack> {
+pub(crate) fn list(
+    report: &PreflightReport,
+    tool: CheckFinding,
+    may_create_databases: bool,
+) -> Vec<Lack> {
     let mut lacks = Vec::from_iter(report.findings.iter().filter_map(|it| read(it, None)));
     if tool.level == CheckLevel::Blocks {
         lacks.push(Lack {

@@ -7,11 +7,11 @@ use holdfast_source::LoggedBackup;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::preflight::{Finding, Mode, Report, Severity};
+use crate::preflight::{Finding, Mode, PreflightReport, Severity};
 
 /// Notes the use of snapshot mode, and the preflight warnings. Objects with the same warning share
 /// one note.
-pub(crate) fn preflight(backup: &LoggedBackup, report: &Report) {
+pub(crate) fn preflight(backup: &LoggedBackup, report: &PreflightReport) {
     let notes = &backup.notes;
     if report.mode == Mode::Snapshot && backup.parent.is_empty() {
         for reason in &report.reasons {

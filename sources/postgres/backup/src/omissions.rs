@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use tokio_postgres::Row;
 
 use crate::PostgresMember;
-use crate::preflight::{Finding, Report, Severity, relation};
+use crate::preflight::{Finding, PreflightReport, Severity, relation};
 use crate::unreadable_objects::{UnreadRelation, finding};
 
 /// The objects that are currently omitted from one database.
@@ -420,7 +420,7 @@ pub(crate) fn refuse<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> Res
 pub(crate) fn keep_readable(
     backup: &LoggedBackup,
     chosen: Vec<Database>,
-    report: &Report,
+    report: &PreflightReport,
 ) -> Result<(Vec<Database>, Vec<Database>), Fault> {
     let obstacle = |database: &Database| report.obstacle(&database.name);
     // The provider denies all access to these databases. That cannot be fixed, and they hold no
@@ -460,7 +460,7 @@ pub(crate) fn keep_readable(
 
 /// Fails if the target lists tables and none is readable. A strict job fails if any table is
 /// unreadable.
-fn refuse_tables(backup: &LoggedBackup, report: &Report) -> Result<(), Fault> {
+fn refuse_tables(backup: &LoggedBackup, report: &PreflightReport) -> Result<(), Fault> {
     let exclude = backup.job_options.exclude.read()?;
     let relations = report.databases.iter().flat_map(|database| {
         let relations = database.covered(&backup.target);

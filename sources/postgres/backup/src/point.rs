@@ -25,7 +25,7 @@ use bytes::Bytes;
 use holdfast_postgres_layer::catalog::{from_json, to_json};
 use holdfast_postgres_layer::point::{PG_LARGEOBJECT, PointContents, PointDetails, VERSION};
 use holdfast_postgres_log::snapshot::{clock, import, log_end};
-use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_schema::{definition_marks, sequences};
 use holdfast_postgres_server::session::{
@@ -39,9 +39,9 @@ use holdfast_types::{CompletePoint, Fault, Globals as Scope, Target};
 use std::collections::BTreeMap;
 
 use self::base::PointBase;
-use self::definitions::{Definitions, DumpedSchema};
+use self::definitions::{DumpedSchema, PointDefinitions};
 use self::large_objects::LargeObjectList;
-use self::meter::{Meter, StoredObject};
+use self::meter::{Meter, SharedObject};
 use self::sample::Sampler;
 use self::scan::Scanner;
 use self::unlogged_changes::UnloggedChanges;
@@ -49,7 +49,7 @@ use crate::follow::UnusableTables;
 use crate::follow::followed_server::FollowedServer;
 use crate::follow::summaries::PointChanges;
 use crate::unreadable_objects::UnreadRelation;
-use crate::yielding::{Lookout, Work, WorkSessions};
+use crate::yielding::{Lookout, WorkSessions, YieldingWork};
 
 /// Releases the locks of a point, and keeps its snapshot.
 const UNLOCK: &str = "ROLLBACK TO SAVEPOINT point";
@@ -69,14 +69,14 @@ pub(crate) struct DatabasePoints {
     login_digest: i64,
     /// The session for rows, if the database's encoding is not that of the control session.
     data: Option<Session>,
-    definitions: Option<Definitions>,
+    definitions: Option<PointDefinitions>,
     schema: Option<DumpedSchema>,
     scanner: Scanner,
     large_objects: LargeObjectList,
     sampler: Sampler,
-    globals: StoredObject,
-    catalog: StoredObject,
-    contents: StoredObject,
+    globals: SharedObject,
+    catalog: SharedObject,
+    contents: SharedObject,
     /// The previous point, if the last attempt made it.
     previous: Option<(PointDetails, PointContents)>,
     unlogged: UnloggedChanges,
@@ -111,9 +111,9 @@ impl DatabasePoints {
             scanner: Scanner::default(),
             large_objects: LargeObjectList::default(),
             sampler: Sampler::default(),
-            globals: StoredObject::default(),
-            catalog: StoredObject::default(),
-            contents: StoredObject::default(),
+            globals: SharedObject::default(),
+            catalog: SharedObject::default(),
+            contents: SharedObject::default(),
             previous: None,
             unlogged: UnloggedChanges::default(),
             changes,
@@ -158,7 +158,7 @@ impl DatabasePoints {
             (self.definitions, self.previous) = (None, None);
         }
         let member = self.server.member.clone();
-        let work = Work {
+        let work = YieldingWork {
             database: &control.info().database,
             sessions: WorkSessions::Named(&control.info().application_name),
             is_cheap: true,
@@ -181,7 +181,7 @@ impl DatabasePoints {
     ) -> Result<CompletePoint, Fault> {
         let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
         control.execute(begin).await?;
-        let snapshot: Visibility = definition_marks::snapshot(control).await?.parse()?;
+        let snapshot: SnapshotIds = definition_marks::snapshot(control).await?.parse()?;
         let time = clock(control).await?;
         let end = log_end(control).await?;
         let exported = "SELECT pg_catalog.pg_export_snapshot()";
@@ -224,7 +224,7 @@ impl DatabasePoints {
     async fn update_definitions(
         &mut self,
         control: &Session,
-        snapshot: &Visibility,
+        snapshot: &SnapshotIds,
         meter: &mut Meter<'_>,
     ) -> Result<(), Fault> {
         let base = self.base.as_mut().ok_or_else(out_of_order)?;
@@ -233,7 +233,7 @@ impl DatabasePoints {
         let digest = definitions::digest(control).await?;
         if (self.definitions.as_ref()).is_none_or(|known| known.digest != digest) {
             self.definitions = None;
-            let reading = Definitions::read(control, &self.request, base, digest);
+            let reading = PointDefinitions::read(control, &self.request, base, digest);
             let definitions = Box::pin(reading).await?;
             control.execute(UNLOCK).await?;
             self.server.check_names(control).await?;
@@ -247,7 +247,7 @@ impl DatabasePoints {
     async fn store_changes(
         &mut self,
         control: &Session,
-        snapshot: Visibility,
+        snapshot: SnapshotIds,
         exported: &str,
         meter: &mut Meter<'_>,
     ) -> Result<(PointDetails, PointContents), Fault> {
@@ -338,7 +338,7 @@ impl DatabasePoints {
     async fn scan_tables(
         &mut self,
         session: &Session,
-        snapshot: &Visibility,
+        snapshot: &SnapshotIds,
         has_large_objects: bool,
         meter: &mut Meter<'_>,
     ) -> Result<(), Fault> {

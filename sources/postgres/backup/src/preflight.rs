@@ -14,7 +14,7 @@ mod server;
 pub use plugin::PublicationReason;
 pub(crate) use plugin::find_refusal;
 pub(crate) use relation::FOR_ALL_TABLES;
-pub use report::{DatabaseReport, Finding, Mode, RelationReport, Report, Severity};
+pub use report::{DatabaseReport, Finding, Mode, PreflightReport, RelationReport, Severity};
 pub(crate) use server::limit_slots;
 
 use futures::{StreamExt, TryStreamExt, stream, try_join};
@@ -83,7 +83,7 @@ pub async fn check(
     dsn: &Dsn,
     names: Option<&[&str]>,
     request: &Request,
-) -> Result<Report, Fault> {
+) -> Result<PreflightReport, Fault> {
     let session = Session::connect(env, dsn, Purpose::Control).await?;
     let chosen = choose(databases(&session).await?, names)?;
     check_with(env, dsn, &session, &chosen, request, &drop).await
@@ -98,7 +98,7 @@ pub(crate) async fn check_with(
     databases: &[Database],
     request: &Request,
     reuse: &(dyn Fn(Session) + Sync),
-) -> Result<Report, Fault> {
+) -> Result<PreflightReport, Fault> {
     // This runs alone, because it counts the open sessions.
     let connections = server::connections(session, request).await?;
     let of_server = async {
@@ -121,7 +121,7 @@ pub(crate) async fn check_with(
         .try_collect();
     let ((mut findings, identity), reports) = try_join!(of_server, checks)?;
     findings.extend(connections);
-    let mut report = Report {
+    let mut report = PreflightReport {
         version: session.info().version,
         role: session.info().user.clone(),
         mode: Mode::Log,

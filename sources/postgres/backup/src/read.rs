@@ -15,7 +15,7 @@ use holdfast_types::{ByteCount, Fault, KeyRange, Relation};
 
 use crate::plan::{RelationPlan, relation_plan};
 use crate::spans::page_bound;
-use crate::yielding::{Lookout, Work, WorkSessions};
+use crate::yielding::{Lookout, WorkSessions, YieldingWork};
 use crate::{PostgresMember, unreadable_objects, wal_budget};
 
 /// The size of one block of rows, in bytes.
@@ -57,7 +57,7 @@ pub(crate) async fn read(
         return layer_writer.advance(None, ByteCount(0)).await;
     }
     let lookout = Lookout::new(member);
-    let work = Work {
+    let work = YieldingWork {
         database,
         sessions: WorkSessions::One(session.info().pid),
         is_cheap: false,

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use crate::PostgresMember;
 use crate::follow::seats;
-use crate::preflight::{Report, limit_slots};
+use crate::preflight::{PreflightReport, limit_slots};
 
 /// The connections with which a backup still ends. It takes more only while they are free.
 const BACKUP_CONNECTIONS: i64 = 9;
@@ -96,7 +96,7 @@ pub(crate) async fn add(
     check: &mut MemberCheck,
     member: &PostgresMember,
     session: &Session,
-    report: &Report,
+    report: &PreflightReport,
     scope: &ScheduleScope,
 ) -> Result<(), Fault> {
     let capacity = Capacity::read(session).await?;
@@ -238,7 +238,7 @@ fn check_connections(
 
 /// Checks the locks of the schemas that can be dumped at once, for backups and for one point. A quarter
 /// of the lock table stays with the application.
-async fn check_locks(session: &Session, report: &Report) -> Result<Option<Lack>, Fault> {
+async fn check_locks(session: &Session, report: &PreflightReport) -> Result<Option<Lack>, Fault> {
     let mut tables = Vec::from_iter(report.databases.iter().map(|it| it.relations.len()));
     tables.sort_unstable();
     let peak: usize = tables.iter().rev().take(SETTLING + 1).sum();
@@ -273,7 +273,7 @@ async fn check_scratch_database(member: &PostgresMember, session: &Session) -> O
 }
 
 /// Finds the owners whose objects the role can neither restore nor repair.
-fn check_owners(report: &Report) -> Vec<Lack> {
+fn check_owners(report: &PreflightReport) -> Vec<Lack> {
     let owners = BTreeSet::from_iter(report.databases.iter().flat_map(|it| &it.foreign_owners));
     let (superusers, others): (Vec<_>, Vec<_>) = owners.into_iter().partition(|it| it.is_superuser);
     let role = &report.role;

@@ -52,7 +52,7 @@ use std::time::Duration;
 use crate::omissions::OmittedObjects;
 use crate::plan::{DatabasePlan, LogPlan, database_plan};
 use crate::unreadable_objects::UnreadRelation;
-use crate::yielding::{Lookout, Work, WorkSessions};
+use crate::yielding::{Lookout, WorkSessions, YieldingWork};
 use crate::{PostgresMember, any_database, unreadable_objects};
 
 use attempt::settle_once;
@@ -176,7 +176,7 @@ async fn settle_database(
     }
     settling.publish().await?;
     let lookout = Lookout::new(member);
-    let work = Work {
+    let work = YieldingWork {
         database: &plan.name,
         sessions: WorkSessions::Named(&settling.session.info().application_name),
         is_cheap: false,

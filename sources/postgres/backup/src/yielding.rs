@@ -89,14 +89,14 @@ pub(crate) enum WorkSessions<'a> {
 
 /// Work that may be in the application's way.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Work<'a> {
+pub(crate) struct YieldingWork<'a> {
     pub(crate) database: &'a str,
     pub(crate) sessions: WorkSessions<'a>,
     /// Whether it is given up at once, because the next attempt costs little.
     pub(crate) is_cheap: bool,
 }
 
-impl Work<'_> {
+impl YieldingWork<'_> {
     fn is_dump(&self, holder: &LockHolder) -> bool {
         match self.sessions {
             WorkSessions::One(_) => false,
@@ -157,7 +157,7 @@ impl<'a> Lookout<'a> {
     /// Its own, or `Unavailable` if it was dropped. Its sessions must then be closed.
     pub(crate) async fn watch<T>(
         &self,
-        work: Work<'_>,
+        work: YieldingWork<'_>,
         running: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Fault> {
         let yields = &self.member.lookouts.yields;
@@ -191,7 +191,11 @@ impl<'a> Lookout<'a> {
         session.query_one(sql, &[&oid]).await.ok()?.try_get(0).ok()
     }
 
-    async fn wait_until_in_the_way(&self, work: Work<'_>, yields: u32) -> Result<Wait, Fault> {
+    async fn wait_until_in_the_way(
+        &self,
+        work: YieldingWork<'_>,
+        yields: u32,
+    ) -> Result<Wait, Fault> {
         let mut failures = 0;
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;

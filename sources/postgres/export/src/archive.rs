@@ -17,10 +17,10 @@ use holdfast_source::ExportPiece;
 use holdfast_types::{ArchiveFormat, Fault};
 use std::sync::Arc;
 
-use crate::compression::{Block, Joiner, Method};
-use crate::contents::{Contents, Table};
+use crate::compression::{CompressedBlock, Joiner, Method};
+use crate::contents::{Contents, ExportedTable};
 use crate::table_data::TableData;
-use crate::toc::{Data, list_entries};
+use crate::toc::{EntryData, list_entries};
 use crate::{Pieces, PostgresExporter, rows};
 
 /// The magic bytes, the version, and the sizes of integers and offsets.
@@ -38,14 +38,14 @@ enum ArchiveStep {
     Plain(String, Bytes),
     /// The start of the data of a table or a large object, with its file in a directory.
     Begin(String),
-    Block(Block),
+    Block(CompressedBlock),
     End,
 }
 
 type Steps<'a> = BoxStream<'a, Result<(ArchiveStep, f64), Fault>>;
 
 /// The fields of an archive.
-trait Fields: BufMut {
+trait ArchiveFields: BufMut {
     /// Writes a sign byte and a little-endian magnitude.
     fn put_number(&mut self, number: i32) {
         self.put_u8(u8::from(number < 0));
@@ -63,10 +63,10 @@ trait Fields: BufMut {
     }
 }
 
-impl Fields for BytesMut {}
+impl ArchiveFields for BytesMut {}
 
 #[derive(Clone, Copy)]
-struct Writer<'a> {
+struct ArchiveWriter<'a> {
     exporter: &'a PostgresExporter,
     database: &'a SelectedDatabase,
     contents: &'a Contents,
@@ -81,7 +81,7 @@ pub(crate) fn write<'a>(
     format: ArchiveFormat,
     level: u32,
 ) -> Result<Pieces<'a>, Fault> {
-    let writer = Writer {
+    let writer = ArchiveWriter {
         exporter,
         database,
         contents,
@@ -103,9 +103,9 @@ pub(crate) fn write<'a>(
     let with_data = Vec::from_iter(entries.into_iter().map(|(entry, data)| (entry.id, data)));
     let data = stream::iter(with_data).flat_map(move |(id, data)| {
         let (steps, weight) = match data {
-            Data::None => return stream::empty().boxed(),
-            Data::Rows(table) => (writer.write_rows(id, table), table.weight as f64),
-            Data::LargeObjects => (writer.write_large_objects(id), 0.0),
+            EntryData::None => return stream::empty().boxed(),
+            EntryData::Rows(table) => (writer.write_rows(id, table), table.weight as f64),
+            EntryData::LargeObjects => (writer.write_large_objects(id), 0.0),
         };
         let before = done;
         done += weight;
@@ -149,8 +149,8 @@ pub(crate) fn write<'a>(
     Ok(pieces.boxed())
 }
 
-impl<'a> Writer<'a> {
-    fn write_toc(self, entries: &[(Entry, Data<'_>)], level: u32) -> Result<Bytes, Fault> {
+impl<'a> ArchiveWriter<'a> {
+    fn write_toc(self, entries: &[(Entry, EntryData<'_>)], level: u32) -> Result<Bytes, Fault> {
         let mut toc = BytesMut::from(HEADER);
         let archive = &self.contents.archive;
         // The table of contents of a directory has the code of the tar format.
@@ -188,14 +188,14 @@ impl<'a> Writer<'a> {
         Ok(toc.freeze())
     }
 
-    fn write_entry(self, toc: &mut BytesMut, entry: &Entry, data: Data<'_>) {
+    fn write_entry(self, toc: &mut BytesMut, entry: &Entry, data: EntryData<'_>) {
         let (copy, file) = match data {
-            Data::None => (None, String::new()),
-            Data::Rows(table) => (
+            EntryData::None => (None, String::new()),
+            EntryData::Rows(table) => (
                 Some(TableData::of(table, self.contents).statement),
                 format!("{}.dat", entry.id),
             ),
-            Data::LargeObjects => (None, LARGE_OBJECTS_FILE.to_owned()),
+            EntryData::LargeObjects => (None, LARGE_OBJECTS_FILE.to_owned()),
         };
         toc.put_number(entry.id);
         toc.put_number(i32::from(!file.is_empty()));
@@ -263,7 +263,7 @@ impl<'a> Writer<'a> {
             .then(|| ArchiveStep::Plain(String::new(), bytes.freeze()))
     }
 
-    fn write_rows(self, id: EntryId, table: &'a Table) -> Steps<'a> {
+    fn write_rows(self, id: EntryId, table: &'a ExportedTable) -> Steps<'a> {
         let method = self.method;
         let data = Arc::new(TableData::of(table, self.contents));
         let blocks = rows::read(
@@ -339,7 +339,10 @@ struct ObjectReader<'a> {
 }
 
 impl ObjectReader<'_> {
-    async fn next_steps(&mut self, writer: Writer<'_>) -> Result<Option<Vec<ArchiveStep>>, Fault> {
+    async fn next_steps(
+        &mut self,
+        writer: ArchiveWriter<'_>,
+    ) -> Result<Option<Vec<ArchiveStep>>, Fault> {
         let Some((LargeObject { oid, .. }, rest)) = self.left.split_first() else {
             return Ok(None);
         };

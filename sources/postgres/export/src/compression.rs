@@ -27,7 +27,7 @@ pub(crate) enum Method {
 }
 
 /// A compressed block.
-pub(crate) struct Block {
+pub(crate) struct CompressedBlock {
     bytes: Bytes,
     /// For zlib, the length and the Adler-32 of its plain bytes.
     plain: (u64, u32),
@@ -43,12 +43,12 @@ impl Method {
     }
 
     /// Compresses a block. Blocking.
-    pub(crate) fn compress(self, plain: Bytes) -> Result<Block, Fault> {
+    pub(crate) fn compress(self, plain: Bytes) -> Result<CompressedBlock, Fault> {
         self.try_to_compress(plain)
             .map_err(|error| Fault::internal(format!("cannot compress rows: {error}")))
     }
 
-    fn try_to_compress(self, plain: Bytes) -> io::Result<Block> {
+    fn try_to_compress(self, plain: Bytes) -> io::Result<CompressedBlock> {
         let length = plain.len() as u64;
         let buffer = || Vec::with_capacity(plain.len() / 2);
         let (bytes, checksum) = match self {
@@ -71,7 +71,7 @@ impl Method {
                 )
             }
         };
-        Ok(Block {
+        Ok(CompressedBlock {
             bytes,
             plain: (length, checksum),
         })
@@ -102,7 +102,7 @@ impl Joiner {
         )
     }
 
-    pub(crate) fn add(&mut self, block: Block) -> Bytes {
+    pub(crate) fn add(&mut self, block: CompressedBlock) -> Bytes {
         let ((low, high), (length, checksum)) = (self.sums, block.plain);
         let before = low + ADLER_BASE - 1;
         self.sums = (

@@ -4,7 +4,7 @@ use futures::TryStreamExt;
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json};
 use holdfast_postgres_restore::select::sequence_values::sequence_values;
 use holdfast_postgres_restore::select::{SelectedDatabase, short_lived_partitions};
-use holdfast_postgres_restore::{Finding, Level, lone_children, select_definitions};
+use holdfast_postgres_restore::{Finding, PlanLevel, lone_children, select_definitions};
 use holdfast_postgres_schema::expressions::Expression;
 use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
 use holdfast_postgres_schema::large_objects::LargeObject;
@@ -25,7 +25,7 @@ pub struct Contents {
     /// When the newest layer or point that is read was made.
     pub time: Timestamp,
     /// Those of extensions come first, because other rows may need theirs.
-    pub tables: Vec<Table>,
+    pub tables: Vec<ExportedTable>,
     pub sequences: Vec<Sequence>,
     pub matviews: Vec<MaterializedView>,
     /// Sorted by OID.
@@ -41,7 +41,7 @@ pub struct Contents {
 
 /// A table with rows.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Table {
+pub struct ExportedTable {
     pub layout: Layout,
     /// Its share of the work.
     pub(crate) weight: u64,
@@ -51,7 +51,7 @@ pub struct Table {
     pub root: Option<(String, String)>,
 }
 
-impl Table {
+impl ExportedTable {
     pub(crate) fn is_of_extension(&self) -> bool {
         self.layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration)
     }
@@ -137,7 +137,7 @@ impl Contents {
             let layout = relation.layout.clone();
             let (_, objects) = database.state.base_objects(relation, layer_reader).await?;
             let root = find_unsafe_root(&layout, &parents, &relations);
-            tables.push(Table {
+            tables.push(ExportedTable {
                 weight: objects.len() as u64 + 1,
                 search_path: catalog.running_path(layout.oid),
                 root,
@@ -198,12 +198,12 @@ fn note_findings(
     } in findings
     {
         match level {
-            Level::Restored | Level::Remark => {}
-            Level::Changed => restore.notes.add(format!("{object}: {what}")),
-            Level::Missing | Level::Refused => restore
+            PlanLevel::Restored | PlanLevel::Remark => {}
+            PlanLevel::Changed => restore.notes.add(format!("{object}: {what}")),
+            PlanLevel::Missing | PlanLevel::Refused => restore
                 .notes
                 .problem(format!("{object} is missing: {what}"), help.as_deref())?,
-            Level::Blocks => {
+            PlanLevel::Blocks => {
                 return Err(Fault {
                     hint: help,
                     ..Fault::precondition(format!("{object}: {what}"))

@@ -16,8 +16,8 @@ pub use tables::ScratchTable;
 use holdfast_env::Env;
 use holdfast_postgres_restore::select::skipped_objects::{CRON_SCHEMA, PG_CRON, find_cron_entries};
 use holdfast_postgres_restore::{
-    DatabaseRestore, IndexLimits, RestoreName, RestoreProgress, Target, TargetFacts, is_rejection,
-    limit_rights, mark_in,
+    DatabaseRestore, IndexLimits, RestoreName, RestoreProgress, RestoreServer, TargetFacts,
+    is_rejection, limit_rights, mark_in,
 };
 use holdfast_postgres_schema::{
     Archive, Entry, EntryId, Kind, Lookups, Plan, PlanOptions, Section,
@@ -30,7 +30,7 @@ use holdfast_source::{Exporter, Notes};
 use holdfast_types::{Fault, ScratchMark};
 use std::collections::BTreeSet;
 
-use crate::contents::{Contents, Table};
+use crate::contents::{Contents, ExportedTable};
 
 const INDEX_LIMITS: IndexLimits = IndexLimits {
     sessions: 2,
@@ -47,12 +47,12 @@ pub trait ScratchProgress: std::fmt::Debug + Send + Sync {
 
 /// Passes a restore's reports on.
 #[derive(Debug)]
-struct Reporter<'a> {
+struct ScratchReporter<'a> {
     progress: &'a dyn ScratchProgress,
     notes: Notes,
 }
 
-impl RestoreProgress for Reporter<'_> {
+impl RestoreProgress for ScratchReporter<'_> {
     fn phase(&self, phase: &'static str, _steps: usize, _bytes: u64) {
         self.progress.show(phase);
     }
@@ -85,11 +85,11 @@ type Name = (String, String);
 pub struct ScratchDatabase<'a> {
     export: &'a dyn Exporter,
     contents: &'a Contents,
-    target: Target,
+    target: RestoreServer,
     database: DatabaseRestore,
     /// It holds the lock that tells others that the database is in use.
     maintenance: Session,
-    reporter: Reporter<'a>,
+    reporter: ScratchReporter<'a>,
     /// The definitions that it gets.
     archive: Archive,
     options: PlanOptions,
@@ -120,7 +120,7 @@ impl<'a> ScratchDatabase<'a> {
         progress: &'a dyn ScratchProgress,
         notes: Notes,
     ) -> Result<Self, Fault> {
-        let target = Target::new(env.clone(), server);
+        let target = RestoreServer::new(env.clone(), server);
         let maintenance = target.maintenance().await?;
         let mut server = TargetFacts::read(&maintenance).await?;
         let mut facts = contents.facts.clone();
@@ -178,7 +178,7 @@ impl<'a> ScratchDatabase<'a> {
             target,
             database,
             maintenance,
-            reporter: Reporter { progress, notes },
+            reporter: ScratchReporter { progress, notes },
             archive,
             options,
             empty: list_empty(contents),
@@ -359,7 +359,7 @@ fn choose_definitions(contents: &Contents, notes: &Notes) -> Archive {
     archive
 }
 
-fn is_of_cron(contents: &Contents, table: &Table) -> bool {
+fn is_of_cron(contents: &Contents, table: &ExportedTable) -> bool {
     table.layout.schema == CRON_SCHEMA && contents.has_extension(PG_CRON)
 }
 
@@ -371,12 +371,12 @@ fn list_empty(contents: &Contents) -> BTreeSet<Name> {
     tables.map(name_of).collect()
 }
 
-fn name_of(table: &Table) -> Name {
+fn name_of(table: &ExportedTable) -> Name {
     (table.layout.schema.clone(), table.layout.name.clone())
 }
 
 /// Drops the role's scratch databases whose lock nobody holds.
-async fn remove_abandoned(target: &Target, session: &Session) -> Result<(), Fault> {
+async fn remove_abandoned(target: &RestoreServer, session: &Session) -> Result<(), Fault> {
     let sql = format!(
         "SELECT datname FROM pg_catalog.pg_database WHERE pg_catalog.starts_with(datname, {}) AND pg_catalog.pg_has_role(datdba, 'USAGE') \
          AND NOT EXISTS (SELECT FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND classid = 0 AND datname = {0} || objid::pg_catalog.text)",

@@ -9,7 +9,7 @@ use holdfast_postgres_server::layout::{Column, FIRST_USER_OID};
 use holdfast_postgres_server::value_shape::ValueShape;
 use holdfast_types::Fault;
 
-use crate::contents::{Contents, Table};
+use crate::contents::{Contents, ExportedTable};
 use crate::unrecorded_shapes::find_shape;
 
 /// How one table is loaded.
@@ -20,7 +20,7 @@ pub(crate) struct TableData {
 }
 
 /// Returns what follows `COPY` in a statement that loads a table: its name and columns.
-pub(crate) fn name_destination(table: &Table, spelling: Spelling) -> String {
+pub(crate) fn name_destination(table: &ExportedTable, spelling: Spelling) -> String {
     let layout = &table.layout;
     let (schema, name) = table
         .root
@@ -35,7 +35,7 @@ pub(crate) fn name_destination(table: &Table, spelling: Spelling) -> String {
     )
 }
 
-pub(crate) fn name_columns(table: &Table, spelling: Spelling) -> String {
+pub(crate) fn name_columns(table: &ExportedTable, spelling: Spelling) -> String {
     let names = Vec::from_iter(
         table
             .layout
@@ -51,7 +51,7 @@ pub(crate) fn name_columns(table: &Table, spelling: Spelling) -> String {
 }
 
 impl TableData {
-    pub(crate) fn of(table: &Table, contents: &Contents) -> Self {
+    pub(crate) fn of(table: &ExportedTable, contents: &Contents) -> Self {
         let layout = &table.layout;
         let encoding = &contents.facts.locale.encoding;
         let spelling = Spelling::of(encoding);
@@ -83,7 +83,12 @@ impl TableData {
     }
 }
 
-fn create_halfway(table: &Table, detours: &[Detour], halfway: &str, spelling: Spelling) -> String {
+fn create_halfway(
+    table: &ExportedTable,
+    detours: &[Detour],
+    halfway: &str,
+    spelling: Spelling,
+) -> String {
     let layout = &table.layout;
     let mut columns = Vec::new();
     let mut values = Vec::new();

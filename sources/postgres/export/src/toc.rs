@@ -9,32 +9,32 @@ use holdfast_postgres_server::identifier::{Spelling, literal, qualified, quote};
 use holdfast_postgres_server::layout::Oid;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::contents::{Contents, Table};
+use crate::contents::{Contents, ExportedTable};
 
 /// The OID of `pg_largeobject`.
 const PG_LARGEOBJECT: Oid = Oid(2613);
 
 /// The data of an entry.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Data<'a> {
+pub(crate) enum EntryData<'a> {
     None,
-    Rows(&'a Table),
+    Rows(&'a ExportedTable),
     LargeObjects,
 }
 
-struct Builder<'a> {
-    entries: Vec<(Entry, Data<'a>)>,
+struct TocBuilder<'a> {
+    entries: Vec<(Entry, EntryData<'a>)>,
     last_id: EntryId,
 }
 
 /// Lists the entries in the order in which they are restored, except that privileges come in place.
-pub(crate) fn list_entries(contents: &Contents) -> Vec<(Entry, Data<'_>)> {
+pub(crate) fn list_entries(contents: &Contents) -> Vec<(Entry, EntryData<'_>)> {
     let own = &contents.archive.entries;
     // An entry may need one that is not dumped.
     let ids = own
         .iter()
         .flat_map(|entry| entry.needs.iter().chain([&entry.id]));
-    let mut builder = Builder {
+    let mut builder = TocBuilder {
         entries: Vec::new(),
         last_id: ids.max().copied().unwrap_or_default(),
     };
@@ -45,9 +45,9 @@ pub(crate) fn list_entries(contents: &Contents) -> Vec<(Entry, Data<'_>)> {
     );
     builder
         .entries
-        .extend(before.iter().map(|entry| (adapt(entry), Data::None)));
+        .extend(before.iter().map(|entry| (adapt(entry), EntryData::None)));
     if contents.lacks_public_comment {
-        let entry = builder.add("COMMENT", Section::None, "SCHEMA public", Data::None);
+        let entry = builder.add("COMMENT", Section::None, "SCHEMA public", EntryData::None);
         "COMMENT ON SCHEMA public IS NULL;\n".clone_into(&mut entry.definition);
     }
     contents
@@ -82,9 +82,15 @@ fn adapt(entry: &Entry) -> Entry {
     entry
 }
 
-impl<'a> Builder<'a> {
+impl<'a> TocBuilder<'a> {
     /// Adds an entry without a definition, and returns it.
-    fn add(&mut self, label: &str, section: Section, name: &str, data: Data<'a>) -> &mut Entry {
+    fn add(
+        &mut self,
+        label: &str,
+        section: Section,
+        name: &str,
+        data: EntryData<'a>,
+    ) -> &mut Entry {
         self.last_id += 1;
         let entry = Entry {
             id: self.last_id,
@@ -114,7 +120,7 @@ impl<'a> Builder<'a> {
             entry.section == Section::Rows && needs_missing && missing.insert(entry.id)
         }));
         for entry in after {
-            let mut next = Some((adapt(entry), Data::None));
+            let mut next = Some((adapt(entry), EntryData::None));
             while let Some((mut entry, data)) = next {
                 if entry.section != Section::None {
                     entry.section = Section::After;
@@ -134,7 +140,7 @@ impl<'a> Builder<'a> {
     fn add_large_object(&mut self, object: &LargeObject) {
         let oid = object.oid;
         let owner = Some(object.owner.clone());
-        let entry = self.add("BLOB", Section::Before, &oid.to_string(), Data::None);
+        let entry = self.add("BLOB", Section::Before, &oid.to_string(), EntryData::None);
         (entry.catalog, entry.oid, entry.owner) = (PG_LARGEOBJECT, oid, owner.clone());
         entry.definition = format!("SELECT pg_catalog.lo_create('{oid}');\n");
         entry.drop = format!("SELECT pg_catalog.lo_unlink('{oid}');\n");
@@ -150,7 +156,7 @@ impl<'a> Builder<'a> {
             .map(|given| grants(&name, Some(&object.owner), given).join(";\n") + ";\n");
         for (label, definition) in [("COMMENT", comment), ("ACL", rights)] {
             if let Some(definition) = definition {
-                let entry = self.add(label, Section::None, &name, Data::None);
+                let entry = self.add(label, Section::None, &name, EntryData::None);
                 (entry.definition, entry.owner, entry.needs) =
                     (definition, owner.clone(), vec![id]);
             }
@@ -160,7 +166,7 @@ impl<'a> Builder<'a> {
     fn add_data(&mut self, contents: &'a Contents) {
         // A table's rows may need them.
         if !contents.large_objects.is_empty() {
-            self.add("BLOBS", Section::Rows, "BLOBS", Data::LargeObjects);
+            self.add("BLOBS", Section::Rows, "BLOBS", EntryData::LargeObjects);
         }
 
         let relations = contents.archive.relations();
@@ -169,7 +175,12 @@ impl<'a> Builder<'a> {
         for table in &contents.tables {
             let layout = &table.layout;
             let own = relations.get(&table.layout.oid);
-            let entry = self.add("TABLE DATA", Section::Rows, &layout.name, Data::Rows(table));
+            let entry = self.add(
+                "TABLE DATA",
+                Section::Rows,
+                &layout.name,
+                EntryData::Rows(table),
+            );
             (entry.oid, entry.schema) = (layout.oid, Some(layout.schema.clone()));
             entry.owner = own.and_then(|it| it.owner.clone());
             // `pg_restore` takes the first one for the table.
@@ -189,7 +200,12 @@ impl<'a> Builder<'a> {
         }
         if Spelling::of(&contents.facts.locale.encoding) == Spelling::Escaped {
             // Under `--single-transaction`, the encoding of the rows would stay in force.
-            let entry = self.add("SEQUENCE SET", Section::Rows, "client_encoding", Data::None);
+            let entry = self.add(
+                "SEQUENCE SET",
+                Section::Rows,
+                "client_encoding",
+                EntryData::None,
+            );
             "SET client_encoding = 'UTF8';\n".clone_into(&mut entry.definition);
         }
         for sequence in &contents.sequences {
@@ -198,7 +214,12 @@ impl<'a> Builder<'a> {
                 .table
                 .as_ref()
                 .and_then(|(schema, name)| loads.get(&(schema, name)));
-            let entry = self.add("SEQUENCE SET", Section::Rows, &sequence.name, Data::None);
+            let entry = self.add(
+                "SEQUENCE SET",
+                Section::Rows,
+                &sequence.name,
+                EntryData::None,
+            );
             (entry.schema, entry.definition) =
                 (Some(sequence.schema.clone()), sequence.statements.clone());
             entry.owner = own.and_then(|it| it.owner.clone());
@@ -237,7 +258,7 @@ impl<'a> Builder<'a> {
                         "MATERIALIZED VIEW DATA",
                         Section::After,
                         &view.name,
-                        Data::None,
+                        EntryData::None,
                     );
                     (entry.oid, entry.schema, entry.owner) =
                         (view.oid, view.schema.clone(), view.owner.clone());

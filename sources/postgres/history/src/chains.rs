@@ -7,8 +7,8 @@ use holdfast_types::changes::TransactionSummary;
 use holdfast_types::{Fault, Timestamp};
 use std::ops::Range;
 
-use crate::walk::{Part, Visitor};
-use crate::windows::{DatabaseHistory, Window};
+use crate::walk::{HistoryPart, Visitor};
+use crate::windows::{DatabaseHistory, HistoryWindow};
 
 /// A database in one or more chains, oldest first. A commit that two of them have counts for the older.
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub(crate) struct JoinedHistory<'a> {
 /// A window, and those of its commits that count for it.
 pub(crate) struct OwnWindow<'a> {
     pub(crate) history: &'a DatabaseHistory<'a>,
-    pub(crate) window: &'a Window,
+    pub(crate) window: &'a HistoryWindow,
     pub(crate) commits: Range<WalPosition>,
 }
 
@@ -160,7 +160,7 @@ struct OwnCommits<'a> {
 }
 
 impl Visitor for OwnCommits<'_> {
-    fn needs(&self, part: &Part) -> bool {
+    fn needs(&self, part: &HistoryPart) -> bool {
         self.visitor.needs(part)
     }
 
@@ -168,7 +168,7 @@ impl Visitor for OwnCommits<'_> {
         &mut self,
         others: &OtherTransactions,
         named: &[TransactionSummary],
-        part: &Part,
+        part: &HistoryPart,
     ) -> bool {
         self.visitor.take_others(others, named, part)
     }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use holdfast_postgres_log::changes::ChangePosition;
 use holdfast_postgres_log::fold::{
-    Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
+    Fold, FoldEntry, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
 };
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::multiset::content_key;
@@ -239,8 +239,8 @@ impl TableDifference {
     }
 }
 
-fn make_entry(relation: Oid, key: Key, op: Op) -> Entry {
-    Entry {
+fn make_entry(relation: Oid, key: Key, op: Op) -> FoldEntry {
+    FoldEntry {
         version: Version {
             relation,
             key,
@@ -411,7 +411,7 @@ fn compare_changes(
             continue;
         }
         for (side, entry) in Side::BOTH.into_iter().zip(pair) {
-            let Some(Entry { version, op }) = entry else {
+            let Some(FoldEntry { version, op }) = entry else {
                 continue;
             };
             if order.is_ne() {
@@ -431,7 +431,7 @@ fn compare_changes(
 
 /// The rows with one identity.
 #[derive(Default)]
-struct Pair {
+struct RowPair {
     /// On each side, one of them and their number.
     sides: [Option<(Tuple, u64)>; 2],
     /// The greatest of their encoded marks.
@@ -453,8 +453,8 @@ struct Pairs {
 impl Pairs {
     fn add_all(&mut self, mut candidates: FoldedRows) -> Result<(), Fault> {
         let mut identity = Vec::new();
-        let mut pair = Pair::default();
-        while let Some(Entry {
+        let mut pair = RowPair::default();
+        while let Some(FoldEntry {
             version,
             op: Op::Put { row, .. },
         }) = candidates.next_entry()?
@@ -472,7 +472,7 @@ impl Pairs {
         self.add(pair)
     }
 
-    fn add(&mut self, Pair { mut sides, marks }: Pair) -> Result<(), Fault> {
+    fn add(&mut self, RowPair { mut sides, marks }: RowPair) -> Result<(), Fault> {
         if let [Some((old, _)), Some((new, _))] = &mut sides {
             *old = self.values.spell_like(old.clone(), new)?;
         }

@@ -5,7 +5,7 @@ use holdfast_postgres_layer::rows::{read_version_row, relation_range};
 use holdfast_postgres_log::changes::{
     ChangePosition, ChangeStream, Event, RowChange, Transaction, Truncation,
 };
-use holdfast_postgres_log::fold::{Entry, Fold, KeepVersions, Op, Version};
+use holdfast_postgres_log::fold::{Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_state::new_fold;
@@ -13,7 +13,7 @@ use holdfast_types::{Fault, SegmentId, Timestamp};
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::windows::{DatabaseHistory, Window};
+use crate::windows::{DatabaseHistory, HistoryWindow};
 
 /// The limits of the events that are passed to the sink's thread at once.
 const BATCH_EVENTS: usize = 8192;
@@ -48,7 +48,7 @@ pub(crate) struct LineRequest<'a> {
 impl DatabaseHistory<'_> {
     pub(crate) async fn read_lines<S: ChangeSink>(
         &self,
-        window: &Window,
+        window: &HistoryWindow,
         request: &LineRequest<'_>,
         sink: S,
     ) -> Result<S, Fault> {
@@ -165,7 +165,7 @@ impl DatabaseHistory<'_> {
 }
 
 /// Keys a version by its position. The deletion of an old key precedes the row under the new one.
-fn key_by_position(Entry { version, op }: Entry) -> Result<Entry, Fault> {
+fn key_by_position(FoldEntry { version, op }: FoldEntry) -> Result<FoldEntry, Fault> {
     let position = version.position;
     let key = Key::join(&[
         Some(&position.commit.0.to_be_bytes()),
@@ -179,11 +179,11 @@ fn key_by_position(Entry { version, op }: Entry) -> Result<Entry, Fault> {
         key,
         position,
     };
-    Ok(Entry { version, op })
+    Ok(FoldEntry { version, op })
 }
 
 /// Undoes [`key_by_position`].
-fn read_change(Entry { version, op }: Entry) -> Result<RowChange, Fault> {
+fn read_change(FoldEntry { version, op }: FoldEntry) -> Result<RowChange, Fault> {
     let mut parts = version.key.parts().skip(3);
     let relation = parts.next().and_then(<[u8]>::first_chunk);
     let (relation, key) = relation

@@ -11,7 +11,7 @@ use crate::chains::JoinedHistory;
 use crate::live_database::LiveDatabase;
 use crate::row_filter::find_matches;
 use crate::transaction_test::TransactionTest;
-use crate::walk::{Part, Visitor};
+use crate::walk::{HistoryPart, Visitor};
 use crate::windows::{CLOCK_SLACK, DatabaseHistory};
 
 /// See [`holdfast_source::ChangeHistory::list`]. It returns up to the limit for each database.
@@ -72,7 +72,7 @@ struct TransactionSelection<'a> {
 }
 
 impl Visitor for TransactionSelection<'_> {
-    fn needs(&self, part: &Part) -> bool {
+    fn needs(&self, part: &HistoryPart) -> bool {
         let filter = self.test.filter;
         let lowest = self.kept.get((filter.limit as usize).saturating_sub(1));
         let is_too_old = |lowest: &ListedTransaction| {
@@ -90,7 +90,7 @@ impl Visitor for TransactionSelection<'_> {
         &mut self,
         others: &OtherTransactions,
         named: &[TransactionSummary],
-        part: &Part,
+        part: &HistoryPart,
     ) -> bool {
         let filter = self.test.filter;
         // Among transactions of one size, any will do.
@@ -140,7 +140,7 @@ impl Timeline<'_> {
 }
 
 impl Visitor for Timeline<'_> {
-    fn needs(&self, part: &Part) -> bool {
+    fn needs(&self, part: &HistoryPart) -> bool {
         part.overlaps(self.scope.since, self.scope.until)
     }
 
@@ -149,7 +149,7 @@ impl Visitor for Timeline<'_> {
         &mut self,
         others: &OtherTransactions,
         _: &[TransactionSummary],
-        part: &Part,
+        part: &HistoryPart,
     ) -> bool {
         let length = part.until.since(part.since);
         let period = self.scope.until.since(self.scope.since);

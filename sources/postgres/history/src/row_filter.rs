@@ -100,7 +100,7 @@ pub(crate) async fn find_matches(
         );
     };
     test.pass_all(history, &mut note).await?;
-    let mut search = Search {
+    let mut search = RowSearch {
         test,
         condition: Condition::open(history.last(), server, &rows.condition).await?,
         commits: BTreeSet::new(),
@@ -162,13 +162,13 @@ pub(crate) async fn find_matches(
     })
 }
 
-struct Search<'a> {
+struct RowSearch<'a> {
     test: &'a TransactionTest<'a>,
     condition: Option<Condition>,
     commits: BTreeSet<u64>,
 }
 
-impl Search<'_> {
+impl RowSearch<'_> {
     /// Returns `None` if the table never had the columns that the filter names.
     async fn test_table(
         &mut self,

@@ -30,7 +30,7 @@ use crate::patterns::TablePatterns;
 use crate::states::Cut;
 use crate::table_rows::{FilledSink, RowSink, read_all};
 use crate::values::{ValueConverter, has_spellings};
-use crate::windows::{CLOCK_SLACK, DatabaseHistory, Window};
+use crate::windows::{CLOCK_SLACK, DatabaseHistory, HistoryWindow};
 
 /// Stands for a value that the log lacks, in a row whose earlier version is unknown.
 const UNCHANGED: &str = "(unchanged)";
@@ -364,7 +364,11 @@ impl RowSink for RowFinder {
     }
 }
 
-fn summarize(transaction: Transaction, window: &Window, has_number: bool) -> TransactionSummary {
+fn summarize(
+    transaction: Transaction,
+    window: &HistoryWindow,
+    has_number: bool,
+) -> TransactionSummary {
     TransactionSummary {
         commit: Some(transaction.commit.0),
         number: has_number.then_some(transaction.xid),
@@ -411,7 +415,7 @@ impl DatabaseHistory<'_> {
     /// Adds the versions in a window of the log. Returns whether that has all of them.
     async fn read_logged(
         &self,
-        window: &Window,
+        window: &HistoryWindow,
         segments: &[SegmentId],
         layout: &Layout,
         versions: &mut KeyVersions<'_>,
@@ -474,7 +478,7 @@ impl DatabaseHistory<'_> {
     /// Adds the versions in the history of the layer that ends a window. Returns whether it has one.
     async fn read_layered(
         &self,
-        window: &Window,
+        window: &HistoryWindow,
         layout: &Layout,
         versions: &mut KeyVersions<'_>,
     ) -> Result<bool, Fault> {

@@ -2,7 +2,7 @@
 
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, RelationEntry, RelationStamp};
 use holdfast_postgres_layer::point::PointDetails;
-use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_state::moment::{Moment, TableStates, TableTest, find_in_point};
 use holdfast_postgres_state::segment::SegmentState;
@@ -11,7 +11,7 @@ use holdfast_types::changes::TransactionSummary;
 use holdfast_types::{Fault, Hlc, Lsn, SegmentId, Timestamp};
 use std::sync::Arc;
 
-use crate::windows::{DatabaseHistory, Window};
+use crate::windows::{DatabaseHistory, HistoryWindow};
 
 /// A place among a database's commits.
 #[derive(Debug, Clone, Copy)]
@@ -30,7 +30,7 @@ pub(crate) struct WholeState {
     /// The index of the layer that it is or continues.
     pub(crate) place: usize,
     /// A point's segment and snapshot.
-    point: Option<(SegmentId, Visibility)>,
+    point: Option<(SegmentId, SnapshotIds)>,
 }
 
 impl WholeState {
@@ -41,7 +41,7 @@ impl WholeState {
     }
 
     pub(crate) fn has_commit(&self, commit: WalPosition, number: Option<u32>) -> bool {
-        let is_seen = |(_, snapshot): &(_, Visibility)| number.is_some_and(|it| snapshot.sees(it));
+        let is_seen = |(_, snapshot): &(_, SnapshotIds)| number.is_some_and(|it| snapshot.sees(it));
         commit < self.end && self.point.as_ref().is_none_or(is_seen)
     }
 }
@@ -85,7 +85,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Returns the moment of a cut in a window, with the index of the last layer that it needs.
-    fn find_moment<'w>(&self, window: &'w Window, cut: Cut) -> Option<(usize, Moment<'w>)> {
+    fn find_moment<'w>(&self, window: &'w HistoryWindow, cut: Cut) -> Option<(usize, Moment<'w>)> {
         let layer = self.catalog(window.place);
         let (at, is_start, is_inside) = match cut {
             Cut::Position(at) => (
@@ -186,7 +186,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Returns the transactions that a whole state has, if that was recorded.
-    pub(crate) fn find_snapshot(&self, state: &WholeState) -> Option<Visibility> {
+    pub(crate) fn find_snapshot(&self, state: &WholeState) -> Option<SnapshotIds> {
         match &state.point {
             Some((_, snapshot)) => Some(snapshot.clone()),
             None => self

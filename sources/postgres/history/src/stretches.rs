@@ -16,14 +16,14 @@ use crate::chains::{JoinedHistory, OwnWindow};
 use crate::lines::{LineRequest, Reshaped};
 use crate::states::{WholeState, WholeTable};
 use crate::trails::{RowTrails, StepTest, TrailBuilder};
-use crate::windows::{DatabaseHistory, Window};
+use crate::windows::{DatabaseHistory, HistoryWindow};
 
 /// A table in a whole state, and the changes that continue it.
 pub(crate) struct TableStretch<'a> {
     pub(crate) history: &'a DatabaseHistory<'a>,
     pub(crate) base: WholeTable,
     /// From the base on.
-    windows: Vec<&'a Window>,
+    windows: Vec<&'a HistoryWindow>,
     /// The commits that it is asked about.
     pub(crate) commits: Range<WalPosition>,
 }

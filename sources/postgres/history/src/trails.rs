@@ -5,7 +5,9 @@
 //! to another key. Without a key, it has the copies of one content.
 
 use holdfast_postgres_log::changes::{ChangePosition, Event, RowChange};
-use holdfast_postgres_log::fold::{ChangedKeys, Entry, Fold, History, KeepVersions, Op, Version};
+use holdfast_postgres_log::fold::{
+    ChangedKeys, Fold, FoldEntry, History, KeepVersions, Op, Version,
+};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::multiset::content_of;
 use holdfast_postgres_log::row_identity::RowIdentity;
@@ -66,13 +68,13 @@ pub(crate) struct TrailBuilder {
     scratch: ScratchDir,
 }
 
-fn make_entry(trail: Key, position: ChangePosition, op: Op) -> Entry {
+fn make_entry(trail: Key, position: ChangePosition, op: Op) -> FoldEntry {
     let version = Version {
         relation: Oid(0),
         key: trail,
         position,
     };
-    Entry { version, op }
+    FoldEntry { version, op }
 }
 
 impl TrailBuilder {
@@ -350,7 +352,7 @@ impl RowTrails {
         Ok(())
     }
 
-    fn apply(&self, trail: &mut Trail, entry: Entry) -> Result<RowStep, Fault> {
+    fn apply(&self, trail: &mut Trail, entry: FoldEntry) -> Result<RowStep, Fault> {
         trail.position = entry.version.position;
         let mut old = trail.last.clone().filter(|_| trail.copies > 0);
         let new = match entry.op {

@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use crate::chains::JoinedHistory;
 use crate::patterns::TablePatterns;
-use crate::walk::{Part, Visitor};
+use crate::walk::{HistoryPart, Visitor};
 
 /// Whether a transaction, or any time of a stand-in, lies in a period.
 pub(crate) fn is_in_period(
@@ -116,7 +116,7 @@ impl<'a> TransactionTest<'a> {
     }
 
     /// Whether a part may have a transaction that passes, given the range of their numbers.
-    fn may_have_id(&self, part: &Part, numbers: (u32, u32)) -> bool {
+    fn may_have_id(&self, part: &HistoryPart, numbers: (u32, u32)) -> bool {
         let commits =
             TransactionId::Commit(part.commits.start.0)..TransactionId::Commit(part.commits.end.0);
         let numbers =
@@ -127,13 +127,17 @@ impl<'a> TransactionTest<'a> {
         })
     }
 
-    pub(crate) fn may_be_in(&self, part: &Part) -> bool {
+    pub(crate) fn may_be_in(&self, part: &HistoryPart) -> bool {
         self.may_have_id(part, (0, u32::MAX))
             && part.overlaps(self.filter.scope.since, self.filter.scope.until)
     }
 
     /// Returns the greatest weight that one of a summary's unnamed transactions may pass with.
-    pub(crate) fn weigh_others(&self, others: &OtherTransactions, part: &Part) -> Option<u64> {
+    pub(crate) fn weigh_others(
+        &self,
+        others: &OtherTransactions,
+        part: &HistoryPart,
+    ) -> Option<u64> {
         let most = self.weigh_rows(&others.maxima)?.min(others.max_weight);
         (most >= self.filter.min_rows && self.may_have_id(part, others.numbers)).then_some(most)
     }
@@ -157,7 +161,7 @@ struct EveryMatch<'a> {
 }
 
 impl Visitor for EveryMatch<'_> {
-    fn needs(&self, part: &Part) -> bool {
+    fn needs(&self, part: &HistoryPart) -> bool {
         self.test.may_be_in(part)
     }
 
@@ -165,7 +169,7 @@ impl Visitor for EveryMatch<'_> {
         &mut self,
         others: &OtherTransactions,
         _: &[TransactionSummary],
-        part: &Part,
+        part: &HistoryPart,
     ) -> bool {
         self.test.weigh_others(others, part).is_none()
     }

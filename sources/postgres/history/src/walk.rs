@@ -16,14 +16,14 @@ use holdfast_types::{Fault, Position, SegmentId, Timestamp};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::windows::{CLOCK_SLACK, DatabaseHistory, Window};
+use crate::windows::{CLOCK_SLACK, DatabaseHistory, HistoryWindow};
 
 /// The number of segments that are read at once.
 const AT_ONCE: usize = 16;
 
 /// A part of the history.
 #[derive(Debug, Clone)]
-pub(crate) struct Part {
+pub(crate) struct HistoryPart {
     pub(crate) commits: Range<WalPosition>,
     pub(crate) since: Timestamp,
     pub(crate) until: Timestamp,
@@ -34,7 +34,7 @@ pub(crate) struct Part {
 /// Receives transactions and stand-ins, each once. Those of one part come in any order.
 pub(crate) trait Visitor: Send {
     /// Whether anything in a part can still matter.
-    fn needs(&self, part: &Part) -> bool;
+    fn needs(&self, part: &HistoryPart) -> bool;
 
     /// Takes the transactions beside those that a summary has `named`, which follow. Returns `false`
     /// to get each transaction of the part instead.
@@ -42,13 +42,13 @@ pub(crate) trait Visitor: Send {
         &mut self,
         others: &OtherTransactions,
         named: &[TransactionSummary],
-        part: &Part,
+        part: &HistoryPart,
     ) -> bool;
 
     fn take(&mut self, transaction: TransactionSummary);
 }
 
-impl Part {
+impl HistoryPart {
     /// Whether it may have a change in a period.
     pub(crate) fn overlaps(&self, since: Timestamp, until: Timestamp) -> bool {
         since <= self.until.plus(CLOCK_SLACK) && self.since <= until.plus(CLOCK_SLACK)
@@ -84,14 +84,14 @@ impl Part {
 }
 
 /// A segment, and the part that it adds to those before it.
-type SegmentPart = (SegmentId, Part);
+type SegmentPart = (SegmentId, HistoryPart);
 
 impl DatabaseHistory<'_> {
     /// Visits the windows. Returns notes on what their counts lack.
     pub(crate) async fn walk(&self, visitor: &mut dyn Visitor) -> Result<Vec<String>, Fault> {
         let mut notes = Vec::new();
         for window in self.join_windows().iter().rev() {
-            let part = Part {
+            let part = HistoryPart {
                 commits: window.commits.clone(),
                 since: window.since,
                 until: window.until,
@@ -109,15 +109,15 @@ impl DatabaseHistory<'_> {
     }
 
     /// Joins the windows that share a run of segments, because layers end inside segments and rollups.
-    fn join_windows(&self) -> Vec<Window> {
-        let mut joined: Vec<Window> = Vec::new();
+    fn join_windows(&self) -> Vec<HistoryWindow> {
+        let mut joined: Vec<HistoryWindow> = Vec::new();
         for window in &self.windows {
             let last = joined
                 .last_mut()
                 .filter(|last| last.commits.end == window.commits.start);
             match (last, &window.segments) {
                 (
-                    Some(Window {
+                    Some(HistoryWindow {
                         commits,
                         until,
                         segments: Some(run),
@@ -204,7 +204,7 @@ impl DatabaseHistory<'_> {
     async fn count_segment(
         &self,
         id: SegmentId,
-        part: &Part,
+        part: &HistoryPart,
         visitor: &mut dyn Visitor,
     ) -> Result<(), Fault> {
         let layer = self
@@ -229,7 +229,7 @@ impl DatabaseHistory<'_> {
     async fn walk_layer(
         &self,
         place: usize,
-        whole: &Part,
+        whole: &HistoryPart,
         visitor: &mut dyn Visitor,
     ) -> Result<Option<String>, Fault> {
         let layer = &self.layers[place];
@@ -237,7 +237,7 @@ impl DatabaseHistory<'_> {
             visitor.take(stand_in);
         }
         for stored in layer.catalog.transactions.iter().rev() {
-            let part = Part {
+            let part = HistoryPart {
                 commits: stored.window.clone(),
                 ..whole.clone()
             };
@@ -342,12 +342,12 @@ impl DatabaseHistory<'_> {
 }
 
 /// Gives each segment the part of a window that no earlier one has.
-fn split(window: &Window, segments: &[SegmentId]) -> Vec<SegmentPart> {
+fn split(window: &HistoryWindow, segments: &[SegmentId]) -> Vec<SegmentPart> {
     let mut start = window.commits.start;
     let mut since = window.since;
     let part = |id: &SegmentId| {
         let end = WalPosition(id.end).clamp(start, window.commits.end);
-        let part = Part {
+        let part = HistoryPart {
             commits: start..end,
             since: since.min(id.until),
             until: id.until,
@@ -360,12 +360,12 @@ fn split(window: &Window, segments: &[SegmentId]) -> Vec<SegmentPart> {
 }
 
 /// Splits segments after each one that may have a rollup.
-fn split_at_rollups(segments: &[SegmentPart]) -> Vec<(&[SegmentPart], Part)> {
+fn split_at_rollups(segments: &[SegmentPart]) -> Vec<(&[SegmentPart], HistoryPart)> {
     let blocks = segments
         .split_inclusive(|(_, part)| Rollup::period_of(part.until) > Rollup::period_of(part.since));
     let join = |block: &[SegmentPart]| {
         let ((_, first), (_, last)) = block.first().zip(block.last())?;
-        Some(Part {
+        Some(HistoryPart {
             commits: first.commits.start..last.commits.end,
             since: first.since,
             until: last.until,

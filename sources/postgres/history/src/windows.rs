@@ -25,14 +25,14 @@ pub(crate) struct DatabaseHistory<'a> {
     /// Oldest first.
     pub(crate) layers: Vec<LayerCatalog>,
     /// One for each layer from about the scope's start on, oldest first.
-    pub(crate) windows: Vec<Window>,
+    pub(crate) windows: Vec<HistoryWindow>,
     /// The names of the chain's other databases.
     pub(crate) others: Vec<String>,
 }
 
 /// The changes from the end of one layer to the end of the next, as far as they were kept.
 #[derive(Debug, Clone)]
-pub(crate) struct Window {
+pub(crate) struct HistoryWindow {
     /// The index of the layer that it follows.
     pub(crate) place: usize,
     pub(crate) commits: Range<WalPosition>,
@@ -43,7 +43,7 @@ pub(crate) struct Window {
     pub(crate) segments: Option<Vec<SegmentId>>,
 }
 
-impl Window {
+impl HistoryWindow {
     /// Whether it may have a commit in a period.
     pub(crate) fn overlaps(&self, since: Timestamp, until: Timestamp) -> bool {
         since <= self.until.plus(CLOCK_SLACK) && self.since <= until.plus(CLOCK_SLACK)
@@ -171,7 +171,7 @@ fn choose_window(
     layer: &DatabaseCatalog,
     next: Option<&DatabaseCatalog>,
     run: &[SegmentId],
-) -> Window {
+) -> HistoryWindow {
     let limit = next.map_or(WalPosition(u64::MAX), |next| next.end);
     let mut segments = &run[run.partition_point(|id| id.end < layer.end.0)..];
     if let Some(next) = next {
@@ -197,7 +197,7 @@ fn choose_window(
             (reached, until, Some(segments.to_vec()))
         }
     };
-    Window {
+    HistoryWindow {
         place,
         commits: layer.end..end,
         since: layer.ended_at,

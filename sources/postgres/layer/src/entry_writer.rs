@@ -1,7 +1,7 @@
 //! Writes a fold's entries as objects of row versions. A batch never splits the versions of a row.
 
 use holdfast_env::Env;
-use holdfast_postgres_log::fold::{Entry, FoldedRows};
+use holdfast_postgres_log::fold::{FoldEntry, FoldedRows};
 use holdfast_postgres_server::layout::Oid;
 use holdfast_source::{LayerWriter, Row, RowBatch};
 use holdfast_types::{Fault, HeldRows};
@@ -42,7 +42,7 @@ pub struct EntryWriter {
     rows: FoldedRows,
     form: EntryForm,
     replaced: Arc<BTreeSet<Oid>>,
-    ahead: Option<Entry>,
+    ahead: Option<FoldEntry>,
 }
 
 impl EntryWriter {
@@ -128,7 +128,7 @@ impl EntryWriter {
     }
 
     /// Returns the next entry if it belongs to `row`. With `None`, returns any next entry.
-    fn next_of_row(&mut self, row: Option<&Row>) -> Result<Option<Entry>, Fault> {
+    fn next_of_row(&mut self, row: Option<&Row>) -> Result<Option<FoldEntry>, Fault> {
         let entry = loop {
             let entry = match self.ahead.take() {
                 Some(entry) => Some(entry),

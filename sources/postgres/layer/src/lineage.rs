@@ -4,7 +4,7 @@
 use futures::stream::BoxStream;
 use holdfast_postgres_log::carry::{AddedValue, RowCarrier};
 use holdfast_postgres_log::changes::ChangePosition;
-use holdfast_postgres_log::fold::Entry;
+use holdfast_postgres_log::fold::FoldEntry;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_source::{LayerReader, Row, TupleBlock};
 use holdfast_types::Fault;
@@ -224,7 +224,7 @@ impl StoredLayout {
     }
 
     /// Decodes a changed row.
-    pub fn read_change(&self, row: &Row) -> Result<Entry, Fault> {
+    pub fn read_change(&self, row: &Row) -> Result<FoldEntry, Fault> {
         let entry = read_final_row(row, &self.layout)?;
         match &self.carrier {
             Some(carrier) => carrier.carry_entry(entry),

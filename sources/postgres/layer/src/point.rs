@@ -1,7 +1,7 @@
 //! What a complete point stores, as JSON. Its catalog is a layer's, in which a table that the log
 //! covers is `Continued` or `Carried`, and a *scanned* table is `Whole` without objects.
 
-use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::sequences::SequenceValue;
 use holdfast_postgres_server::layout::{FileNode, Oid, WalPosition};
 use holdfast_types::{Fault, RowSum};
@@ -21,7 +21,7 @@ pub const PG_LARGEOBJECT: Oid = Oid(2613);
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PointDetails {
     pub version: u32,
-    pub snapshot: Visibility,
+    pub snapshot: SnapshotIds,
     /// The end of the layer that the log continues.
     pub base_end: WalPosition,
     /// The object with the [`crate::catalog::DatabaseCatalog`].

@@ -10,7 +10,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use holdfast_postgres_log::changes::ChangePosition;
-use holdfast_postgres_log::fold::{Entry, Op, Version};
+use holdfast_postgres_log::fold::{FoldEntry, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::multiset;
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
@@ -51,7 +51,7 @@ pub fn relation_of(row: &Row) -> Result<Oid, Fault> {
 /// # Errors
 /// [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) if its transaction has more than 2^32 changes.
 /// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if the row is incomplete.
-pub fn final_row(entry: Entry) -> Result<Row, Fault> {
+pub fn final_row(entry: FoldEntry) -> Result<Row, Fault> {
     let change = match entry.op {
         Op::Delete => Change::Delete,
         Op::Put { row, .. } if row.is_whole() => Change::Put(row.bytes().clone()),
@@ -69,7 +69,7 @@ pub fn final_row(entry: Entry) -> Result<Row, Fault> {
 ///
 /// # Errors
 /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the row does not match `layout`.
-pub fn read_final_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
+pub fn read_final_row(row: &Row, layout: &Layout) -> Result<FoldEntry, Fault> {
     let op = match &row.change {
         Change::Delete => Op::Delete,
         Change::Put(value) => Op::Put {
@@ -77,7 +77,7 @@ pub fn read_final_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
             origin: None,
         },
     };
-    Ok(Entry {
+    Ok(FoldEntry {
         version: version(row, layout)?,
         op,
     })
@@ -87,7 +87,7 @@ pub fn read_final_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
 ///
 /// # Errors
 /// [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) if its transaction has more than 2^32 changes.
-pub fn version_row(entry: Entry) -> Result<Row, Fault> {
+pub fn version_row(entry: FoldEntry) -> Result<Row, Fault> {
     let change = match entry.op {
         Op::Delete => Change::Delete,
         Op::Put { row, origin } => {
@@ -107,7 +107,7 @@ pub fn version_row(entry: Entry) -> Result<Row, Fault> {
 ///
 /// # Errors
 /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the row does not match `layout`.
-pub fn read_version_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
+pub fn read_version_row(row: &Row, layout: &Layout) -> Result<FoldEntry, Fault> {
     let op = match &row.change {
         Change::Delete => Op::Delete,
         Change::Put(value) => {
@@ -127,7 +127,7 @@ pub fn read_version_row(row: &Row, layout: &Layout) -> Result<Entry, Fault> {
             }
         }
     };
-    Ok(Entry {
+    Ok(FoldEntry {
         version: version(row, layout)?,
         op,
     })

@@ -1,7 +1,7 @@
 //! A command's own session on a server, and what the command asks before it starts a job.
 
 use holdfast_env::Env;
-use holdfast_postgres::restore::Target;
+use holdfast_postgres::restore::RestoreServer;
 use holdfast_postgres::schema::system_catalog::databases;
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::session::{Purpose, Session, is_password_missing};
@@ -77,7 +77,7 @@ impl OpenServer {
 
     /// Returns whether a restore may take the name of a database.
     pub async fn is_vacant(&self, env: &Env, database: &str) -> Result<bool, Fault> {
-        let target = Target::new(env.clone(), self.dsn.clone());
+        let target = RestoreServer::new(env.clone(), self.dsn.clone());
         target.is_vacant(database).await
     }
 

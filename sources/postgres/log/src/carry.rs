@@ -12,7 +12,7 @@ use holdfast_types::{Fault, fail_point};
 use serde::{Deserialize, Serialize};
 use tokio_postgres::types::Type;
 
-use crate::fold::{Entry, Op};
+use crate::fold::{FoldEntry, Op};
 
 /// The bytes before the value in the binary form of an array with one element.
 const ARRAY_HEADER: usize = 24;
@@ -128,7 +128,7 @@ impl RowCarrier {
     }
 
     /// Carries a changed row. Its key stays.
-    pub fn carry_entry(&self, mut entry: Entry) -> Result<Entry, Fault> {
+    pub fn carry_entry(&self, mut entry: FoldEntry) -> Result<FoldEntry, Fault> {
         if let Op::Put { row, .. } = &mut entry.op {
             *row = self.carry_row(row)?;
         }

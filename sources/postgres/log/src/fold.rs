@@ -20,7 +20,7 @@ mod truncations;
 pub use as_of::{History, StateAtCommit};
 pub use changed_keys::{ChangedKeys, KeyCursor, TOUCHED_FILTER_MEMORY, TOUCHED_INDEX_MEMORY};
 pub use net_changes::{FoldedRows, NetChanges, RelationRange};
-pub use record::{Entry, Op, Version};
+pub use record::{FoldEntry, Op, Version};
 pub use sorter::{DEFAULT_MEMORY, Sorter};
 pub use truncations::{LastTruncation, MAX_TRUNCATIONS};
 
@@ -155,7 +155,7 @@ impl Fold {
     ///
     /// # Errors
     /// The disk is full or fails.
-    pub fn put(&mut self, entry: Entry) -> Result<(), Fault> {
+    pub fn put(&mut self, entry: FoldEntry) -> Result<(), Fault> {
         self.sorter.push(entry.version, entry.op)
     }
 

@@ -15,7 +15,7 @@ use holdfast_types::{Fault, fail_point};
 use std::sync::Arc;
 
 use crate::changes::ChangePosition;
-use crate::fold::{ChangedKeys, Entry, Fold, KeepVersions, NetChanges, Op, Version};
+use crate::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, NetChanges, Op, Version};
 use crate::key::Key;
 use crate::row_identity::RowIdentity;
 use crate::scratch_dirs::ScratchDir;
@@ -152,9 +152,9 @@ fn new_fold(scratch: &ScratchDir, part: &str) -> Result<Fold, Fault> {
     ))
 }
 
-fn make_entry(relation: Oid, key: Key, op: Op) -> Entry {
+fn make_entry(relation: Oid, key: Key, op: Op) -> FoldEntry {
     let position = ChangePosition::default();
-    Entry {
+    FoldEntry {
         version: Version {
             relation,
             key,

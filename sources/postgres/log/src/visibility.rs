@@ -11,7 +11,7 @@ use std::str::FromStr;
 
 /// A snapshot, with 64-bit transaction ids.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Visibility {
+pub struct SnapshotIds {
     /// All earlier transactions had ended.
     pub xmin: u64,
     /// Neither this transaction nor a later one had ended.
@@ -20,7 +20,7 @@ pub struct Visibility {
     running: BTreeSet<u64>,
 }
 
-impl Visibility {
+impl SnapshotIds {
     /// The greatest distance at which 32-bit ids are compared. It is half of what is safe.
     const MAX_DISTANCE: u64 = 1 << 30;
 
@@ -61,7 +61,7 @@ pub fn is_recent_condition(xmin: u64) -> String {
     )
 }
 
-impl FromStr for Visibility {
+impl FromStr for SnapshotIds {
     type Err = Fault;
 
     /// Parses the text of `pg_current_snapshot()`.
@@ -84,7 +84,7 @@ impl FromStr for Visibility {
 mod tests {
     use super::*;
 
-    fn snapshot(text: &str) -> Visibility {
+    fn snapshot(text: &str) -> SnapshotIds {
         text.parse().expect("a snapshot")
     }
 

@@ -19,7 +19,7 @@ use crate::load::postponed_rows::postpone_generated;
 use crate::load::{NoProgress, OnRejection, absent_tables};
 use crate::plan::definitions::DatabaseSchema;
 use crate::plan::{OWN_DATABASES, PlannedContents, PlannedDatabase};
-use crate::select::{SelectedDatabase, SelectedRelation, Stage, skipped_objects};
+use crate::select::{SelectedDatabase, SelectedRelation, SelectionStage, skipped_objects};
 use crate::test_owners::note_untested;
 use crate::{DatabaseRestore, RestoreReporter, Restorer, is_rejection, usable_tablespaces};
 
@@ -74,7 +74,7 @@ impl Restorer {
         let mut relations = Vec::new();
         // The others can wait until these are open.
         plan.databases
-            .sort_by_key(|it| matches!(it.selected.stage, Stage::Only));
+            .sort_by_key(|it| matches!(it.selected.stage, SelectionStage::Only));
         for PlannedDatabase {
             selected,
             mut definitions,
@@ -85,7 +85,7 @@ impl Restorer {
             match (contents, maintenance.take()) {
                 (PlannedContents::Database(new), maintenance) => {
                     definitions.options.tablespaces.clone_from(&tablespaces);
-                    if matches!(selected.stage, Stage::First(_)) {
+                    if matches!(selected.stage, SelectionStage::First(_)) {
                         drop(maintenance);
                         let databases = (selected, selection.databases.as_slice());
                         self.open_early(restore, databases, definitions, &new, layer_reader)
@@ -115,7 +115,7 @@ impl Restorer {
         for rest in selection
             .databases
             .iter()
-            .filter(|it| matches!(it.stage, Stage::Rest))
+            .filter(|it| matches!(it.stage, SelectionStage::Rest))
         {
             if self
                 .has_opened_whole(restore, rest, &selection.databases)

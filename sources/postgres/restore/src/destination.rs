@@ -34,12 +34,12 @@ const SETTINGS: &str = "SET check_function_bodies = off; SET synchronous_commit 
 
 /// The target server of a restore.
 #[derive(Debug, Clone)]
-pub struct Target {
+pub struct RestoreServer {
     env: Env,
     dsn: Dsn,
 }
 
-impl Target {
+impl RestoreServer {
     /// Creates a target from a connection string, whose database is the maintenance database.
     #[must_use]
     pub fn new(env: Env, dsn: Dsn) -> Self {

@@ -22,10 +22,10 @@ use crate::begin::cut_all;
 use crate::destination::fallbacks::StepFallback;
 use crate::load::NoProgress;
 use crate::plan::definitions::DatabaseSchema;
-use crate::select::{SelectedDatabase, Stage, broken};
+use crate::select::{SelectedDatabase, SelectionStage, broken};
 use crate::{
-    DatabaseRestore, Destination, Level, Marks, RestoreName, RestoreProgress, RestoreReporter,
-    Restorer, TargetFacts, run_on_sessions,
+    DatabaseDestination, DatabaseRestore, Marks, PlanLevel, RestoreName, RestoreProgress,
+    RestoreReporter, Restorer, TargetFacts, run_on_sessions,
 };
 
 const MISMATCH: &str = "its stages do not match";
@@ -97,7 +97,7 @@ impl Restorer {
         let marks = last_marks(restore, first);
         let target = TargetFacts::read(&maintenance).await?;
         let whole = first.join(rest, &definitions.archive);
-        let Destination::New(fallback) = self.destination(restore, &whole).await? else {
+        let DatabaseDestination::New(fallback) = self.destination(restore, &whole).await? else {
             return Err(broken(MISMATCH));
         };
         let was_refused = self
@@ -176,7 +176,7 @@ impl Restorer {
         (target, new, marks): (&TargetFacts, &DatabaseRestore, &Marks),
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let Stage::First(late) = &first.stage else {
+        let SelectionStage::First(late) = &first.stage else {
             return Err(broken(MISMATCH));
         };
         definitions
@@ -265,7 +265,8 @@ impl Restorer {
         (target, hidden): (&TargetFacts, &str),
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let Destination::Existing(mut tables) = self.destination(restore, rest).await? else {
+        let DatabaseDestination::Existing(mut tables) = self.destination(restore, rest).await?
+        else {
             return Err(broken(MISMATCH));
         };
         hidden.clone_into(&mut tables.work_db.database);
@@ -276,7 +277,9 @@ impl Restorer {
 
         let plan = tables.plan(&definitions.subset, target).await?;
         let mut findings = plan.findings.iter();
-        if let Some(it) = findings.find(|it| matches!(it.level, Level::Blocks | Level::Missing)) {
+        if let Some(it) =
+            findings.find(|it| matches!(it.level, PlanLevel::Blocks | PlanLevel::Missing))
+        {
             return Err(Fault::precondition(format!("{}: {}", it.object, it.what)));
         }
         let tool = self.tool(target.major).await?;
@@ -292,7 +295,7 @@ impl Restorer {
         target: &TargetFacts,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let Stage::First(late) = &first.stage else {
+        let SelectionStage::First(late) = &first.stage else {
             return Ok(());
         };
         let catalog = &first.newest()?.catalog;

@@ -31,10 +31,10 @@ use crate::load::{NoProgress, OnRejection, parts_of, postponed_rows, table_of};
 use crate::plan::definitions::DatabaseSchema;
 use crate::plan::is_bare;
 use crate::select::sequence_values::sequence_values;
-use crate::select::{SelectedDatabase, Stage, TargetDatabase};
+use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
 use crate::{
-    DatabaseRestore, Destination, RestoreProgress, RestoreReporter, Restorer, Sums, TableRestore,
-    TargetFacts, exists,
+    DatabaseDestination, DatabaseRestore, RestoreProgress, RestoreReporter, Restorer, Sums,
+    TableRestore, TargetFacts, exists,
 };
 
 /// The mark that the target's contents were verified. The objects that follow the rows are only
@@ -63,7 +63,7 @@ impl Restorer {
         let mut total = RowSum::default();
         let mut finished = Vec::new();
         for database in &selection.databases {
-            if matches!(database.stage, Stage::First(_))
+            if matches!(database.stage, SelectionStage::First(_))
                 || self
                     .has_opened_whole(restore, database, &selection.databases)
                     .boxed()
@@ -80,13 +80,13 @@ impl Restorer {
                 self.destination(restore, database).await?,
                 maintenance.take(),
             ) {
-                (Destination::New(new), maintenance) => {
+                (DatabaseDestination::New(new), maintenance) => {
                     let server = (&target, maintenance);
                     self.finish_new(restore, database, &definitions, server, &new, layer_reader)
                         .boxed()
                         .await?
                 }
-                (Destination::Existing(tables), maintenance) => {
+                (DatabaseDestination::Existing(tables), maintenance) => {
                     drop(maintenance);
                     self.finish_tables(restore, database, &tables, layer_reader)
                         .boxed()
@@ -95,7 +95,9 @@ impl Restorer {
             };
             total.merge(&sum);
             let around = match &database.into {
-                TargetDatabase::Existing(tables) if matches!(database.stage, Stage::Only) => {
+                TargetDatabase::Existing(tables)
+                    if matches!(database.stage, SelectionStage::Only) =>
+                {
                     RelatedObjects::of(restore, database, tables, &definitions, &target)?
                 }
                 _ => RelatedObjects::default(),
@@ -108,12 +110,12 @@ impl Restorer {
         restore.steps.begin("publishing", 0, 0);
         for (database, around) in finished {
             match self.destination(restore, database).await? {
-                Destination::New(new) => {
+                DatabaseDestination::New(new) => {
                     let reporter = RestoreReporter::of(restore, &database.name);
                     new.publish(restore.options.grants, restore.options.owners, &reporter)
                         .await?
                 }
-                Destination::Existing(tables) => {
+                DatabaseDestination::Existing(tables) => {
                     Box::pin(self.publish_tables(restore, database, &tables, around)).await?;
                 }
             }
@@ -169,10 +171,10 @@ impl Restorer {
         let mut sum = RowSum::default();
         let steps = definitions.steps();
         let is_whole = matches!(database.into, TargetDatabase::New(None));
-        let lacks_objects =
-            !database.without.entries.is_empty() || matches!(database.stage, Stage::First(_));
+        let lacks_objects = !database.without.entries.is_empty()
+            || matches!(database.stage, SelectionStage::First(_));
         if restore.options.reads_rows() {
-            let destination = Destination::New(new.clone());
+            let destination = DatabaseDestination::New(new.clone());
             sum = self
                 .complete_rows(restore, database, &destination, &session, layer_reader)
                 .boxed()
@@ -243,7 +245,7 @@ impl Restorer {
         }
         let mut sum = RowSum::default();
         if restore.options.reads_rows() {
-            let destination = Destination::Existing(tables.clone());
+            let destination = DatabaseDestination::Existing(tables.clone());
             sum = self
                 .complete_rows(restore, database, &destination, &session, layer_reader)
                 .boxed()
@@ -267,7 +269,7 @@ impl Restorer {
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
-        destination: &Destination,
+        destination: &DatabaseDestination,
         session: &Session,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {

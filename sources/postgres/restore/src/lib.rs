@@ -43,11 +43,13 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use reporter::RestoreReporter;
-use select::{SelectedDatabase, SelectedRelation, Selection, Stage, TargetDatabase, broken};
+use select::{
+    SelectedDatabase, SelectedRelation, Selection, SelectionStage, TargetDatabase, broken,
+};
 
 pub use finish::indexes::IndexLimits;
 
-pub use destination::Target;
+pub use destination::RestoreServer;
 pub use destination::database::DatabaseRestore;
 pub use destination::fallbacks::{is_rejection, try_in_savepoint};
 pub use destination::marks::Marks;
@@ -68,7 +70,7 @@ pub use load::rejected_rows::is_check_violation;
 pub use plan::condition::{describe_misfit, enclose, try_predicate};
 pub use plan::definitions::select_definitions;
 pub use plan::{
-    Finding, Level, RestoredDatabase, TablePlan, TargetFacts, keep_rights, limit_rights,
+    Finding, PlanLevel, RestoredDatabase, TablePlan, TargetFacts, keep_rights, limit_rights,
     lone_children, may_create_databases, spare_missing_roles,
 };
 pub(crate) use plan::{join_names, usable_tablespaces};
@@ -101,7 +103,7 @@ type CachedChanges = Arc<tokio::sync::OnceCell<Arc<TableReader>>>;
 /// Restores layers onto one server.
 #[derive(Debug)]
 pub struct Restorer {
-    target: Target,
+    target: RestoreServer,
     tools: Option<String>,
     /// Limits the number of loads that send rows at once.
     streams: Semaphore,
@@ -120,12 +122,12 @@ fn lock<T>(mutex: &Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
 
 /// The destination of one database's contents.
 #[derive(Debug)]
-enum Destination {
+enum DatabaseDestination {
     New(DatabaseRestore),
     Existing(TableRestore),
 }
 
-impl Destination {
+impl DatabaseDestination {
     fn marks(&self) -> &Marks {
         match self {
             Self::New(database) => database.marks(),
@@ -188,7 +190,7 @@ impl Restorer {
     #[must_use]
     pub fn new(env: Env, dsn: Dsn, scratch_dirs: Arc<ScratchDirs>) -> Self {
         Self {
-            target: Target::new(env, dsn),
+            target: RestoreServer::new(env, dsn),
             tools: None,
             streams: Semaphore::new(Semaphore::MAX_PERMITS),
             sessions: MIN_SESSIONS,
@@ -259,7 +261,7 @@ impl Restorer {
         &self,
         restore: &LoggedRestore,
         selected: &SelectedDatabase,
-    ) -> Result<Destination, Fault> {
+    ) -> Result<DatabaseDestination, Fault> {
         self.destination_with_session(restore, selected, None).await
     }
 
@@ -269,7 +271,7 @@ impl Restorer {
         restore: &LoggedRestore,
         selected: &SelectedDatabase,
         maintenance: Option<&Session>,
-    ) -> Result<Destination, Fault> {
+    ) -> Result<DatabaseDestination, Fault> {
         let hidden = RestoreName::new(restore.job, selected.number);
         let facts = selected.newest()?.catalog.facts.clone();
         let target = self.target.clone();
@@ -277,16 +279,16 @@ impl Restorer {
         if let Some(mark) = restore.job_options.scratch {
             let hidden = RestoreName::of_test(restore.job, selected.number, mark);
             let new = DatabaseRestore::new(target, &hidden, facts, name);
-            return Ok(Destination::New(new));
+            return Ok(DatabaseDestination::New(new));
         }
         Ok(match &selected.into {
             TargetDatabase::New(_) => {
                 let new = DatabaseRestore::new(target, &hidden, facts, name);
                 if self.is_in_place(restore, selected, maintenance).await? {
-                    return Ok(Destination::New(new.in_place()));
+                    return Ok(DatabaseDestination::New(new.in_place()));
                 }
-                let is_split = matches!(selected.stage, Stage::First(_));
-                Destination::New(
+                let is_split = matches!(selected.stage, SelectionStage::First(_));
+                DatabaseDestination::New(
                     match begin::spare_name(restore, name).filter(|_| !is_split) {
                         Some(spare) => new.or_named(spare),
                         None => new,
@@ -299,7 +301,7 @@ impl Restorer {
                     let options = restore.options;
                     TableRestore::new(target, hidden, facts, name, tables, options)
                 };
-                Destination::Existing(selected.existing.get_or_init(make).clone())
+                DatabaseDestination::Existing(selected.existing.get_or_init(make).clone())
             }
         })
     }

@@ -31,8 +31,8 @@ use crate::begin::bound;
 use crate::plan::condition::{check_condition, use_money_locale};
 use crate::select::{SelectedDatabase, SelectedRelation, Selection};
 use crate::{
-    Destination, LoadOutcome, LoadTarget, Restorer, RowBlock, is_check_violation, load_noted, lock,
-    prefer_fast_compression, verify_noted,
+    DatabaseDestination, LoadOutcome, LoadTarget, Restorer, RowBlock, is_check_violation,
+    load_noted, lock, prefer_fast_compression, verify_noted,
 };
 
 /// The base and the changes that a range of a relation covers.
@@ -128,7 +128,7 @@ impl LoadProgress for NoProgress {
 struct PartLoader<'a> {
     restorer: &'a Restorer,
     session: Session,
-    destination: Destination,
+    destination: DatabaseDestination,
     target: LoadTarget,
     forms: Arc<RowForms>,
     table: Arc<TableReader>,
@@ -263,7 +263,7 @@ impl Restorer {
         let changed = table.changed_parts(restore.part_size.0);
         let objects = table.base_objects();
         target.freezes =
-            objects == 1 && changed.is_none() && matches!(destination, Destination::New(_));
+            objects == 1 && changed.is_none() && matches!(destination, DatabaseDestination::New(_));
         let session = destination.session().await?;
         use_money_locale(&session, database, layout).await?;
         check_condition(&session, &target, &layout.display_name()).await?;

@@ -32,11 +32,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::definitions::DatabaseSchema;
 use crate::load::large_objects;
 use crate::select::skipped_objects::missing_databases;
-use crate::select::{SelectedDatabase, Selection, Stage, TargetDatabase, short_lived_partitions};
-use crate::{DatabaseRestore, Destination, Restorer, TableRestore};
+use crate::select::{
+    SelectedDatabase, Selection, SelectionStage, TargetDatabase, short_lived_partitions,
+};
+use crate::{DatabaseDestination, DatabaseRestore, Restorer, TableRestore};
 
 pub use database::RestoredDatabase;
-pub use finding::{Finding, Level};
+pub use finding::{Finding, PlanLevel};
 pub(crate) use finding::{MISSING_ROLE, join_names, merge_findings};
 pub(crate) use globals::plan_globals;
 pub use missing_roles::spare_missing_roles;
@@ -47,7 +49,7 @@ pub use target_facts::{TargetFacts, may_create_databases};
 pub(crate) use target_facts::{roles, usable_tablespaces};
 
 /// The objects that a restore will create.
-pub struct RestorePlan<'a> {
+pub struct ObjectPlan<'a> {
     /// The target server, including the roles that the restore will create.
     pub target: TargetFacts,
     /// The statements that create roles, memberships and tablespaces. They run first.
@@ -71,7 +73,7 @@ pub enum PlannedContents {
     Tables(Box<(TableRestore, TablePlan)>),
 }
 
-impl RestorePlan<'_> {
+impl ObjectPlan<'_> {
     fn add(&mut self, database: Option<&str>, findings: impl IntoIterator<Item = Finding>) {
         let database = database.map(str::to_owned);
         let findings = findings.into_iter();
@@ -92,8 +94,8 @@ impl Restorer {
         selection: &'a Selection,
         maintenance: &Session,
         layer_reader: &dyn LayerReader,
-    ) -> Result<RestorePlan<'a>, Fault> {
-        let mut plan = RestorePlan {
+    ) -> Result<ObjectPlan<'a>, Fault> {
+        let mut plan = ObjectPlan {
             target: TargetFacts::read(maintenance).await?,
             globals: Vec::new(),
             databases: Vec::new(),
@@ -152,16 +154,16 @@ impl Restorer {
         let mut taken = BTreeSet::new();
         for selected in &selection.databases {
             match selected.stage {
-                Stage::Only => {}
+                SelectionStage::Only => {}
                 // The plan of the first stage covers the whole database.
-                Stage::Rest => continue,
-                Stage::First(_)
+                SelectionStage::Rest => continue,
+                SelectionStage::First(_)
                     if Box::pin(self.is_open(restore, selected, maintenance)).await? =>
                 {
                     continue;
                 }
-                Stage::First(_) if plan.target.may_create_databases => {}
-                Stage::First(_) => {
+                SelectionStage::First(_) if plan.target.may_create_databases => {}
+                SelectionStage::First(_) => {
                     let why = "the role may not create databases, which first tables need";
                     let help = "ALTER ROLE … CREATEDB, or leave out first_tables";
                     plan.add(None, [Finding::blocks(object(selected), why, help)]);
@@ -212,7 +214,7 @@ impl Restorer {
     ) -> Result<(PlannedContents, Vec<Finding>), Fault> {
         let destination = self.destination_with_session(restore, selected, Some(maintenance));
         let (contents, mut findings) = match destination.await? {
-            Destination::New(new) => {
+            DatabaseDestination::New(new) => {
                 let database = RestoredDatabase {
                     facts: &selected.newest()?.catalog.facts,
                     archive: &definitions.subset,
@@ -226,7 +228,7 @@ impl Restorer {
                         let taken = Finding::of_fault(object(selected), fault)?;
                         let mut findings = database.findings(&self.target, None).await?;
                         findings.retain(|finding| {
-                            finding.object != taken.object || finding.level == Level::Blocks
+                            finding.object != taken.object || finding.level == PlanLevel::Blocks
                         });
                         findings.insert(0, taken);
                         findings
@@ -234,7 +236,7 @@ impl Restorer {
                 };
                 (PlannedContents::Database(Box::new(new)), findings)
             }
-            Destination::Existing(tables) => {
+            DatabaseDestination::Existing(tables) => {
                 let tables = tables.with_lookups(definitions.options.lookups.clone());
                 let plan = tables.plan(&definitions.subset, target).await?;
                 let findings = plan.findings.clone();

@@ -34,7 +34,7 @@ use crate::{Finding, StagedTable, TableRestore};
 
 pub(crate) use holdfast_postgres_layer::lineage::{Base, BaseObject, LayerCatalog, broken};
 pub(crate) use holdfast_postgres_state::SelectedRelation;
-pub(crate) use stages::Stage;
+pub(crate) use stages::SelectionStage;
 
 /// The destination of a database's contents.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub struct SelectedDatabase {
     /// The database's name on the target.
     pub name: String,
     pub(crate) into: TargetDatabase,
-    pub(crate) stage: Stage,
+    pub(crate) stage: SelectionStage,
     /// The SQL condition that selects the rows to restore.
     pub condition: Option<String>,
     pub without: SkippedObjects,
@@ -90,7 +90,7 @@ impl SelectedDatabase {
             new_databases: Vec::new(),
             name,
             into,
-            stage: Stage::Only,
+            stage: SelectionStage::Only,
             condition: None,
             without: SkippedObjects::default(),
             in_place: OnceCell::new(),

@@ -6,7 +6,7 @@ mod database;
 mod result_settings;
 mod statements;
 
-pub use database::{DatabaseFacts, Extension, Grant, LocaleFacts, Setting};
+pub use database::{DatabaseFacts, Extension, GrantedPrivilege, LocaleFacts, StoredSetting};
 pub use result_settings::{OwnerSettings, ResultSettings};
 pub use statements::{grants, of_roles};
 
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// A role.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Role {
+pub struct ServerRole {
     /// The role's name.
     pub name: String,
     /// `SUPERUSER`.
@@ -37,7 +37,7 @@ pub struct Role {
     /// The role's comment.
     pub comment: Option<String>,
     /// The role's settings for all databases.
-    pub settings: Vec<Setting>,
+    pub settings: Vec<StoredSetting>,
     /// The role's privileges on the server's parameters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parameter_grants: Vec<ParameterGrant>,
@@ -54,7 +54,7 @@ pub struct ParameterGrant {
     pub grantable: bool,
 }
 
-impl std::fmt::Debug for Role {
+impl std::fmt::Debug for ServerRole {
     /// Omits the password hash, which must never reach a log.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Role")
@@ -91,9 +91,9 @@ pub struct Tablespace {
     /// The tablespace's directory on the server.
     pub location: String,
     /// The tablespace's options, as `name=value`.
-    pub options: Vec<Setting>,
+    pub options: Vec<StoredSetting>,
     /// The privileges on the tablespace.
-    pub grants: Option<Vec<Grant>>,
+    pub grants: Option<Vec<GrantedPrivilege>>,
     /// The tablespace's comment.
     pub comment: Option<String>,
 }
@@ -102,7 +102,7 @@ pub struct Tablespace {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Globals {
     /// The roles, sorted by name.
-    pub roles: Vec<Role>,
+    pub roles: Vec<ServerRole>,
     /// The memberships, sorted by group and member.
     pub memberships: Vec<Membership>,
     /// The tablespaces, sorted by name.

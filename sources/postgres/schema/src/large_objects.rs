@@ -1,6 +1,6 @@
 //! Large objects. They are not in the change log, so backups read them under the final snapshot.
 
-use crate::globals::Grant;
+use crate::globals::GrantedPrivilege;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use holdfast_postgres_server::layout::Oid;
@@ -28,7 +28,7 @@ pub struct LargeObject {
     /// The object's owner.
     pub owner: String,
     /// The privileges, if they are not the default.
-    pub grants: Option<Vec<Grant>>,
+    pub grants: Option<Vec<GrantedPrivilege>>,
     /// The object's comment.
     pub comment: Option<String>,
 }
@@ -83,7 +83,7 @@ pub async fn list(session: &Session, after: Oid, limit: u32) -> Result<Vec<Large
     Ok(objects)
 }
 
-async fn rights(session: &Session, oid: Oid) -> Result<Vec<Grant>, Fault> {
+async fn rights(session: &Session, oid: Oid) -> Result<Vec<GrantedPrivilege>, Fault> {
     let sql = format!(
         "SELECT CASE x.grantee WHEN 0 THEN NULL ELSE pg_get_userbyid(x.grantee) END, x.privilege_type, x.is_grantable \
          FROM pg_catalog.pg_largeobject_metadata AS m, aclexplode(m.lomacl) AS x WHERE m.oid = {oid} ORDER BY 1, 2, 3"
@@ -91,7 +91,7 @@ async fn rights(session: &Session, oid: Oid) -> Result<Vec<Grant>, Fault> {
     let rows = query_rows(session, "cannot read privileges on large objects", &sql).await?;
     Ok(rows
         .into_iter()
-        .map(|row| Grant {
+        .map(|row| GrantedPrivilege {
             grantee: row.maybe(0).map(str::to_owned),
             right: row.text(1),
             grantable: row.flag(2),

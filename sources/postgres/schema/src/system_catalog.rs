@@ -14,6 +14,6 @@ mod value_types;
 
 pub use databases::{Closure, Database, databases, half_dropped};
 pub use partitions::partitions;
-pub use relations::{Access, RelationFacts, read, read_measuring, read_one};
+pub use relations::{RelationFacts, RelationPrivileges, read, read_measuring, read_one};
 pub use sizes::{keep_smaller, sizes};
 pub use value_types::read_value_types;

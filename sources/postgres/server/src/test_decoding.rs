@@ -21,9 +21,9 @@ pub enum Line<'a> {
         xid: u32,
         time: &'a [u8],
     },
-    Change(Change<'a>),
+    Change(PrintedChange<'a>),
     Truncate {
-        tables: Vec<TableName<'a>>,
+        tables: Vec<PrintedName<'a>>,
         restart_identity: bool,
     },
     /// The output of `pg_logical_emit_message`, from its prefix on.
@@ -31,7 +31,7 @@ pub enum Line<'a> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TableName<'a> {
+pub struct PrintedName<'a> {
     pub schema: &'a [u8],
     pub name: &'a [u8],
 }
@@ -45,24 +45,24 @@ pub enum LineAction {
 
 /// A change to one row.
 #[cfg_attr(test, derive(Debug, PartialEq))]
-pub struct Change<'a> {
-    pub table: TableName<'a>,
+pub struct PrintedChange<'a> {
+    pub table: PrintedName<'a>,
     pub action: LineAction,
     /// All columns of the new row. For a deletion, those of the replica identity that are not null.
-    pub fields: Vec<Field<'a>>,
+    pub fields: Vec<PrintedField<'a>>,
     /// Likewise for an update, if the replica identity has changed or is `FULL`.
-    pub old: Option<Vec<Field<'a>>>,
+    pub old: Option<Vec<PrintedField<'a>>>,
 }
 
 #[cfg_attr(test, derive(Debug, PartialEq))]
-pub struct Field<'a> {
+pub struct PrintedField<'a> {
     pub name: &'a [u8],
     pub type_name: &'a [u8],
-    pub value: Value<'a>,
+    pub value: PrintedValue<'a>,
 }
 
 #[cfg_attr(test, derive(Debug, PartialEq))]
-pub enum Value<'a> {
+pub enum PrintedValue<'a> {
     Null,
     /// A TOAST value that the update has kept.
     Unchanged,
@@ -137,7 +137,7 @@ impl<'a> LineRest<'a> {
             old = Some(self.fields(b" new-tuple:")?);
         }
         let fields = self.fields(b" (no-tuple-data)")?;
-        self.0.is_empty().then_some(Line::Change(Change {
+        self.0.is_empty().then_some(Line::Change(PrintedChange {
             table,
             action,
             fields,
@@ -145,7 +145,7 @@ impl<'a> LineRest<'a> {
         }))
     }
 
-    fn truncation(mut self, first: TableName<'a>) -> Option<Line<'a>> {
+    fn truncation(mut self, first: PrintedName<'a>) -> Option<Line<'a>> {
         let mut tables = vec![first];
         while self.skip(b", ") {
             tables.push(self.table()?);
@@ -156,18 +156,18 @@ impl<'a> LineRest<'a> {
         })
     }
 
-    fn table(&mut self) -> Option<TableName<'a>> {
+    fn table(&mut self) -> Option<PrintedName<'a>> {
         let schema = self.identifier()?;
         self.skip(b".").then_some(())?;
         let name = self.identifier()?;
-        Some(TableName { schema, name })
+        Some(PrintedName { schema, name })
     }
 
     /// Reads fields up to `end` or the end of the line.
-    fn fields(&mut self, end: &[u8]) -> Option<Vec<Field<'a>>> {
+    fn fields(&mut self, end: &[u8]) -> Option<Vec<PrintedField<'a>>> {
         let mut fields = Vec::with_capacity(16);
         while !self.skip(end) && self.skip(b" ") {
-            fields.push(Field {
+            fields.push(PrintedField {
                 name: self.identifier()?,
                 type_name: self.type_name()?,
                 value: self.value()?,
@@ -195,16 +195,16 @@ impl<'a> LineRest<'a> {
         bracketed.strip_prefix(b"[")?.strip_suffix(b"]")
     }
 
-    fn value(&mut self) -> Option<Value<'a>> {
+    fn value(&mut self) -> Option<PrintedValue<'a>> {
         if self.skip(b"B") || self.0.first() == Some(&b'\'') {
             let quoted = self.quoted(b'\'')?;
             let inner = quoted.get(1..quoted.len() - 1)?;
-            return Some(Value::Text(undouble(inner, b'\'')));
+            return Some(PrintedValue::Text(undouble(inner, b'\'')));
         }
         Some(match self.take_until(|byte| byte == b' ') {
-            b"null" => Value::Null,
-            b"unchanged-toast-datum" => Value::Unchanged,
-            plain => Value::Text(Cow::Borrowed(plain)),
+            b"null" => PrintedValue::Null,
+            b"unchanged-toast-datum" => PrintedValue::Unchanged,
+            plain => PrintedValue::Text(Cow::Borrowed(plain)),
         })
     }
 
@@ -236,35 +236,35 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const TABLE: TableName<'_> = TableName {
+    const TABLE: PrintedName<'_> = PrintedName {
         schema: b"public",
         name: b"t",
     };
 
-    fn field<'a>(name: &'a str, type_name: &'a str, value: Value<'a>) -> Field<'a> {
-        Field {
+    fn field<'a>(name: &'a str, type_name: &'a str, value: PrintedValue<'a>) -> PrintedField<'a> {
+        PrintedField {
             name: name.as_bytes(),
             type_name: type_name.as_bytes(),
             value,
         }
     }
 
-    fn text(value: &str) -> Value<'_> {
-        Value::Text(value.as_bytes().into())
+    fn text(value: &str) -> PrintedValue<'_> {
+        PrintedValue::Text(value.as_bytes().into())
     }
 
     #[test]
     fn an_update_has_its_old_key_and_every_kind_of_value() {
         let line = b"table public.t: UPDATE: old-key: id[integer]:1 new-tuple: id[integer]:-2 \
             a[text]:'null' b[text]:null c[text[]]:unchanged-toast-datum d[bit varying]:B'01'";
-        let expected = Change {
+        let expected = PrintedChange {
             table: TABLE,
             action: LineAction::Update,
             fields: vec![
                 field("id", "integer", text("-2")),
                 field("a", "text", text("null")),
-                field("b", "text", Value::Null),
-                field("c", "text[]", Value::Unchanged),
+                field("b", "text", PrintedValue::Null),
+                field("c", "text[]", PrintedValue::Unchanged),
                 field("d", "bit varying", text("01")),
             ],
             old: Some(vec![field("id", "integer", text("1"))]),

@@ -10,7 +10,7 @@ use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_layer::point::{Piece, PointContents, PointDetails};
 use holdfast_postgres_layer::scanned_rows::{Address, LiveRows};
 use holdfast_postgres_log::changes::{CarriedColumns, ChangePosition, ChangeStream};
-use holdfast_postgres_log::fold::{Entry, Fold, Op, Version};
+use holdfast_postgres_log::fold::{Fold, FoldEntry, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::tuple::Tuple;
@@ -258,13 +258,13 @@ fn make_entry(
     order: RowOrder,
     address: Address,
     row: &[u8],
-) -> Result<Entry, Fault> {
+) -> Result<FoldEntry, Fault> {
     let row = Tuple::parse(Bytes::copy_from_slice(row), columns)?;
     let key = match order {
         RowOrder::Address => Key::join(&[Some(&address.0)])?,
         RowOrder::Columns(columns) => Key::of(&row, columns)?,
     };
-    Ok(Entry {
+    Ok(FoldEntry {
         version: Version {
             relation,
             key,

@@ -15,7 +15,7 @@ use holdfast_postgres_layer::row_balance::{CountedChanges, RowBalance, sum_net_r
 use holdfast_postgres_layer::rows::{read_version_row, relation_range};
 use holdfast_postgres_log::changes::{Event, Truncation};
 use holdfast_postgres_log::fold::{
-    ChangedKeys, Entry, Fold, FoldedRows, KeepVersions, NetChanges, Op, Version,
+    ChangedKeys, Fold, FoldEntry, FoldedRows, KeepVersions, NetChanges, Op, Version,
 };
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::multiset;
@@ -421,7 +421,7 @@ fn origins(scratch: &ScratchDir, rows: &NetChanges) -> Result<Option<ChangedKeys
     let mut fold = new_fold(scratch, KeepVersions::Last, "origins")?;
     let mut reader = rows.rows();
     while let Some(entry) = reader.next_entry()? {
-        let Entry {
+        let FoldEntry {
             version,
             op: Op::Put {
                 row,
@@ -432,7 +432,7 @@ fn origins(scratch: &ScratchDir, rows: &NetChanges) -> Result<Option<ChangedKeys
             continue;
         };
         let version = Version { key, ..version };
-        fold.put(Entry {
+        fold.put(FoldEntry {
             version,
             op: Op::Put { row, origin: None },
         })?;

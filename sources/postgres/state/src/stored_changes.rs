@@ -31,7 +31,7 @@ pub(crate) struct LayerFolds {
 }
 
 /// How one layer stores a relation's changes.
-struct LayerRelation {
+struct LayerChanges {
     stored: StoredLayout,
     /// Whether they belong into both folds.
     is_first: bool,
@@ -98,14 +98,14 @@ fn find_changed(
     state: &DatabaseState,
     relations: &[&SelectedRelation],
     place: usize,
-) -> BTreeMap<Oid, LayerRelation> {
+) -> BTreeMap<Oid, LayerChanges> {
     let has_rows = |relation: &&&SelectedRelation| {
         let entry = state.layers[place].relation(relation.layout.oid);
         relation.changes.contains(&place)
             && entry.is_some_and(|it| it.changes.is_none_or(|changes| changes.rows > 0))
     };
     let describe = |relation: &&SelectedRelation| {
-        let own = LayerRelation {
+        let own = LayerChanges {
             stored: StoredLayout::at(&state.layers, place, &relation.layout),
             is_first: relation.base == Base::Spans(place) && relation.changes.len() > 1,
         };

@@ -6,7 +6,7 @@ use holdfast_types::{ByteCount, Digest, Fault};
 use object_store::path::Path;
 use std::fmt;
 
-use crate::store::{CollectionStore, Purpose, StoredObject};
+use crate::store::{CollectionStore, ObjectPurpose, StoredObject};
 
 /// An upload and its bytes, exactly as they will be stored: compressed, and encrypted if the chain
 /// is.
@@ -43,7 +43,9 @@ impl LogUpload {
             length: self.stored.length,
             digest: self.stored.digest,
         };
-        let putting = self.store.put_framed(&self.at, framed, Purpose::Metadata);
+        let putting = self
+            .store
+            .put_framed(&self.at, framed, ObjectPurpose::Metadata);
         putting.await.map(drop)
     }
 }

@@ -8,7 +8,7 @@ use object_store::{Attribute, Attributes, PutMode, PutOptions, PutPayload};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{CollectionStore, Purpose, StoredObject};
+use super::{CollectionStore, ObjectPurpose, StoredObject};
 use crate::deadline::within;
 
 /// The deadline for writing one object, enough for a 64 MiB part at 2 Mbit/s.
@@ -37,7 +37,8 @@ impl CollectionStore {
         chunks: Vec<Bytes>,
     ) -> Result<StoredObject, Fault> {
         let stored = self.digested(&chunks).await;
-        self.put_known(at, chunks, stored, Purpose::Metadata).await
+        self.put_known(at, chunks, stored, ObjectPurpose::Metadata)
+            .await
     }
 
     /// Like [`CollectionStore::put_once`], for an object that is already framed.
@@ -45,7 +46,7 @@ impl CollectionStore {
         &self,
         at: &Path,
         framed: FramedObject,
-        purpose: Purpose,
+        purpose: ObjectPurpose,
     ) -> Result<StoredObject, Fault> {
         let stored = StoredObject {
             length: framed.length,
@@ -63,11 +64,11 @@ impl CollectionStore {
         at: &Path,
         chunks: Vec<Bytes>,
         stored: StoredObject,
-        purpose: Purpose,
+        purpose: ObjectPurpose,
     ) -> Result<StoredObject, Fault> {
         let mut attributes = Attributes::new();
         let class = self.store_uri().data_class();
-        if let (Purpose::Data, Some(class)) = (purpose, class) {
+        if let (ObjectPurpose::Data, Some(class)) = (purpose, class) {
             attributes.insert(Attribute::StorageClass, class.to_owned().into());
         }
         let payload: PutPayload = chunks.into_iter().collect();

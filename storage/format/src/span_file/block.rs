@@ -107,7 +107,7 @@ impl fmt::Debug for GroupValues {
 }
 
 /// An entry, as byte ranges of its block's keys and of the block itself.
-struct Version {
+struct EntryRanges {
     key: Range<usize>,
     position: Position,
     value: Option<Range<usize>>,
@@ -117,11 +117,11 @@ struct Version {
 pub(super) struct DecodedBlock {
     block: Bytes,
     keys: Bytes,
-    versions: Vec<Version>,
+    versions: Vec<EntryRanges>,
 }
 
 impl DecodedBlock {
-    fn key(&self, version: &Version) -> &[u8] {
+    fn key(&self, version: &EntryRanges) -> &[u8] {
         self.keys.get(version.key.clone()).unwrap_or_default()
     }
 
@@ -205,7 +205,7 @@ pub(super) fn decode(
                 Some(start..start.saturating_add(length))
             }
         };
-        versions.push(Version {
+        versions.push(EntryRanges {
             key,
             position,
             value,
@@ -220,7 +220,7 @@ pub(super) fn decode(
         keys,
         versions,
     };
-    let is_before = |left: &Version, right: &Version| {
+    let is_before = |left: &EntryRanges, right: &EntryRanges| {
         let left_key = decoded.key(left);
         let right_key = decoded.key(right);
         order(left_key, left.position, right_key, right.position).is_lt()

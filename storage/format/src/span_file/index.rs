@@ -14,7 +14,7 @@ use crate::wire::{Decoder, corrupted, position_kind};
 
 /// One block, as the index describes it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Block {
+pub struct SpanBlock {
     /// Its bytes in the file.
     pub bytes: Range<u64>,
     /// Row versions in it.
@@ -25,7 +25,7 @@ pub struct Block {
     checksum: [u8; 16],
 }
 
-impl fmt::Debug for Block {
+impl fmt::Debug for SpanBlock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Block({:?}, {} rows)", self.bytes, self.rows)
     }
@@ -63,7 +63,7 @@ impl SpanTail {
 #[derive(Clone)]
 pub struct SpanIndex {
     kind: PositionKind,
-    blocks: Vec<Block>,
+    blocks: Vec<SpanBlock>,
     rows: RowCount,
     logical: ByteCount,
     keys: Option<(Bytes, Bytes)>,
@@ -102,7 +102,7 @@ impl SpanIndex {
     fn parse_footer(footer: &[u8], footer_offset: u64, kind: PositionKind) -> Result<Self, Fault> {
         let mut decoder = Decoder::new(footer, WHAT);
         let count = decoder.u32()?;
-        let mut blocks: Vec<Block> = Vec::new();
+        let mut blocks: Vec<SpanBlock> = Vec::new();
         let mut offset = HEADER_LENGTH;
         let mut rows = 0u64;
         for _ in 0..count {
@@ -151,7 +151,7 @@ impl SpanIndex {
 
     /// Returns the blocks, in order.
     #[must_use]
-    pub fn blocks(&self) -> &[Block] {
+    pub fn blocks(&self) -> &[SpanBlock] {
         &self.blocks
     }
 
@@ -197,7 +197,7 @@ impl SpanIndex {
     ///
     /// # Errors
     /// `Corrupted` if the bytes do not match the block.
-    pub fn decode(&self, block: &Block, stored: Bytes) -> Result<Vec<Entry>, Fault> {
+    pub fn decode(&self, block: &SpanBlock, stored: Bytes) -> Result<Vec<Entry>, Fault> {
         Ok(self.verify(block, stored)?.into_entries())
     }
 
@@ -208,14 +208,14 @@ impl SpanIndex {
     /// `Corrupted` also if the range has a deletion, or a key of less than four bytes.
     pub fn decode_values(
         &self,
-        block: &Block,
+        block: &SpanBlock,
         stored: Bytes,
         range: &KeyRange,
     ) -> Result<Vec<GroupValues>, Fault> {
         self.verify(block, stored)?.values(range)
     }
 
-    fn verify(&self, block: &Block, stored: Bytes) -> Result<DecodedBlock, Fault> {
+    fn verify(&self, block: &SpanBlock, stored: Bytes) -> Result<DecodedBlock, Fault> {
         if checksum(&stored) != block.checksum {
             return Err(corrupted(WHAT, "the checksum of a block does not match"));
         }
@@ -241,7 +241,7 @@ impl SpanIndex {
     }
 }
 
-fn parse_block(decoder: &mut Decoder<'_>, offset: u64) -> Result<Block, Fault> {
+fn parse_block(decoder: &mut Decoder<'_>, offset: u64) -> Result<SpanBlock, Fault> {
     let stored_length = decoder.u32()?;
     let raw_length = decoder.u32()?;
     let rows = decoder.u32()?;
@@ -257,7 +257,7 @@ fn parse_block(decoder: &mut Decoder<'_>, offset: u64) -> Result<Block, Fault> {
     if !is_sane {
         return Err(decoder.damaged("a block's lengths are invalid"));
     }
-    Ok(Block {
+    Ok(SpanBlock {
         bytes: offset..offset.saturating_add(u64::from(stored_length)),
         rows: RowCount(u64::from(rows)),
         first_key,

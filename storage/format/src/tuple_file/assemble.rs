@@ -5,7 +5,7 @@
 
 use holdfast_types::Fault;
 
-use super::decoder::{Column, FieldWidth};
+use super::decoder::{DecodedColumn, FieldWidth};
 use super::shuffle::unshuffle;
 use super::{COUNT_LENGTH, FORM, LENGTH_LENGTH, NULL};
 
@@ -25,7 +25,7 @@ struct ColumnOffset {
 
 /// Returns the rows and the end offset of each.
 pub(super) fn assemble(
-    columns: &[Column],
+    columns: &[DecodedColumn],
     stored: &[u8],
     rows: usize,
     logical: usize,
@@ -78,7 +78,7 @@ fn inconsistent() -> Fault {
 }
 
 /// Returns the end offset of each row.
-fn ends_of(columns: &[Column], rows: usize) -> Vec<u32> {
+fn ends_of(columns: &[DecodedColumn], rows: usize) -> Vec<u32> {
     let fixed = columns.iter().fold(COUNT_LENGTH, |sum, column| {
         let field = match column.shape {
             FieldWidth::Fixed(width) => width as usize,
@@ -116,7 +116,7 @@ impl Tile<'_> {
     /// accesses were in bounds.
     fn write(
         &mut self,
-        column: &Column,
+        column: &DecodedColumn,
         stored: &[u8],
         first: usize,
         used: &mut ColumnOffset,

@@ -4,11 +4,10 @@ use holdfast_types::Fault;
 
 use super::dictionary::{self, Dictionary, Size};
 use super::fields::{FieldBuffer, Fields};
-use super::recodings;
 use super::shuffle::shuffle;
-use super::streams::{ColumnOutput, Compressor, SearchChoices, Stream, is_worthwhile};
+use super::streams::{ColumnOutput, Compressor, SearchChoices, StreamContent, is_worthwhile};
 use super::words::{self, Words};
-use super::{MAX_SHUFFLED_WIDTH, head};
+use super::{MAX_SHUFFLED_WIDTH, head, recodings};
 use crate::wire::Encoder;
 
 /// The minimum number of rows that makes recoding worthwhile.
@@ -142,15 +141,15 @@ impl FieldEncoder {
         write_head(code, fields.width().map(u64::from), fields, output)?;
         if !fields.is_constant {
             planes_of(fields.lengths, size, &mut self.bytes);
-            output.planes(Stream::Lengths, &self.bytes, (1 << size) / 2)?;
+            output.planes(StreamContent::Lengths, &self.bytes, (1 << size) / 2)?;
         }
         if is_by_words {
             self.words.write(fields, output)
         } else if is_shuffled {
             shuffle(fields.data, fields.longest as usize, &mut self.bytes);
-            output.planes(Stream::Planes, &self.bytes, fields.longest as usize)
+            output.planes(StreamContent::Planes, &self.bytes, fields.longest as usize)
         } else {
-            let stream = Stream::of_text(fields.data.len(), fields.lengths.len());
+            let stream = StreamContent::of_text(fields.data.len(), fields.lengths.len());
             output.stream(stream, fields.data)
         }
     }
@@ -174,7 +173,7 @@ pub(super) fn write_head(
         start.varint(number);
     }
     output.stored.extend_from_slice(&start.0);
-    output.stream(Stream::Nulls, fields.nulls)
+    output.stream(StreamContent::Nulls, fields.nulls)
 }
 
 /// Returns the length encoding: 0 if all lengths are equal, otherwise a code for the bytes that the

@@ -8,12 +8,11 @@ use std::ops::Range;
 use super::assemble::assemble;
 use super::dictionary::Size;
 use super::index::min_rows_length;
-use super::recodings;
 use super::recodings::Recoding;
 use super::words::{self, WordBuffers};
 use super::{
     BLOCK_SIZE, FORM, MAX_SHUFFLED_WIDTH, NULL, STREAM_ZSTD, TupleBlock, TupleIndex, TupleRows,
-    VERSION_LARGE_DICTIONARY, VERSION_RECODED, column_too_long, head, unknown_encoding,
+    VERSION_LARGE_DICTIONARY, VERSION_RECODED, column_too_long, head, recodings, unknown_encoding,
 };
 use crate::indexed_file::checksum;
 use crate::wire::Decoder;
@@ -26,7 +25,7 @@ use crate::wire::Decoder;
 #[derive(Default)]
 pub struct TupleDecoder {
     zstd: Option<zstd::bulk::Decompressor<'static>>,
-    columns: Vec<Column>,
+    columns: Vec<DecodedColumn>,
     stream: Vec<u8>,
     numbers: Vec<u64>,
     words: WordBuffers,
@@ -53,7 +52,7 @@ pub(super) enum FieldWidth {
 
 /// A column of the block that is being read.
 #[derive(Debug, Default)]
-pub(super) struct Column {
+pub(super) struct DecodedColumn {
     pub(super) shape: FieldWidth,
     /// For a varied column, the field length of each row, or [`NULL`].
     pub(super) lengths: Vec<u32>,
@@ -65,7 +64,7 @@ pub(super) struct Column {
     pub(super) unpacked: Vec<u8>,
 }
 
-impl Column {
+impl DecodedColumn {
     /// Returns the non-null fields, concatenated or shuffled.
     pub(super) fn data<'a>(&'a self, stored: &'a [u8]) -> &'a [u8] {
         match &self.in_place {
@@ -99,7 +98,7 @@ impl TupleIndex {
             .and_then(|bytes| usize::try_from(bytes).ok())
             .ok_or_else(|| FORM.damaged("a block's lengths are invalid"))?;
         let count = usize::from(self.columns());
-        decoder.columns.resize_with(count, Column::default);
+        decoder.columns.resize_with(count, DecodedColumn::default);
         let mut at = 0;
         for number in 0..count {
             decoder.column(number, stored, &mut at, rows, &mut budget, self.version())?;

@@ -7,7 +7,7 @@ use super::column::write_head;
 use super::decoder::BlockInput;
 use super::fields::Fields;
 use super::recodings::Recoding;
-use super::streams::{ColumnOutput, Stream};
+use super::streams::{ColumnOutput, StreamContent};
 use super::{MAX_BLOCK_ROWS, column_too_long, unknown_encoding};
 use crate::wire::Encoder;
 
@@ -52,7 +52,7 @@ impl Size {
 
 /// A distinct value.
 #[derive(Debug, Clone)]
-struct Entry {
+struct DictionaryValue {
     /// See [`signature`].
     signature: u64,
     /// The value's first place in the column's data.
@@ -63,7 +63,7 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(super) struct Dictionary {
     size: Size,
-    entries: Vec<Entry>,
+    entries: Vec<DictionaryValue>,
     /// A hash table. A slot holds an entry's index plus one; 0 is a free slot.
     table: Vec<u16>,
     indices: Vec<u16>,
@@ -111,7 +111,7 @@ impl Dictionary {
             let Some(entry) = self.entries.get(usize::from(index)) else {
                 let at = data.len().wrapping_sub(start.len());
                 let place = at..at.wrapping_add(length);
-                self.entries.push(Entry { signature, place });
+                self.entries.push(DictionaryValue { signature, place });
                 *slot = self.entries.len() as u16;
                 return Some(slot.wrapping_sub(1));
             };
@@ -173,16 +173,16 @@ pub(super) fn write(
             output.stored.extend_from_slice(&list.0);
             bytes.clear();
             bytes.extend(indices.map(|index| index as u8));
-            output.stream(Stream::Indices, bytes)
+            output.stream(StreamContent::Indices, bytes)
         }
         Size::Large => {
             planes_of(values().map(|value| value.len() as u16), bytes);
-            output.stream(Stream::EntryLengths, bytes)?;
+            output.stream(StreamContent::EntryLengths, bytes)?;
             bytes.clear();
             values().for_each(|value| bytes.extend_from_slice(value));
-            output.stream(Stream::Entries, bytes)?;
+            output.stream(StreamContent::Entries, bytes)?;
             planes_of(indices, bytes);
-            output.planes(Stream::Indices, bytes, 2)
+            output.planes(StreamContent::Indices, bytes, 2)
         }
     }
 }

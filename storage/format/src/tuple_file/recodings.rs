@@ -4,13 +4,12 @@
 use holdfast_types::Fault;
 
 use super::column::write_head;
-use super::decimal;
-use super::decoder::{BlockInput, Column, FieldWidth};
+use super::decoder::{BlockInput, DecodedColumn, FieldWidth};
 use super::dictionary::{self, Size};
 use super::fields::Fields;
 use super::numbers::Packing;
-use super::streams::{ColumnOutput, Stream};
-use super::{NULL, head, unknown_encoding};
+use super::streams::{ColumnOutput, StreamContent};
+use super::{NULL, decimal, head, unknown_encoding};
 use crate::wire::Encoder;
 
 /// How the fields of a column are recoded.
@@ -67,7 +66,7 @@ pub(super) fn write_numbers(
     packing.encode(&mut form);
     output.stored.extend_from_slice(&form.0);
     packing.planes(numbers, planes);
-    output.planes(Stream::Planes, planes, packing.length(1))?;
+    output.planes(StreamContent::Planes, planes, packing.length(1))?;
     Ok(true)
 }
 
@@ -101,7 +100,7 @@ fn convert(fields: Fields<'_>, numbers: &mut Vec<u64>) -> Option<(Recoding, u64)
 pub(super) fn read(
     (recoding, argument): (Recoding, u64),
     source: &mut BlockInput<'_>,
-    column: &mut Column,
+    column: &mut DecodedColumn,
     rows: usize,
     present: usize,
     (stream, numbers): (&mut Vec<u8>, &mut Vec<u64>),
@@ -158,7 +157,7 @@ fn set_fields<const N: usize>(fields: impl ExactSizeIterator<Item = [u8; N]>, da
 }
 
 /// Sets the lengths of the non-null fields. `lengths` holds one length for all, or one for each.
-fn set_lengths(column: &mut Column, lengths: &[u32], rows: usize, present: usize) {
+fn set_lengths(column: &mut DecodedColumn, lengths: &[u32], rows: usize, present: usize) {
     column.shape = FieldWidth::Varied;
     match lengths.first() {
         _ if rows != present => {

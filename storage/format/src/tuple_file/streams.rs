@@ -22,7 +22,7 @@ const BLOCK_OVERHEAD: usize = 64;
 
 /// The content of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stream {
+pub(super) enum StreamContent {
     Nulls,
     Lengths,
     /// Byte planes of shuffled fields or packed numbers.
@@ -42,7 +42,7 @@ pub(super) enum Stream {
     LongTexts,
 }
 
-impl Stream {
+impl StreamContent {
     const COUNT: usize = Self::LongTexts as usize + 1;
 
     /// Chooses the stream of a text from its total bytes and number of fields.
@@ -54,7 +54,7 @@ impl Stream {
         }
     }
 
-    const fn search(self) -> Search {
+    const fn search(self) -> MatchSearch {
         let (window_log, hash_log, min_match) = match self {
             // Matches of a few words are worthwhile.
             Self::Codes => (20, 14, 5),
@@ -65,7 +65,7 @@ impl Stream {
             Self::LongTexts => (21, 15, 7),
             _ => (19, 14, 6),
         };
-        Search {
+        MatchSearch {
             window_log,
             hash_log,
             min_match,
@@ -75,7 +75,7 @@ impl Stream {
 
 /// The parameters of zstd's search for matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Search {
+struct MatchSearch {
     window_log: u32,
     hash_log: u32,
     min_match: u32,
@@ -83,7 +83,7 @@ struct Search {
 
 /// Finds little more than runs. In digits and in columns of a few values, other matches are
 /// accidental. They take most of the time, and more bytes than Huffman codes.
-const BRIEF: Search = Search {
+const BRIEF: MatchSearch = MatchSearch {
     window_log: 19,
     hash_log: 6,
     min_match: 7,
@@ -102,14 +102,14 @@ enum SearchChoice {
 
 /// The search for each stream of a column. The blocks of a relation are similar.
 #[derive(Debug, Default)]
-pub(super) struct SearchChoices([SearchChoice; Stream::COUNT]);
+pub(super) struct SearchChoices([SearchChoice; StreamContent::COUNT]);
 
 /// Compresses streams.
 pub(super) struct Compressor {
     zstd: zstd::bulk::Compressor<'static>,
     is_tuned: bool,
     /// The search that the parameters are set for.
-    search: Option<Search>,
+    search: Option<MatchSearch>,
 }
 
 impl Compressor {
@@ -128,7 +128,7 @@ impl Compressor {
     /// Appends a zstd frame, and updates the choice for the next block.
     fn compress_by_choice(
         &mut self,
-        stream: Stream,
+        stream: StreamContent,
         choice: &mut SearchChoice,
         bytes: &[u8],
         planes: usize,
@@ -162,7 +162,7 @@ impl Compressor {
 
     fn compress(
         &mut self,
-        search: Search,
+        search: MatchSearch,
         bytes: &[u8],
         planes: usize,
         stored: &mut Vec<u8>,
@@ -217,14 +217,14 @@ pub(super) struct ColumnOutput<'a> {
 
 impl ColumnOutput<'_> {
     /// Writes a stream, compressed only if that makes it shorter. Omits an empty stream.
-    pub(super) fn stream(&mut self, stream: Stream, bytes: &[u8]) -> Result<(), Fault> {
+    pub(super) fn stream(&mut self, stream: StreamContent, bytes: &[u8]) -> Result<(), Fault> {
         self.planes(stream, bytes, 1)
     }
 
     /// Writes a stream that consists of a number of equally long byte planes.
     pub(super) fn planes(
         &mut self,
-        stream: Stream,
+        stream: StreamContent,
         bytes: &[u8],
         planes: usize,
     ) -> Result<(), Fault> {
@@ -289,12 +289,14 @@ mod tests {
                 choices: &mut choices,
                 stored: &mut Vec::new(),
             };
-            output.stream(Stream::Literals, bytes).expect("written");
+            output
+                .stream(StreamContent::Literals, bytes)
+                .expect("written");
             let back = zstd::bulk::decompress(&output.stored[4..], bytes.len());
             assert!(back.expect("one frame") == bytes);
             output.stored.len()
         });
-        (lengths, choices.0[Stream::Literals as usize])
+        (lengths, choices.0[StreamContent::Literals as usize])
     }
 
     #[test]

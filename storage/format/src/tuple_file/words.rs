@@ -13,7 +13,7 @@ mod split;
 use holdfast_types::Fault;
 
 use super::fields::Fields;
-use super::streams::{ColumnOutput, Stream, is_worthwhile};
+use super::streams::{ColumnOutput, StreamContent, is_worthwhile};
 use crate::wire::Encoder;
 use count::WordCounter;
 use encode::TextEncoder;
@@ -101,7 +101,7 @@ impl Words {
         text: Fields<'_>,
         output: &mut ColumnOutput<'_>,
     ) -> Result<bool, Fault> {
-        let stream = Stream::of_text(text.data.len(), text.lengths.len());
+        let stream = StreamContent::of_text(text.data.len(), text.lengths.len());
         let data = text.data.get(..TRIAL).unwrap_or(text.data);
         let plain = output.measure(|output| output.stream(stream, data))?;
         let by_words = output.measure(|output| self.write(Fields { data, ..text }, output))?;
@@ -128,12 +128,12 @@ impl Words {
             head.varint(count as u64);
         }
         output.stored.extend_from_slice(&head.0);
-        output.stream(Stream::EntryLengths, &self.entries.lengths)?;
-        output.stream(Stream::Entries, &self.entries.bytes)?;
-        output.stream(Stream::Codes, &encoded.firsts)?;
-        output.stream(Stream::SecondBytes, &encoded.seconds)?;
-        output.stream(Stream::LiteralLengths, &encoded.literals.lengths)?;
-        output.stream(Stream::Literals, &encoded.literals.bytes)
+        output.stream(StreamContent::EntryLengths, &self.entries.lengths)?;
+        output.stream(StreamContent::Entries, &self.entries.bytes)?;
+        output.stream(StreamContent::Codes, &encoded.firsts)?;
+        output.stream(StreamContent::SecondBytes, &encoded.seconds)?;
+        output.stream(StreamContent::LiteralLengths, &encoded.literals.lengths)?;
+        output.stream(StreamContent::Literals, &encoded.literals.bytes)
     }
 }
 

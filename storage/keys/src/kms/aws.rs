@@ -19,7 +19,7 @@ use super::error_tables::{AWS_KMS, ErrorClass};
 use super::exchange::{
     KmsClient, KmsEnvironment, from_base64, refused, request, to_base64, wrapped,
 };
-use super::parameters::{Parameters, invalid};
+use super::parameters::{KmsParameters, invalid};
 use super::response::KmsResponse;
 use super::sts::{assume, read_roles};
 use super::{Kms, UnwrapOutcome};
@@ -51,7 +51,7 @@ fn visible(name: &str, text: &str) -> Result<(), Fault> {
 }
 
 impl AwsKey {
-    pub(super) fn read(key: String, parameters: &mut Parameters) -> Result<Self, Fault> {
+    pub(super) fn read(key: String, parameters: &mut KmsParameters) -> Result<Self, Fault> {
         let region = parameters.need("REGION")?;
         let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
         if !region.chars().all(is_name) {

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::error_tables::{AZURE_LOGIN, AZURE_MACHINE, AZURE_VAULT, ErrorClass};
 use super::exchange::{KmsClient, KmsEnvironment, encode_form, refused, request};
-use super::parameters::{Parameters, invalid};
+use super::parameters::{KmsParameters, invalid};
 use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
 
@@ -75,7 +75,7 @@ fn is_name(text: &str) -> bool {
 }
 
 impl AzureKey {
-    pub(super) fn read(path: &str, parameters: &mut Parameters) -> Result<Self, Fault> {
+    pub(super) fn read(path: &str, parameters: &mut KmsParameters) -> Result<Self, Fault> {
         let (key, version) = match path.split_once('/') {
             Some((key, version)) if is_name(key) && is_name(version) => (key, version),
             _ => {
@@ -165,7 +165,7 @@ impl fmt::Debug for Azure {
 }
 
 #[derive(Deserialize)]
-struct Token {
+struct AzureToken {
     access_token: Secret,
 }
 
@@ -215,7 +215,7 @@ impl Azure {
         if !response.is_success() {
             return Err(refused(&label, "log in", &AZURE_LOGIN, &response));
         }
-        Ok(response.json::<Token>(&label)?.access_token)
+        Ok(response.json::<AzureToken>(&label)?.access_token)
     }
 
     async fn call(&self, action: &str, value: &[u8]) -> Result<KmsResponse, Fault> {

@@ -19,7 +19,7 @@ use super::error_tables::{ErrorClass, GOOGLE_KMS};
 use super::exchange::{
     KmsClient, KmsEnvironment, from_base64, refused, request, to_base64, wrapped,
 };
-use super::parameters::{Parameters, invalid};
+use super::parameters::{KmsParameters, invalid};
 use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
 
@@ -44,7 +44,7 @@ enum GcpLogin {
 }
 
 impl GcpKey {
-    pub(super) fn read(name: String, parameters: &mut Parameters) -> Result<Self, Fault> {
+    pub(super) fn read(name: String, parameters: &mut KmsParameters) -> Result<Self, Fault> {
         let parts: Vec<&str> = name.split('/').collect();
         let is_part = |text: &&str| {
             !text.is_empty()

@@ -14,13 +14,13 @@ pub(super) fn invalid(message: impl Into<String>) -> Fault {
 }
 
 /// The parameters of a URI. Each is taken by name, and any that remain are unknown.
-pub(super) struct Parameters {
+pub(super) struct KmsParameters {
     scheme: String,
     values: BTreeMap<String, String>,
     secrets: Vec<Secret>,
 }
 
-impl Parameters {
+impl KmsParameters {
     pub(super) fn read(url: &Url) -> Result<Self, Fault> {
         let mut values = BTreeMap::new();
         for (name, value) in url.query_pairs() {

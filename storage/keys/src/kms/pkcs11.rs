@@ -117,7 +117,7 @@ impl TokenKey {
     }
 
     pub(super) fn connect(&self, env: &Env) -> Box<dyn Kms> {
-        Box::new(Token {
+        Box::new(HardwareToken {
             key: self.clone(),
             env: env.clone(),
         })
@@ -207,19 +207,19 @@ impl TokenKey {
     }
 }
 
-struct Token {
+struct HardwareToken {
     key: TokenKey,
     env: Env,
 }
 
-impl fmt::Debug for Token {
+impl fmt::Debug for HardwareToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Token({})", self.key.label())
     }
 }
 
 #[async_trait]
-impl Kms for Token {
+impl Kms for HardwareToken {
     async fn wrap(&self, context: &str, key: &[u8; 32]) -> Result<Bytes, Fault> {
         let token = self.key.clone();
         let env = self.env.clone();

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use url::Url;
 
 use super::exchange::KmsEnvironment;
-use super::parameters::{Parameters, invalid};
+use super::parameters::{KmsParameters, invalid};
 use super::{Kms, aws, azure, gcp, vault};
 
 /// The replacement for a secret.
@@ -20,13 +20,13 @@ const REDACTED: &str = "redacted";
 pub struct KmsUri {
     kind: WrapKind,
     label: String,
-    service: Service,
+    service: KmsService,
     /// The secrets to redact from the service's errors.
     secrets: Vec<Secret>,
 }
 
 #[derive(Clone)]
-enum Service {
+enum KmsService {
     Aws(aws::AwsKey),
     Vault(vault::VaultKey),
     Gcp(gcp::GcpKey),
@@ -58,10 +58,10 @@ impl KmsUri {
     /// Returns the files on the coordinators that the URI names.
     pub(crate) fn local_files(&self) -> Vec<String> {
         match &self.service {
-            Service::Aws(_) | Service::Gcp(_) | Service::Azure(_) => Vec::new(),
-            Service::Vault(key) => key.local_files(),
+            KmsService::Aws(_) | KmsService::Gcp(_) | KmsService::Azure(_) => Vec::new(),
+            KmsService::Vault(key) => key.local_files(),
             #[cfg(feature = "pkcs11")]
-            Service::Pkcs11(key) => key.local_files(),
+            KmsService::Pkcs11(key) => key.local_files(),
         }
     }
 
@@ -73,12 +73,12 @@ impl KmsUri {
     ) -> Result<Box<dyn Kms>, Fault> {
         let named = |fault: Fault| self.redact(fault.context(&self.label));
         match &self.service {
-            Service::Aws(key) => key.connect(environment, env).map_err(named),
-            Service::Vault(key) => key.connect(environment, env).map_err(named),
-            Service::Gcp(key) => key.connect(environment, env).map_err(named),
-            Service::Azure(key) => key.connect(environment, env).map_err(named),
+            KmsService::Aws(key) => key.connect(environment, env).map_err(named),
+            KmsService::Vault(key) => key.connect(environment, env).map_err(named),
+            KmsService::Gcp(key) => key.connect(environment, env).map_err(named),
+            KmsService::Azure(key) => key.connect(environment, env).map_err(named),
             #[cfg(feature = "pkcs11")]
-            Service::Pkcs11(key) => Ok(key.connect(env)),
+            KmsService::Pkcs11(key) => Ok(key.connect(env)),
         }
     }
 
@@ -133,26 +133,26 @@ impl FromStr for KmsUri {
                 "a KMS URI cannot have a user, password or fragment",
             ));
         }
-        let mut parameters = Parameters::read(&url)?;
+        let mut parameters = KmsParameters::read(&url)?;
         let (kind, label, service) = match url.scheme() {
             "aws" | "aws-kms" => {
                 refuse_host(&url)?;
                 let key = aws::AwsKey::read(path_of(&url)?, &mut parameters)?;
-                (WrapKind::Aws, key.label(), Service::Aws(key))
+                (WrapKind::Aws, key.label(), KmsService::Aws(key))
             }
             "vault" | "openbao" => {
                 let key = vault::VaultKey::read(&url, path_of(&url)?, &mut parameters)?;
-                (WrapKind::Vault, key.label(), Service::Vault(key))
+                (WrapKind::Vault, key.label(), KmsService::Vault(key))
             }
             "gs" | "gcp-kms" => {
                 refuse_host(&url)?;
                 let key = gcp::GcpKey::read(path_of(&url)?, &mut parameters)?;
-                (WrapKind::Gcp, key.label(), Service::Gcp(key))
+                (WrapKind::Gcp, key.label(), KmsService::Gcp(key))
             }
             "azure-kms" => {
                 refuse_host(&url)?;
                 let key = azure::AzureKey::read(&path_of(&url)?, &mut parameters)?;
-                (WrapKind::Azure, key.label(), Service::Azure(key))
+                (WrapKind::Azure, key.label(), KmsService::Azure(key))
             }
             "external" => {
                 return Err(Fault::unsupported(
@@ -182,7 +182,7 @@ fn pkcs11(text: &str) -> Result<KmsUri, Fault> {
     Ok(KmsUri {
         kind: WrapKind::Pkcs11,
         label: key.label(),
-        service: Service::Pkcs11(key),
+        service: KmsService::Pkcs11(key),
         secrets,
     })
 }

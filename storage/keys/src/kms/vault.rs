@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::error_tables::{ErrorClass, VAULT};
 use super::exchange::{KmsClient, KmsEnvironment, from_base64, refused, request, to_base64};
-use super::parameters::{Parameters, invalid};
+use super::parameters::{KmsParameters, invalid};
 use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
 
@@ -51,7 +51,7 @@ impl VaultKey {
     pub(super) fn read(
         url: &Url,
         path: String,
-        parameters: &mut Parameters,
+        parameters: &mut KmsParameters,
     ) -> Result<Self, Fault> {
         let host = url.host_str().unwrap_or_default();
         if host.is_empty() {
@@ -207,7 +207,7 @@ struct Auth {
 }
 
 #[derive(Deserialize)]
-struct Data<T> {
+struct VaultData<T> {
     data: T,
 }
 
@@ -299,7 +299,7 @@ impl Kms for Vault {
             return Err(refused(&label, "wrap a key", &VAULT, &response));
         }
         // Vault's ciphertext is text in its own format, which includes the key version.
-        let encrypted: Data<VaultCiphertext> = response.json(&label)?;
+        let encrypted: VaultData<VaultCiphertext> = response.json(&label)?;
         Ok(encrypted.data.ciphertext.into())
     }
 
@@ -314,7 +314,7 @@ impl Kms for Vault {
         });
         let response = self.call("decrypt", &body).await?;
         if response.is_success() {
-            let decrypted: Data<VaultPlaintext> = response.json(&label)?;
+            let decrypted: VaultData<VaultPlaintext> = response.json(&label)?;
             return from_base64(&label, decrypted.data.plaintext.expose()).map(UnwrapOutcome::Key);
         }
         match VAULT.meaning(&response) {

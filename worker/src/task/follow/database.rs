@@ -74,7 +74,7 @@ struct DatabaseFollower<'a> {
 }
 
 /// A reader of the log, from where the collection's segments end.
-struct Connection<'a> {
+struct LogConnection<'a> {
     follower: Box<dyn LogFollower>,
     writer: SegmentWriter<'a>,
     data: DataWriter<'a>,
@@ -199,7 +199,7 @@ impl<'a> DatabaseFollower<'a> {
         }
         // An earlier attempt's position may be of another timeline.
         self.queue.take_releasable();
-        let Connection {
+        let LogConnection {
             follower,
             writer,
             data,
@@ -277,7 +277,7 @@ impl<'a> DatabaseFollower<'a> {
     }
 
     /// Finds the end of the collected log, and starts reading there.
-    async fn connect(&self) -> Result<Connection<'a>, Halt> {
+    async fn connect(&self) -> Result<LogConnection<'a>, Halt> {
         let member = self.member;
         let context = self.member.context;
         let base = &self.base;
@@ -331,7 +331,7 @@ impl<'a> DatabaseFollower<'a> {
         };
 
         let owner = (base.member, self.id, timeline);
-        Ok(Connection {
+        Ok(LogConnection {
             follower,
             writer: SegmentWriter::new(data.clone(), owner, (start, until)),
             data,

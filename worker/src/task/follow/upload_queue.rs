@@ -62,7 +62,7 @@ pub(super) struct QueuedObject {
     pub(super) reach: Option<SegmentReach>,
 }
 
-struct QueueState {
+struct UploadQueueState {
     /// The oldest first. An object stays until it is stored, and a segment until it is committed.
     objects: VecDeque<Arc<QueuedObject>>,
     spool_file: Weak<SpoolFile>,
@@ -81,13 +81,13 @@ struct QueueState {
 /// The upload queue of one database. Its reader and its point maker add objects, and one uploader takes them.
 pub(super) struct UploadQueue<'a> {
     context: &'a TaskContext,
-    state: watch::Sender<QueueState>,
+    state: watch::Sender<UploadQueueState>,
 }
 
 impl<'a> UploadQueue<'a> {
     /// Creates an empty queue. `first` describes the database before its first segment.
     pub(super) fn new(context: &'a TaskContext, first: LogReport) -> Self {
-        let state = watch::Sender::new(QueueState {
+        let state = watch::Sender::new(UploadQueueState {
             objects: VecDeque::new(),
             spool_file: Weak::new(),
             is_stalled: false,
@@ -100,7 +100,7 @@ impl<'a> UploadQueue<'a> {
     }
 
     /// Waits until `look` returns a value, unless the task is stopped first.
-    async fn wait_for<T>(&self, look: impl Fn(&QueueState) -> Option<T>) -> Result<T, Halt> {
+    async fn wait_for<T>(&self, look: impl Fn(&UploadQueueState) -> Option<T>) -> Result<T, Halt> {
         let mut receiver = self.state.subscribe();
         loop {
             let value = look(&receiver.borrow_and_update());
@@ -127,7 +127,7 @@ impl<'a> UploadQueue<'a> {
 
     /// Waits until the queue is empty or the store is stalled. Returns whether it is stalled.
     pub(super) async fn wait_for_store(&self) -> Result<bool, Halt> {
-        let look = |state: &QueueState| {
+        let look = |state: &UploadQueueState| {
             (state.objects.is_empty() || state.is_stalled).then_some(state.is_stalled)
         };
         self.wait_for(look).await

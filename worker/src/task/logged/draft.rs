@@ -11,13 +11,13 @@ use super::misused;
 use crate::bounds::MAX_LOGGED_OBJECT_BYTES;
 
 /// The data written to an object so far.
-struct Contents<W> {
+struct DraftContents<W> {
     writer: W,
     chunks: Vec<Bytes>,
     stored: u64,
 }
 
-impl<W> Contents<W> {
+impl<W> DraftContents<W> {
     fn take(&mut self, chunk: Bytes) -> Result<(), Fault> {
         self.stored = self.stored.saturating_add(chunk.len() as u64);
         if self.stored > MAX_LOGGED_OBJECT_BYTES {
@@ -32,8 +32,8 @@ impl<W> Contents<W> {
 
 /// Whether a draft can take more rows.
 enum DraftState<W> {
-    Ready(Contents<W>),
-    Packing(BoxFuture<'static, Result<Contents<W>, Fault>>),
+    Ready(DraftContents<W>),
+    Packing(BoxFuture<'static, Result<DraftContents<W>, Fault>>),
     /// A call was abandoned or failed.
     Lost,
 }
@@ -47,7 +47,7 @@ pub(crate) struct ObjectDraft<W> {
 
 impl<W: Send + 'static> ObjectDraft<W> {
     pub(crate) fn new(env: &Env, writer: W) -> Self {
-        let contents = Contents {
+        let contents = DraftContents {
             writer,
             chunks: Vec::new(),
             stored: 0,
@@ -58,7 +58,7 @@ impl<W: Send + 'static> ObjectDraft<W> {
         }
     }
 
-    async fn contents(&mut self) -> Result<Contents<W>, Fault> {
+    async fn contents(&mut self) -> Result<DraftContents<W>, Fault> {
         match std::mem::replace(&mut self.state, DraftState::Lost) {
             DraftState::Ready(contents) => Ok(contents),
             DraftState::Packing(packing) => packing.await,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::bounds::{MANIFEST_DEADLINE, SOURCE_CALL_DEADLINE};
 use crate::task::context::TaskContext;
-use crate::task::cut::Cutter;
+use crate::task::cut::SpanCutter;
 use crate::task::halt::Halt;
 use crate::task::layers::{JobLayers, job_layers};
 use crate::task::logged::CollectedRows;
@@ -63,7 +63,7 @@ pub(crate) async fn report_spans(
     for held in &plan.relations {
         let id = held.relation.id;
         batches.relation(&held.relation).await?;
-        let mut spans = cutters.remove(&id).map(Cutter::cut).unwrap_or_default();
+        let mut spans = cutters.remove(&id).map(SpanCutter::cut).unwrap_or_default();
         // A table that is empty in the layers may have rows in the collected log.
         if spans.is_empty() && layers.log_point.is_some() && !held.relation.name.is_database() {
             spans.push((KeyRange::all(), ByteCount(1)));
@@ -80,11 +80,16 @@ async fn cut(
     layers: &JobLayers,
     plan: &MemberPlan,
     span_size: ByteCount,
-) -> Result<BTreeMap<RelationId, Cutter>, Fault> {
-    let mut cutters: BTreeMap<RelationId, (usize, Cutter)> = plan
+) -> Result<BTreeMap<RelationId, SpanCutter>, Fault> {
+    let mut cutters: BTreeMap<RelationId, (usize, SpanCutter)> = plan
         .relations
         .iter()
-        .map(|held| (held.relation.id, (held.first_layer, Cutter::new(span_size))))
+        .map(|held| {
+            (
+                held.relation.id,
+                (held.first_layer, SpanCutter::new(span_size)),
+            )
+        })
         .collect();
     for (index, layer) in layers.layers.iter().enumerate() {
         let mut stream = layers.store.entries(layer);

@@ -12,14 +12,14 @@ use crate::syntax::token::TokenKind;
 
 /// The kind of statement, which determines the allowed targets and whether they can be renamed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Naming {
+enum StatementNaming {
     Backup,
     Restore,
 }
 
 impl Parser<'_> {
     pub(super) fn backup(&mut self) -> ParseResult<Statement> {
-        let targets = self.targets(Naming::Backup, &["INTO", "OF", "TO"])?;
+        let targets = self.targets(StatementNaming::Backup, &["INTO", "OF", "TO"])?;
         let source = self.of_source()?;
         if self.peek_is(0, "TO") {
             return Err(self.removed(
@@ -75,10 +75,10 @@ impl Parser<'_> {
 
     /// Parses the backup targets. If there are none before INTO or OF, the whole source is meant.
     pub(super) fn backup_targets(&mut self) -> ParseResult<Targets> {
-        self.targets(Naming::Backup, &["INTO", "OF"])
+        self.targets(StatementNaming::Backup, &["INTO", "OF"])
     }
 
-    fn targets(&mut self, naming: Naming, ends: &[&str]) -> ParseResult<Targets> {
+    fn targets(&mut self, naming: StatementNaming, ends: &[&str]) -> ParseResult<Targets> {
         for end in ends {
             self.expecting(end);
         }
@@ -89,7 +89,7 @@ impl Parser<'_> {
             let names = self.list(|parser| parser.name("the name of a database"))?;
             return Ok(Targets::Databases(names));
         }
-        if naming == Naming::Restore && self.peek_is(0, "SYSTEM") {
+        if naming == StatementNaming::Restore && self.peek_is(0, "SYSTEM") {
             self.expect("SYSTEM USERS")?;
             return Ok(Targets::SystemUsers);
         }
@@ -105,7 +105,7 @@ impl Parser<'_> {
         Ok(Targets::Tables(tables))
     }
 
-    fn table_pattern(&mut self, naming: Naming) -> ParseResult<TablePattern> {
+    fn table_pattern(&mut self, naming: StatementNaming) -> ParseResult<TablePattern> {
         let mut pattern = TablePattern {
             parts: Vec::new(),
             is_all: false,
@@ -133,7 +133,7 @@ impl Parser<'_> {
             )));
         }
         // `AS OF SYSTEM TIME` is not a rename, because OF is reserved.
-        if naming == Naming::Restore && self.peek_is(0, "AS") && !self.peek_is(1, "OF") {
+        if naming == StatementNaming::Restore && self.peek_is(0, "AS") && !self.peek_is(1, "OF") {
             let start = self.at;
             self.expect("AS")?;
             pattern.rename = Some(self.name("a new table name")?);
@@ -148,7 +148,7 @@ impl Parser<'_> {
     }
 
     pub(super) fn restore(&mut self) -> ParseResult<Statement> {
-        let targets = self.targets(Naming::Restore, &["FROM", "OF"])?;
+        let targets = self.targets(StatementNaming::Restore, &["FROM", "OF"])?;
         let earlier = self.of_source()?;
         self.expect("FROM")?;
         let start = self.at;

@@ -3,7 +3,7 @@
 use super::{ParseResult, Parser};
 use crate::error::{SqlError, state};
 use crate::syntax::expression::{
-    BinaryOperator, Call, Case, ColumnName, Expr, TypeName, UnaryOperator,
+    BinaryOperator, Case, ColumnName, Expr, FunctionCall, TypeName, UnaryOperator,
 };
 use crate::syntax::token::TokenKind;
 
@@ -171,7 +171,7 @@ impl Parser<'_> {
             } else if self.peek_is(0, "AT") && self.peek_is(1, "TIME") {
                 self.expect("AT TIME ZONE")?;
                 let zone = self.primary()?;
-                expr = Expr::Call(Call {
+                expr = Expr::Call(FunctionCall {
                     function: "timezone".to_owned(),
                     arguments: vec![zone, expr],
                     is_of_rows: false,
@@ -300,7 +300,7 @@ impl Parser<'_> {
             "current_catalog",
         ];
         if !is_quoted && is_function.contains(&name.as_str()) {
-            return Ok(Expr::Call(Call {
+            return Ok(Expr::Call(FunctionCall {
                 function: name,
                 arguments: Vec::new(),
                 is_of_rows: false,
@@ -311,7 +311,7 @@ impl Parser<'_> {
     }
 
     fn call(&mut self, function: String) -> ParseResult<Expr> {
-        let mut call = Call {
+        let mut call = FunctionCall {
             function,
             arguments: Vec::new(),
             is_of_rows: false,

@@ -5,7 +5,8 @@ use std::fmt;
 
 use super::Printer;
 use crate::syntax::expression::{
-    Call, Case, Expr, FromClause, Order, Query, RowSource, Select, SelectItem, UnaryOperator,
+    Case, Expr, FromClause, FunctionCall, Order, Query, RowSource, Select, SelectItem,
+    UnaryOperator,
 };
 
 impl Printer<'_, '_> {
@@ -159,7 +160,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    fn call(&mut self, call: &Call) -> fmt::Result {
+    fn call(&mut self, call: &FunctionCall) -> fmt::Result {
         self.name(&call.function)?;
         self.put("(")?;
         if call.is_of_rows {

@@ -5,7 +5,7 @@ use holdfast_postgres_layer::gaps::BaseState;
 use holdfast_postgres_layer::lineage::{LayerCatalog, broken};
 use holdfast_postgres_log::carry::{can_carry, read_added_values};
 use holdfast_postgres_log::changes::CarriedColumns;
-use holdfast_postgres_log::visibility::{Visibility, low_bits};
+use holdfast_postgres_log::visibility::{SnapshotIds, low_bits};
 use holdfast_postgres_schema::definition_marks::{DefinitionState, ObjectKey};
 use holdfast_postgres_schema::{PG_CLASS, system_catalog};
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
@@ -36,7 +36,7 @@ pub(super) struct PointBase {
     /// The time that names the layer.
     name: Option<Timestamp>,
     pub(super) layer: LayerCatalog,
-    snapshot: Visibility,
+    snapshot: SnapshotIds,
     /// The size up to which a table is cheap to scan, in bytes.
     small_bytes: u64,
     /// The tables that the log did not cover at some point. It never does again.
@@ -84,7 +84,7 @@ impl PointBase {
     }
 
     /// Checks that the layer and a part of the log after it add up to a snapshot.
-    pub(super) fn check_continues(&self, snapshot: &Visibility) -> Result<(), Fault> {
+    pub(super) fn check_continues(&self, snapshot: &SnapshotIds) -> Result<(), Fault> {
         if !snapshot.includes(&self.snapshot) {
             return Err(Fault::unavailable(
                 "a commit in the last backup is not visible yet: it may wait for a standby",

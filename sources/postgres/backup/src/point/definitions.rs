@@ -51,7 +51,7 @@ pub(super) async fn digest(session: &Session) -> Result<CatalogDigest, Fault> {
 }
 
 /// All that only DDL changes.
-pub(super) struct Definitions {
+pub(super) struct PointDefinitions {
     pub(super) digest: CatalogDigest,
     marks: DefinitionState,
     exclusions: DumpExclusions,
@@ -68,7 +68,7 @@ pub(super) struct Definitions {
     pub(super) types: ColumnTypes,
 }
 
-impl Definitions {
+impl PointDefinitions {
     /// Reads the definitions under the session's snapshot.
     pub(super) async fn read(
         session: &Session,
@@ -278,7 +278,7 @@ pub(super) struct DumpedSchema {
 }
 
 impl DumpedSchema {
-    pub(super) fn fits(&self, now: &Definitions) -> bool {
+    pub(super) fn fits(&self, now: &PointDefinitions) -> bool {
         self.shared == now.digest.shared
             && self.left_out == now.catalog.left_out
             && now.marks.changed_since(&self.marks).is_empty()
@@ -289,7 +289,7 @@ impl DumpedSchema {
         server: &FollowedServer,
         control: &Session,
         exported: &str,
-        now: &Definitions,
+        now: &PointDefinitions,
         meter: &mut Meter<'_>,
     ) -> Result<Self, Fault> {
         let member = &server.member;

@@ -8,8 +8,8 @@ use holdfast_postgres_server::layout::{Column, FileNode, Handling, Layout, Oid, 
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
 
-use super::definitions::{CatalogDigest, Definitions};
-use super::meter::{Meter, StoredObject};
+use super::definitions::{CatalogDigest, PointDefinitions};
+use super::meter::{Meter, SharedObject};
 use super::table_reads::{ScanTraits, TableToScan};
 
 /// The name and the type of each column of `pg_largeobject`.
@@ -65,7 +65,7 @@ pub(super) async fn find_pages(session: &Session) -> Result<Option<TableToScan>,
 pub(super) struct LargeObjectList {
     /// The digests of the objects and of the other catalogs when they were listed, and the result.
     listed: Option<(String, CatalogDigest, LargeObjectParts)>,
-    lists: Vec<StoredObject>,
+    lists: Vec<SharedObject>,
 }
 
 impl LargeObjectList {
@@ -73,7 +73,7 @@ impl LargeObjectList {
     pub(super) async fn store(
         &mut self,
         session: &Session,
-        definitions: &Definitions,
+        definitions: &PointDefinitions,
         meter: &mut Meter<'_>,
     ) -> Result<LargeObjectParts, Fault> {
         let began = meter.cost();
@@ -103,7 +103,7 @@ impl LargeObjectList {
             let Some(last) = list.last() else { break };
             after = last.oid;
             if self.lists.len() == number {
-                self.lists.push(StoredObject::default());
+                self.lists.push(SharedObject::default());
             }
             parts.count += list.len() as u64;
             parts

@@ -69,9 +69,9 @@ impl<'a> Meter<'a> {
 
 /// An object that consecutive points share while its content stays the same.
 #[derive(Debug, Default)]
-pub(super) struct StoredObject(Option<(Digest, String)>);
+pub(super) struct SharedObject(Option<(Digest, String)>);
 
-impl StoredObject {
+impl SharedObject {
     /// Returns the name of an object with this content.
     pub(super) async fn store(
         &mut self,

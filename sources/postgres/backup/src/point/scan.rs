@@ -8,7 +8,7 @@
 use holdfast_postgres_layer::point::{Piece, PointContents, ScannedTable, TableCopy};
 use holdfast_postgres_layer::scanned_rows::CopyEncoder;
 use holdfast_postgres_log::pages::lock_unchanged;
-use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_server::layout::{Handling, Oid};
 use holdfast_postgres_server::session::{Session, is_lock_timeout, name_holders};
 use holdfast_types::{ByteCount, Fault, fail_point};
@@ -107,7 +107,7 @@ impl Scanner {
         member: &PostgresMember,
         session: &Session,
         table: &TableToScan,
-        snapshot: &Visibility,
+        snapshot: &SnapshotIds,
         meter: &mut Meter<'_>,
     ) -> Result<(), Fault> {
         match self.update(member, session, table, snapshot, meter).await {
@@ -124,7 +124,7 @@ impl Scanner {
         member: &PostgresMember,
         session: &Session,
         table: &TableToScan,
-        snapshot: &Visibility,
+        snapshot: &SnapshotIds,
         meter: &mut Meter<'_>,
     ) -> Result<(), Fault> {
         let oid = table.layout.oid;
@@ -209,7 +209,7 @@ impl KnownTable {
             && !is_unlogged
     }
 
-    fn plan(&self, digests: &RangeDigests, snapshot: &Visibility) -> NextCopy {
+    fn plan(&self, digests: &RangeDigests, snapshot: &SnapshotIds) -> NextCopy {
         let copies = &self.stored.copies;
         let Some((first, changes)) = copies.split_first() else {
             return NextCopy::Full;

@@ -157,7 +157,7 @@ pub(super) fn about_database(name: &str) -> String {
 
 /// The report for one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Report {
+pub struct PreflightReport {
     /// `server_version_num`.
     pub version: u32,
     /// The role that ran the check.
@@ -175,7 +175,7 @@ pub struct Report {
     pub(crate) identity: Option<SystemIdentity>,
 }
 
-impl Report {
+impl PreflightReport {
     /// Returns the finding that blocks a whole database, if any.
     pub(crate) fn obstacle(&self, database: &str) -> Option<&Finding> {
         let mut reports = self.databases.iter();
@@ -233,7 +233,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for PreflightReport {
     /// Formats the report as `holdfast source check` prints it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mode = match self.mode {

@@ -7,7 +7,7 @@
 use holdfast_postgres_layer::catalog::{NameLag, RelationStamp};
 use holdfast_postgres_log::carry::can_carry;
 use holdfast_postgres_log::fold::NetChanges;
-use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::{PG_CLASS, system_catalog};
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_types::{Fault, fail_point};
@@ -192,7 +192,7 @@ impl SettleContext<'_> {
         let snapshot = view
             .definitions
             .as_ref()
-            .and_then(|it| it.snapshot.parse::<Visibility>().ok());
+            .and_then(|it| it.snapshot.parse::<SnapshotIds>().ok());
         before
             .zip(snapshot)
             .is_some_and(|(before, now)| now.is_near(before.xmin))

@@ -137,7 +137,7 @@ impl SettleContext<'_> {
             if evidence.contains_key(&layout.oid) || self.is_awaited.load(Ordering::Relaxed) {
                 continue;
             }
-            let sink = SumSink::new(Arc::clone(layout), view.forms_of(layout));
+            let sink = EvidenceSink::new(Arc::clone(layout), view.forms_of(layout));
             match self
                 .read_ranges(held, view, layout, ReadPatience::Optional, sink)
                 .await
@@ -185,7 +185,7 @@ impl SettleContext<'_> {
         let sinks = group
             .relations
             .iter()
-            .map(|it| SumSink::new(Arc::clone(it), view.forms_of(it)));
+            .map(|it| EvidenceSink::new(Arc::clone(it), view.forms_of(it)));
         let sinks = Vec::from_iter(sinks);
         let summing = move || {
             let mut sums = Evidence::new();
@@ -201,13 +201,13 @@ impl SettleContext<'_> {
     }
 }
 
-struct SumSink {
+struct EvidenceSink {
     layout: Arc<Layout>,
     forms: RowForms,
     sum: TableSum,
 }
 
-impl SumSink {
+impl EvidenceSink {
     fn new(layout: Arc<Layout>, forms: RowForms) -> Self {
         Self {
             layout,
@@ -217,7 +217,7 @@ impl SumSink {
     }
 }
 
-impl RangeSink for SumSink {
+impl RangeSink for EvidenceSink {
     fn statement(&self, range: PageRange, spelling: Spelling) -> String {
         copy_statement(&self.layout, Some(range), spelling)
     }

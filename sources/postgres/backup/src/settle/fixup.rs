@@ -5,7 +5,7 @@ use futures::{StreamExt, TryStreamExt, pin_mut};
 use holdfast_env::Env;
 use holdfast_postgres_log::changes::ChangePosition;
 use holdfast_postgres_log::fold::{
-    Entry, FoldedRows, LastTruncation, NetChanges, Op, Sorter, Version,
+    FoldEntry, FoldedRows, LastTruncation, NetChanges, Op, Sorter, Version,
 };
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::pages::lock_unchanged;
@@ -188,9 +188,9 @@ async fn next_batch(
     env: &Env,
     mut rows: FoldedRows,
     replaced: BTreeSet<Oid>,
-) -> Result<(FoldedRows, Vec<Entry>), Fault> {
+) -> Result<(FoldedRows, Vec<FoldEntry>), Fault> {
     env.blocking(move || {
-        let mut batch: Vec<Entry> = Vec::new();
+        let mut batch: Vec<FoldEntry> = Vec::new();
         while batch.len() < BATCH_KEYS {
             let relation = batch.first().map(|entry| entry.version.relation);
             match rows.next_unresolved(&replaced, relation)? {

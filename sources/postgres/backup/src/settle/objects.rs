@@ -5,7 +5,7 @@ use futures::{StreamExt, TryStreamExt};
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json, to_json};
 use holdfast_postgres_layer::large_object_chunks::{ChunkWriter, write_changed};
 use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
-use holdfast_postgres_log::visibility::{Visibility, low_bits};
+use holdfast_postgres_log::visibility::{SnapshotIds, low_bits};
 use holdfast_postgres_schema::definition_marks;
 use holdfast_postgres_schema::large_objects::{self, LargeObject, LargeObjectChunk};
 use holdfast_postgres_server::layout::Oid;
@@ -127,7 +127,7 @@ impl ObjectChanges {
         else {
             return Ok(None);
         };
-        let now: Visibility = definition_marks::snapshot(session).await?.parse()?;
+        let now: SnapshotIds = definition_marks::snapshot(session).await?.parse()?;
         if !now.is_near(then.xmin) {
             return Ok(None);
         }

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::carry::{AddedValue, read_added_values};
 use holdfast_postgres_log::changes::ChangePosition;
-use holdfast_postgres_log::fold::{Entry, Fold, KeepVersions, NetChanges, Op, Version};
+use holdfast_postgres_log::fold::{Fold, FoldEntry, KeepVersions, NetChanges, Op, Version};
 use holdfast_postgres_log::pages::{PageRange, composite_row, moved, select_list};
 use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
@@ -170,7 +170,7 @@ impl RangeSink for ScanSink {
                 key: self.identity.key_of(row)?,
                 position: ChangePosition::just_before(self.end),
             };
-            self.fold.put(Entry { version, op })?;
+            self.fold.put(FoldEntry { version, op })?;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use futures::TryStreamExt;
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_log::changes::{ChangePosition, RowTally};
 use holdfast_postgres_log::fold::{
-    Entry, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
+    FoldEntry, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
 };
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_server::copy::rows_of;
@@ -89,7 +89,7 @@ pub(super) async fn read_chain_keys(
                 position: ChangePosition::default(),
             };
             let row = digest(forms.make_comparable(row, &mut buffer)?)?;
-            Ok(Entry {
+            Ok(FoldEntry {
                 version,
                 op: Op::Put { row, origin: None },
             })
@@ -127,7 +127,7 @@ fn digest(row: &[u8]) -> Result<Tuple, Fault> {
 pub(super) struct SortedEntries {
     rows: FoldedRows,
     left: u64,
-    head: Option<Entry>,
+    head: Option<FoldEntry>,
 }
 
 impl SortedEntries {
@@ -142,7 +142,7 @@ impl SortedEntries {
         Ok(entries)
     }
 
-    fn advance(&mut self) -> Result<Option<Entry>, Fault> {
+    fn advance(&mut self) -> Result<Option<FoldEntry>, Fault> {
         let next = if self.left > 0 {
             self.rows.next_entry()?
         } else {
@@ -222,7 +222,7 @@ pub(super) fn merge(
             key,
             position: ChangePosition::just_before(end),
         };
-        changes.put(Entry { version, op })?;
+        changes.put(FoldEntry { version, op })?;
     }
     Ok(ScannedChanges {
         changes: changes.finish()?,

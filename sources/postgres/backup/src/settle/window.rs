@@ -4,7 +4,7 @@
 use holdfast_postgres_layer::catalog::{
     DatabaseCatalog, LargeObjectParts, RelationStamp, split_relation_id,
 };
-use holdfast_postgres_log::visibility::Visibility;
+use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::definition_marks::DefinitionState;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_source::LoggedBackup;
@@ -39,7 +39,7 @@ pub(super) struct WindowStart {
     /// The parent layer's schema, if it has a digest.
     pub(super) parent_schema: Option<ParentSchema>,
     /// The parent layer's large objects, and the snapshot under which it read them.
-    pub(super) parent_objects: Option<(LargeObjectParts, Visibility)>,
+    pub(super) parent_objects: Option<(LargeObjectParts, SnapshotIds)>,
     /// The schemas and types of all known relations.
     pub(super) name_versions: NameVersions,
     /// What the parent layer knows for comparisons.
@@ -50,7 +50,7 @@ pub(super) struct WindowStart {
 pub(super) struct ParentState {
     pub(super) end: LayerEnd,
     /// Both are `None` in layers from older releases.
-    pub(super) snapshot: Option<Visibility>,
+    pub(super) snapshot: Option<SnapshotIds>,
     pub(super) definitions: Option<DefinitionState>,
     /// See [`DatabaseCatalog::allowance`].
     pub(super) allowance: u64,

@@ -12,13 +12,13 @@ use holdfast_types::{ExportPart, Fault};
 
 use super::needs::Needs;
 use super::{CONTEXT, ScratchDatabase, name_of};
-use crate::contents::Table;
+use crate::contents::ExportedTable;
 use crate::frames;
 
 impl ScratchDatabase<'_> {
     /// Loads the tables of the extensions that exist so far.
     pub(super) async fn load_extension_tables(&mut self) -> Result<(), Fault> {
-        self.load_matching(Table::is_of_extension).await
+        self.load_matching(ExportedTable::is_of_extension).await
     }
 
     /// Loads all tables. Those whose generated columns may read others come last.
@@ -57,7 +57,10 @@ impl ScratchDatabase<'_> {
         Ok(())
     }
 
-    async fn load_matching(&mut self, is_wanted: impl Fn(&Table) -> bool) -> Result<(), Fault> {
+    async fn load_matching(
+        &mut self,
+        is_wanted: impl Fn(&ExportedTable) -> bool,
+    ) -> Result<(), Fault> {
         let tables = self
             .contents
             .tables
@@ -85,7 +88,7 @@ impl ScratchDatabase<'_> {
         Ok(())
     }
 
-    async fn load_table(&self, session: &Session, table: &Table) -> Result<(), Fault> {
+    async fn load_table(&self, session: &Session, table: &ExportedTable) -> Result<(), Fault> {
         let layout = &table.layout;
         let marks = self.database.marks();
         let name = layout.display_name();

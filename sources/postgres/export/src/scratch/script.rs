@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 
 use super::query::{TextStyle, rejected};
 use super::{CONTEXT, ScratchDatabase, is_of_cron, name_of};
-use crate::contents::Table;
+use crate::contents::ExportedTable;
 use crate::frames;
 use crate::restriction::Restriction;
 use crate::table_data::{name_columns, name_destination};
-use crate::toc::{Data, list_entries};
+use crate::toc::{EntryData, list_entries};
 
 /// The settings of pg_dump's own scripts.
 const SETTINGS: &str = "SET statement_timeout = 0;\nSET lock_timeout = 0;\nSET idle_in_transaction_session_timeout = 0;\n\
@@ -66,9 +66,11 @@ impl ScratchDatabase<'_> {
         output(format!("{SETTINGS}SET lc_monetary = 'C';\n").as_bytes()).await?;
         for (entry, data) in &entries {
             match data {
-                Data::None => output(&text::write(&write_definition(entry))).await?,
-                Data::Rows(table) => self.write_rows(&session, table, condition, output).await?,
-                Data::LargeObjects => {
+                EntryData::None => output(&text::write(&write_definition(entry))).await?,
+                EntryData::Rows(table) => {
+                    self.write_rows(&session, table, condition, output).await?
+                }
+                EntryData::LargeObjects => {
                     let mut chunks =
                         frames::read_chunks(self.export.read(ExportPart::LargeObjects));
                     output(b"\nBEGIN;\n").await?;
@@ -108,7 +110,7 @@ impl ScratchDatabase<'_> {
     async fn write_rows(
         &self,
         session: &Session,
-        table: &Table,
+        table: &ExportedTable,
         condition: Option<&str>,
         output: &mut impl AsyncFnMut(&[u8]) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
@@ -174,7 +176,7 @@ impl ScratchDatabase<'_> {
 }
 
 /// Builds the statement that selects the addresses of a table's rows that meet a condition.
-fn select_places(table: &Table, condition: &str) -> String {
+fn select_places(table: &ExportedTable, condition: &str) -> String {
     let table = qualified(&table.layout.schema, &table.layout.name);
     format!("SELECT ctid AS place FROM ONLY {table} WHERE ({condition}\n)")
 }

@@ -7,11 +7,11 @@ use bytes::BytesMut;
 use futures::{future, stream};
 use holdfast_env::Env;
 use holdfast_postgres_log::changes::ChangePosition;
-use holdfast_postgres_log::fold::{Entry, Fold, FoldedRows, KeepVersions, Op, Version};
+use holdfast_postgres_log::fold::{Fold, FoldEntry, FoldedRows, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_restore::{
-    LoadTarget, RowBlock, Target, copy, describe_misfit, enclose, set_path, try_predicate,
+    LoadTarget, RestoreServer, RowBlock, copy, describe_misfit, enclose, set_path, try_predicate,
     without_values,
 };
 use holdfast_postgres_schema::application_path;
@@ -74,7 +74,7 @@ impl Condition {
             Fault::invalid("a condition needs a server").hint("name one with --server")
         })?;
         let env = history.chain.scratch_dirs.env().clone();
-        let target = Target::new(env.clone(), server.server.clone());
+        let target = RestoreServer::new(env.clone(), server.server.clone());
         let session = target.session(server.name).await?;
         adopt_settings(&session, &history.newest().facts).await?;
         Ok(Some(Self {
@@ -331,7 +331,7 @@ impl StepRows {
                 position: ChangePosition::default(),
             };
             let op = Op::Put { row, origin: None };
-            self.fold.put(Entry { version, op })?;
+            self.fold.put(FoldEntry { version, op })?;
         }
         Ok(())
     }
@@ -341,7 +341,7 @@ impl StepRows {
 fn read_part(mut entries: FoldedRows) -> Result<(RowBlock, FoldedRows), Fault> {
     let mut bytes = BytesMut::new();
     let mut rows = 0;
-    while let Some(Entry {
+    while let Some(FoldEntry {
         version,
         op: Op::Put { row, .. },
     }) = entries.next_entry()?

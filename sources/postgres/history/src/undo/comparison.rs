@@ -159,7 +159,7 @@ pub(super) fn list_written(tables: &[TableChanges<'_>]) -> Result<BTreeSet<Oid>,
 }
 
 /// What the comparisons of all tables share.
-pub(super) struct Comparison<'a> {
+pub(super) struct UndoComparison<'a> {
     pub(super) session: &'a Session,
     /// Whether the session is in the database that was backed up.
     pub(super) is_same: bool,
@@ -169,7 +169,7 @@ pub(super) struct Comparison<'a> {
     pub(super) departures: Arc<Departures>,
 }
 
-impl Comparison<'_> {
+impl UndoComparison<'_> {
     pub(super) async fn compare(
         &self,
         changes: &TableChanges<'_>,

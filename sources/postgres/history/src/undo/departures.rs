@@ -2,7 +2,7 @@
 //! is another one, whatever its values.
 
 use holdfast_postgres_log::changes::{ChangePosition, Transaction};
-use holdfast_postgres_log::fold::{ChangedKeys, Entry, Fold, KeepVersions, Op, Version};
+use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
@@ -71,7 +71,7 @@ impl LeavingSink for DepartureSink {
         };
         let row = Tuple::build([Field::Value(&commit.0.to_be_bytes())].into_iter())?;
         let op = Op::Put { row, origin: None };
-        self.fold.put(Entry { version, op })
+        self.fold.put(FoldEntry { version, op })
     }
 }
 

@@ -5,7 +5,7 @@
 //! it is the row as it would have been without the chosen ones.
 
 use holdfast_postgres_log::changes::ChangePosition;
-use holdfast_postgres_log::fold::{Entry, Fold, KeepVersions, Op, Version};
+use holdfast_postgres_log::fold::{Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
@@ -80,7 +80,7 @@ impl NetSteps {
             key,
             position,
         };
-        self.fold.put(Entry { version, op })
+        self.fold.put(FoldEntry { version, op })
     }
 
     fn add_keyed(&mut self, step: RowStep) -> Result<(), Fault> {

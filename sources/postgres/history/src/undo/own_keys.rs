@@ -1,7 +1,7 @@
 //! Tells the rows of one transaction from those of others, where the log has only their keys.
 
 use holdfast_postgres_log::changes::Event;
-use holdfast_postgres_log::fold::{ChangedKeys, Entry, Fold, KeepVersions, Op, Version};
+use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::{Layout, Oid};
@@ -46,7 +46,7 @@ impl ChangeSink for KeySets {
                 key,
                 position: change.position,
             };
-            self.folds[side].put(Entry {
+            self.folds[side].put(FoldEntry {
                 version,
                 op: Op::Delete,
             })?;

@@ -1,7 +1,7 @@
 //! Finds the rows of an undo, and sends them to the live server.
 
 use holdfast_env::Env;
-use holdfast_postgres_restore::Target;
+use holdfast_postgres_restore::RestoreServer;
 use holdfast_postgres_schema::application_path;
 use holdfast_postgres_schema::expressions::join_paths;
 use holdfast_postgres_server::dsn::Dsn;
@@ -11,7 +11,7 @@ use holdfast_types::undo::{OnConflict, Undo, UndoPart, UndoPlan};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::comparison::{Comparison, Obstacle, list_moving, list_written};
+use super::comparison::{Obstacle, UndoComparison, list_moving, list_written};
 use super::departures::{Departures, describe_unseen};
 use super::live_constraints::read_foreign_keys;
 use super::moves::{Commits, RowMoves};
@@ -43,7 +43,7 @@ impl PreparedUndo {
             LiveDatabase { server, name },
         ))
         .await?;
-        let session = Target::new(env.clone(), server.clone())
+        let session = RestoreServer::new(env.clone(), server.clone())
             .session(name)
             .await?;
         if session.info().in_recovery {
@@ -78,7 +78,7 @@ impl PreparedUndo {
             plan.notes
                 .extend(describe_unseen(&whole, undo.scope.since, env.clock.now()));
         }
-        let comparison = Comparison {
+        let comparison = UndoComparison {
             session: &session,
             is_same: is_same == Some(true),
             on_conflict: undo.on_conflict,
@@ -181,7 +181,7 @@ fn describe_other_database(history: &DatabaseHistory<'_>, undo: &Undo, plan: &mu
 
 /// Compares all tables, and returns those that differ.
 async fn compare_all(
-    comparison: &Comparison<'_>,
+    comparison: &UndoComparison<'_>,
     changes: &UndoneChanges<'_>,
     plan: &mut UndoPlan,
     steps: &Steps,

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use futures::stream;
 use holdfast_env::Env;
-use holdfast_postgres_log::fold::{Entry, Op};
+use holdfast_postgres_log::fold::{FoldEntry, Op};
 use holdfast_postgres_restore::{LoadTarget, LoadableValues, RowBlock, copy};
 use holdfast_postgres_server::identifier::{parse_as, quote};
 use holdfast_postgres_server::layout::Column;
@@ -141,7 +141,7 @@ pub(super) async fn send_rows(
                 let mut rows = 0;
                 while rows < left
                     && bytes.len() < BLOCK_BYTES
-                    && let Some(Entry {
+                    && let Some(FoldEntry {
                         op: Op::Put { row, .. },
                         ..
                     }) = entries.next_entry()?

@@ -22,7 +22,7 @@ use super::undone_changes::{TableChanges, UndoneChanges, list};
 use crate::listing;
 use crate::states::{Cut, WholeState};
 use crate::transaction_test::is_in_period;
-use crate::walk::{Part, Visitor};
+use crate::walk::{HistoryPart, Visitor};
 use crate::windows::DatabaseHistory;
 
 /// By how much whole states may widen a period at either end.
@@ -373,7 +373,7 @@ struct OtherChanges<'a> {
 }
 
 impl Visitor for OtherChanges<'_> {
-    fn needs(&self, part: &Part) -> bool {
+    fn needs(&self, part: &HistoryPart) -> bool {
         part.overlaps(
             self.states[0].time.minus(MAX_COMMIT_DELAY),
             self.states[1].time,
@@ -384,7 +384,7 @@ impl Visitor for OtherChanges<'_> {
         &mut self,
         others: &OtherTransactions,
         _: &[TransactionSummary],
-        _: &Part,
+        _: &HistoryPart,
     ) -> bool {
         !self
             .tables
@@ -415,7 +415,7 @@ struct ChangedTables {
 }
 
 impl Visitor for ChangedTables {
-    fn needs(&self, part: &Part) -> bool {
+    fn needs(&self, part: &HistoryPart) -> bool {
         part.overlaps(self.since, self.until)
     }
 
@@ -423,7 +423,7 @@ impl Visitor for ChangedTables {
         &mut self,
         others: &OtherTransactions,
         _: &[TransactionSummary],
-        part: &Part,
+        part: &HistoryPart,
     ) -> bool {
         let is_inside = self.since <= part.since && part.until <= self.until;
         self.names

@@ -22,7 +22,7 @@ use super::stored_messages::CollectedMessages;
 use super::{CarriedColumns, Event, RowTally, TextDecoder, TimeCut, Translator, UnplannedRelation};
 use crate::hold;
 use crate::snapshot::parse_lsn;
-use crate::visibility::Visibility;
+use crate::visibility::SnapshotIds;
 
 /// The amount of WAL that one read covers, in bytes. Each read decodes again from the slot's
 /// restart position, and the server keeps its whole result in temporary files. Smaller chunks cost
@@ -333,7 +333,7 @@ impl<'a> ChangeStream<'a> {
     pub fn of_snapshot(
         changes: BoxStream<'static, Result<Bytes, Fault>>,
         window: Range<WalPosition>,
-        snapshot: Visibility,
+        snapshot: SnapshotIds,
         layouts: impl IntoIterator<Item = Arc<Layout>>,
     ) -> Self {
         let messages = CollectedMessages::new(changes, window.clone(), Timestamp::MAX);

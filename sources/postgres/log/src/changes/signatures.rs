@@ -10,7 +10,9 @@ use holdfast_postgres_schema::system_catalog::read_value_types;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::pgoutput::{Column, Relation};
 use holdfast_postgres_server::session::Session;
-use holdfast_postgres_server::test_decoding::{Change, Field, TableName, Value, unquote};
+use holdfast_postgres_server::test_decoding::{
+    PrintedChange, PrintedField, PrintedName, PrintedValue, unquote,
+};
 use holdfast_postgres_server::text_form::ValueType;
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,12 +67,12 @@ pub(super) struct Signature {
 impl Signature {
     /// Whether an update does not say which row it changes: it has no old key, and a TOAST value of
     /// its new key is not printed. The table then had no replica identity.
-    pub(super) fn lacks_key(&self, change: &Change<'_>) -> bool {
+    pub(super) fn lacks_key(&self, change: &PrintedChange<'_>) -> bool {
         let mut key = self
             .key
             .iter()
             .filter_map(|place| change.fields.get(*place));
-        change.old.is_none() && key.any(|field| matches!(field.value, Value::Unchanged))
+        change.old.is_none() && key.any(|field| matches!(field.value, PrintedValue::Unchanged))
     }
 }
 
@@ -115,8 +117,8 @@ impl Signatures {
     pub(super) async fn find(
         &mut self,
         session: &Session,
-        table: TableName<'_>,
-        fields: &[Field<'_>],
+        table: PrintedName<'_>,
+        fields: &[PrintedField<'_>],
         line: LineKind,
     ) -> Result<(Arc<Signature>, bool), Fault> {
         self.printed.clear();
@@ -141,8 +143,8 @@ impl Signatures {
     async fn describe(
         &mut self,
         session: &Session,
-        table: TableName<'_>,
-        fields: &[Field<'_>],
+        table: PrintedName<'_>,
+        fields: &[PrintedField<'_>],
         line: LineKind,
     ) -> Result<Signature, Fault> {
         let schema = to_utf8(session, &unquote(table.schema)).await?;

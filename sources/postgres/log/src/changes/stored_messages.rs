@@ -17,7 +17,7 @@ use std::ops::Range;
 use super::event::Transaction;
 use super::time_cut::TimeCut;
 use super::translator::transaction;
-use crate::visibility::Visibility;
+use crate::visibility::SnapshotIds;
 
 /// The size of a message's length, in bytes.
 const LENGTH: usize = 4;
@@ -71,7 +71,7 @@ pub struct MessageFilter {
     /// Transactions that committed before this position are skipped.
     next: WalPosition,
     /// If it is given, the transactions that it does not see are skipped too.
-    snapshot: Option<Visibility>,
+    snapshot: Option<SnapshotIds>,
     is_wanted: bool,
     /// Each relation's description, and whether it was passed on.
     relations: BTreeMap<u32, (Bytes, bool)>,
@@ -172,7 +172,7 @@ impl CollectedMessages {
     }
 
     /// Keeps only the transactions that a snapshot sees.
-    pub(super) fn seen_by(mut self, snapshot: Visibility) -> Self {
+    pub(super) fn seen_by(mut self, snapshot: SnapshotIds) -> Self {
         self.filter.snapshot = Some(snapshot);
         self
     }

@@ -12,7 +12,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::pgoutput::{Relation, encode};
 use holdfast_postgres_server::session::Session;
-use holdfast_postgres_server::test_decoding::{Change, Field, Line, LineAction, Value, parse};
+use holdfast_postgres_server::test_decoding::{
+    Line, LineAction, PrintedChange, PrintedField, PrintedValue, parse,
+};
 use holdfast_postgres_server::text_form::{Form, ServerValues, parse_timestamp};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +60,7 @@ pub struct TextDecoder {
 enum Converted<'a> {
     Message(Bytes),
     /// It needs values from the server.
-    Pending(Change<'a>, Arc<Signature>),
+    Pending(PrintedChange<'a>, Arc<Signature>),
     Commit {
         begin: Bytes,
         commit: Bytes,
@@ -189,7 +191,12 @@ impl TextDecoder {
 
     /// Adds a change with the server's values. If its type has changed since, it is added as one whose
     /// values were not kept.
-    fn complete(&mut self, change: &Change<'_>, signature: &Signature, server: &mut ServerValues) {
+    fn complete(
+        &mut self,
+        change: &PrintedChange<'_>,
+        signature: &Signature,
+        server: &mut ServerValues,
+    ) {
         let mut message = BytesMut::new();
         if put_change(change, signature, &mut message, server).is_none() {
             self.unusable.extend(signature.table);
@@ -240,7 +247,7 @@ fn put_empty_row(action: LineAction, out: &mut BytesMut) {
 }
 
 fn put_change(
-    change: &Change<'_>,
+    change: &PrintedChange<'_>,
     signature: &Signature,
     out: &mut BytesMut,
     server: &mut ServerValues,
@@ -259,26 +266,26 @@ fn put_change(
     // Under `FULL`, the old row has the TOAST values that the new one lacks.
     let new = change.fields.iter().zip(old);
     let new = new.map(|(field, old)| match (&field.value, old) {
-        (Value::Unchanged, Value::Text(_)) => old,
+        (PrintedValue::Unchanged, PrintedValue::Text(_)) => old,
         (new, _) => new,
     });
     put_row(b'N', &Vec::from_iter(new), signature, out, server)
 }
 
 /// Returns the values that an old row has for each column of the new one.
-fn spread<'a>(old: &'a [Field<'a>], new: &[Field<'_>]) -> Vec<&'a Value<'a>> {
+fn spread<'a>(old: &'a [PrintedField<'a>], new: &[PrintedField<'_>]) -> Vec<&'a PrintedValue<'a>> {
     let mut old = old.iter().peekable();
     let values = new
         .iter()
         .map(|new| old.next_if(|old| old.name == new.name));
     values
-        .map(|old| old.map_or(&Value::Null, |old| &old.value))
+        .map(|old| old.map_or(&PrintedValue::Null, |old| &old.value))
         .collect()
 }
 
 fn put_row(
     kind: u8,
-    values: &[&Value<'_>],
+    values: &[&PrintedValue<'_>],
     signature: &Signature,
     out: &mut BytesMut,
     server: &mut ServerValues,
@@ -288,9 +295,9 @@ fn put_row(
     for (place, value_type) in &signature.sources {
         match (values.get(*place)?, value_type) {
             // No layout fits a column of an unknown type.
-            (Value::Null, _) | (_, None) => out.put_u8(b'n'),
-            (Value::Unchanged, _) => out.put_u8(b'u'),
-            (Value::Text(text), Some(value_type)) => {
+            (PrintedValue::Null, _) | (_, None) => out.put_u8(b'n'),
+            (PrintedValue::Unchanged, _) => out.put_u8(b'u'),
+            (PrintedValue::Text(text), Some(value_type)) => {
                 let is_text = matches!(value_type.form, Form::Text);
                 out.put_u8(if is_text { b't' } else { b'b' });
                 value_type.put_value(text, out, server)?;

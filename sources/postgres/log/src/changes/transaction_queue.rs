@@ -21,13 +21,13 @@ pub(super) struct TransactionQueue {
     spilled: Option<Spill>,
     /// Its later ones.
     open: BytesMut,
-    committed: VecDeque<Chunk>,
+    committed: VecDeque<QueueChunk>,
     /// The start of the committed messages.
     front: BytesMut,
 }
 
 #[derive(Debug)]
-enum Chunk {
+enum QueueChunk {
     Memory(BytesMut),
     File(Spill),
 }
@@ -62,9 +62,11 @@ impl TransactionQueue {
         let mut start = BytesMut::new();
         frame(begin, &mut start);
         frame(commit, &mut self.open);
-        self.committed.push_back(Chunk::Memory(start));
-        self.committed.extend(self.spilled.take().map(Chunk::File));
-        self.committed.push_back(Chunk::Memory(self.open.split()));
+        self.committed.push_back(QueueChunk::Memory(start));
+        self.committed
+            .extend(self.spilled.take().map(QueueChunk::File));
+        self.committed
+            .push_back(QueueChunk::Memory(self.open.split()));
     }
 
     /// Moves the open transaction to a file, if it has become large.
@@ -88,11 +90,11 @@ impl TransactionQueue {
             match self.committed.pop_front() {
                 None => return Ok(None),
                 // A chunk in memory starts with a message.
-                Some(Chunk::Memory(messages)) => self.front = messages,
-                Some(Chunk::File(mut spill)) => {
+                Some(QueueChunk::Memory(messages)) => self.front = messages,
+                Some(QueueChunk::File(mut spill)) => {
                     self.front.extend_from_slice(&spill.read().await?);
                     if !spill.unread.is_empty() {
-                        self.committed.push_front(Chunk::File(spill));
+                        self.committed.push_front(QueueChunk::File(spill));
                     }
                 }
             }

@@ -12,7 +12,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::record::{Entry, Op, Version};
+use super::record::{FoldEntry, Op, Version};
 use super::run::{RunReader, SortedRun};
 use super::truncations::Truncations;
 use super::{FoldedRows, KeepVersions, LastTruncation, NetChanges, Sorter};
@@ -95,7 +95,7 @@ impl History {
         memory: usize,
     ) -> Result<StateAtCommit, Fault> {
         let sorter = |keep| Sorter::new(keep, self.run.disk(), directory, memory);
-        let mut out = Resolution {
+        let mut out = ResolvedVersions {
             rows: sorter(KeepVersions::Last),
             questions: sorter(KeepVersions::All),
             asked: 0,
@@ -121,7 +121,7 @@ impl History {
     }
 
     /// Computes each row's last state before `end`.
-    fn last_states(&self, end: WalPosition, out: &mut Resolution) -> Result<(), Fault> {
+    fn last_states(&self, end: WalPosition, out: &mut ResolvedVersions) -> Result<(), Fault> {
         let end = ChangePosition::start_of(end);
         let mut walk = Walk::new(self);
         let mut reader = RunReader::new(Arc::clone(&self.run), 0);
@@ -149,7 +149,7 @@ impl History {
 
     /// Runs the pending lookups. Each finds the state of a row under its old key, just before the
     /// key changed.
-    fn answer(&self, questions: Arc<SortedRun>, out: &mut Resolution) -> Result<(), Fault> {
+    fn answer(&self, questions: Arc<SortedRun>, out: &mut ResolvedVersions) -> Result<(), Fault> {
         let mut questions = RunReader::new(questions, 0);
         let mut reader = RunReader::new(Arc::clone(&self.run), 0);
         let mut ahead = reader.next()?;
@@ -190,7 +190,7 @@ impl History {
 }
 
 /// The resolved rows, and the lookups that remain.
-struct Resolution {
+struct ResolvedVersions {
     rows: Sorter,
     /// One lookup for each incomplete row. Its version has the relation, the old key and the
     /// position to look before. Its content has the row and its current key.
@@ -198,7 +198,7 @@ struct Resolution {
     asked: u64,
 }
 
-impl Resolution {
+impl ResolvedVersions {
     fn settle(&mut self, row: Version, state: RowState) -> Result<(), Fault> {
         let op = match state {
             RowState::Start => return Ok(()),
@@ -256,7 +256,7 @@ impl<'a> Walk<'a> {
         self.position = ChangePosition::default();
     }
 
-    fn apply(&mut self, entry: Entry) -> Result<(), Fault> {
+    fn apply(&mut self, entry: FoldEntry) -> Result<(), Fault> {
         let position = entry.version.position;
         let before = self.state_before(position)?;
         self.state = match entry.op {

@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use super::KeepVersions;
-use super::record::{Entry, Op, Version};
+use super::record::{FoldEntry, Op, Version};
 use super::run::{RunReader, SortedRun};
 
 /// Merges several runs in order. If entries have the same version, the last run wins.
@@ -38,7 +38,7 @@ impl RunMerge {
     }
 
     /// Returns the next entry. With [`KeepVersions::Last`], this is the last version of its row.
-    pub(super) fn next(&mut self) -> Result<Option<Entry>, Fault> {
+    pub(super) fn next(&mut self) -> Result<Option<FoldEntry>, Fault> {
         let Some(mut entry) = self.pop()? else {
             return Ok(None);
         };
@@ -58,7 +58,7 @@ impl RunMerge {
         Ok(Some(entry))
     }
 
-    fn pop(&mut self) -> Result<Option<Entry>, Fault> {
+    fn pop(&mut self) -> Result<Option<FoldEntry>, Fault> {
         let Some(Reverse((version, index))) = self.heads.pop() else {
             return Ok(None);
         };
@@ -68,7 +68,7 @@ impl RunMerge {
             .and_then(Option::take)
             .unwrap_or(Op::Delete);
         self.refill(index)?;
-        Ok(Some(Entry { version, op }))
+        Ok(Some(FoldEntry { version, op }))
     }
 
     fn refill(&mut self, index: usize) -> Result<(), Fault> {

@@ -5,7 +5,7 @@ use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::record::{Entry, Op};
+use super::record::{FoldEntry, Op};
 use super::run::{RunReader, SortedRun};
 use super::{ChangedKeys, LastTruncation, Sorter};
 use crate::changes::ChangePosition;
@@ -180,7 +180,7 @@ pub struct RelationRange {
 pub struct FoldedRows {
     reader: RunReader,
     /// An entry that was read but not yet returned.
-    ahead: Option<Entry>,
+    ahead: Option<FoldEntry>,
 }
 
 impl FoldedRows {
@@ -195,7 +195,7 @@ impl FoldedRows {
     ///
     /// # Errors
     /// The disk fails.
-    pub fn next_entry(&mut self) -> Result<Option<Entry>, Fault> {
+    pub fn next_entry(&mut self) -> Result<Option<FoldEntry>, Fault> {
         match self.ahead.take() {
             Some(entry) => Ok(Some(entry)),
             None => self.reader.next(),
@@ -212,7 +212,7 @@ impl FoldedRows {
         &mut self,
         replaced: &BTreeSet<Oid>,
         only: Option<Oid>,
-    ) -> Result<Option<Entry>, Fault> {
+    ) -> Result<Option<FoldEntry>, Fault> {
         while let Some(entry) = self.next_entry()? {
             let relation = entry.version.relation;
             if only.is_some_and(|only| only != relation) {

@@ -41,7 +41,7 @@ pub enum Op {
 
 /// A row version and its content.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
+pub struct FoldEntry {
     /// The row and the position.
     pub version: Version,
     /// The change.
@@ -114,12 +114,12 @@ pub(super) fn decode_head(head: &[u8]) -> Option<(Oid, usize)> {
 }
 
 /// Decodes an entry, without its length prefix.
-pub(super) fn decode(bytes: &[u8]) -> Result<Entry, Fault> {
+pub(super) fn decode(bytes: &[u8]) -> Result<FoldEntry, Fault> {
     decode_parts(bytes)
         .ok_or_else(|| Fault::corrupted("a scratch file of the change log was modified externally"))
 }
 
-fn decode_parts(mut rest: &[u8]) -> Option<Entry> {
+fn decode_parts(mut rest: &[u8]) -> Option<FoldEntry> {
     let rest = &mut rest;
     let relation = Oid(u32::from_be_bytes(take(rest)?));
     let commit = WalPosition(u64::from_be_bytes(take(rest)?));
@@ -143,7 +143,7 @@ fn decode_parts(mut rest: &[u8]) -> Option<Entry> {
         }
         _ => return None,
     };
-    Some(Entry { version, op })
+    Some(FoldEntry { version, op })
 }
 
 fn take_key(rest: &mut &[u8]) -> Option<Key> {

@@ -6,7 +6,7 @@ use holdfast_types::{ErrorCode, Fault, Party};
 use std::io;
 use std::sync::Arc;
 
-use super::record::{Entry, HEAD, LENGTH, Op, Version, decode, decode_head, encode};
+use super::record::{FoldEntry, HEAD, LENGTH, Op, Version, decode, decode_head, encode};
 
 /// The size of the write buffer, in bytes.
 const WRITE_BUFFER: usize = 1 << 20;
@@ -174,7 +174,7 @@ impl RunReader {
     }
 
     /// Returns the next entry.
-    pub(super) fn next(&mut self) -> Result<Option<Entry>, Fault> {
+    pub(super) fn next(&mut self) -> Result<Option<FoldEntry>, Fault> {
         if self.position() >= self.run.length {
             return Ok(None);
         }

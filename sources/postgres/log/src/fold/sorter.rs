@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::KeepVersions;
 use super::merge::RunMerge;
-use super::record::{Entry, Op, Version, memory};
+use super::record::{FoldEntry, Op, Version, memory};
 use super::run::{RunWriter, SortedRun, disk_fault};
 use crate::changes::ChangePosition;
 use crate::key::Key;
@@ -143,7 +143,7 @@ impl Sorter {
     /// Merges everything into one run, keeping the versions that pass the filter. Blocking.
     pub(super) fn finish_filtered(
         mut self,
-        is_wanted: impl FnMut(&Entry) -> Result<bool, Fault>,
+        is_wanted: impl FnMut(&FoldEntry) -> Result<bool, Fault>,
     ) -> Result<Arc<SortedRun>, Fault> {
         self.spill()?;
         self.close()?;
@@ -155,7 +155,7 @@ impl Sorter {
     fn merge(
         &mut self,
         runs: &[Arc<SortedRun>],
-        mut is_wanted: impl FnMut(&Entry) -> Result<bool, Fault>,
+        mut is_wanted: impl FnMut(&FoldEntry) -> Result<bool, Fault>,
     ) -> Result<Arc<SortedRun>, Fault> {
         let mut writer = self.writer()?;
         let mut merge = RunMerge::new(self.keep, runs)?;

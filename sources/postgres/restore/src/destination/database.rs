@@ -1,6 +1,6 @@
 //! Restores a whole database under a hidden name, and renames it at the end.
 
-use super::Target;
+use super::RestoreServer;
 use super::fallbacks::StepFallback;
 use super::marks::Marks;
 use super::name::RestoreName;
@@ -40,7 +40,7 @@ impl DatabaseRestore {
     /// Creates a restore of the database that `facts` describes, with the final name `name`.
     #[must_use]
     pub fn new(
-        target: Target,
+        target: RestoreServer,
         hidden: &RestoreName,
         facts: DatabaseFacts,
         name: impl Into<String>,

@@ -1,7 +1,7 @@
 //! Detects databases without user data, such as those that a provider creates or that every server
 //! has. A restore may replace them.
 
-use super::Target;
+use super::RestoreServer;
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
@@ -66,7 +66,7 @@ pub(crate) fn objects() -> String {
     )
 }
 
-impl Target {
+impl RestoreServer {
     /// Returns whether an existing database belongs to the role and contains only what every new
     /// database on the server does. Returns `false` if the role cannot connect to it.
     ///

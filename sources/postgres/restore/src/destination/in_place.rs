@@ -4,7 +4,7 @@
 //! Everything in the database belongs to the restore until it is published. An empty marker schema
 //! records this, so that discarding the restore empties the database again.
 
-use super::Target;
+use super::RestoreServer;
 use super::database::DatabaseRestore;
 use holdfast_postgres_schema::globals::DatabaseFacts;
 use holdfast_postgres_server::identifier::{literal, quote};
@@ -123,7 +123,7 @@ fn other_order(facts: &DatabaseFacts, there: &DatabaseFacts) -> Option<String> {
     (from != to).then(|| format!("its collation is {to}, but the source's is {from}"))
 }
 
-impl Target {
+impl RestoreServer {
     /// Empties a database that a restore claimed, if `schemas` contains the marker schema.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! Restores individual tables into a live database. They are built in hidden schemas and then moved
 //! into place atomically.
 
-use super::Target;
+use super::RestoreServer;
 use super::fallbacks::StepFallback;
 use super::marks::{Marks, commit_asynchronously};
 use super::name::RestoreName;
@@ -83,7 +83,7 @@ impl TableRestore {
     /// Creates a restore of `tables` into `database`. `facts` describes their source database.
     #[must_use]
     pub fn new(
-        target: Target,
+        target: RestoreServer,
         hidden: RestoreName,
         facts: DatabaseFacts,
         database: impl Into<String>,

@@ -6,7 +6,7 @@ use holdfast_source::LoggedRestore;
 use holdfast_types::Fault;
 use std::time::Duration;
 
-use super::Target;
+use super::RestoreServer;
 
 /// How long a standby that is connected may take to catch up.
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ const STANDBYS: &str = "SELECT pg_catalog.current_setting('synchronous_standby_n
 const REPLICATED_COMMIT: &str = "BEGIN; SET LOCAL synchronous_commit TO DEFAULT; \
      CREATE TEMPORARY TABLE holdfast_standby () ON COMMIT DROP; COMMIT";
 
-impl Target {
+impl RestoreServer {
     /// Waits until the synchronous standbys have all that was restored, or notes that they may not.
     pub(crate) async fn wait_for_standbys(&self, restore: &LoggedRestore) {
         let waiting = async { confirm_commits(&self.maintenance().await?, restore).await };

@@ -4,7 +4,7 @@
 //! `CREATE DATABASE` sets both at once, so no crash leaves an unmarked one. A database that has only
 //! the name belongs to somebody else, and is neither loaded nor dropped.
 
-use super::Target;
+use super::RestoreServer;
 use super::name::TEST;
 use crate::finish::publish::end_sessions;
 use holdfast_postgres_server::identifier::{literal, quote};
@@ -17,7 +17,7 @@ pub fn mark_in(name: &str) -> Option<i32> {
     name.rsplit_once(TEST)?.1.parse().ok()
 }
 
-impl Target {
+impl RestoreServer {
     /// Fails if a database of this name exists without the mark. An interrupted `DROP DATABASE` has
     /// replaced the mark with -2, and left nothing usable.
     pub(super) async fn check_test_mark(&self, session: &Session, name: &str) -> Result<(), Fault> {

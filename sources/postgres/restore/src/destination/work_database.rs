@@ -1,12 +1,12 @@
 //! The database in which a restore creates its objects, and how steps run there.
 
-use super::Target;
+use super::RestoreServer;
 use super::fallbacks::{StepFallback, is_final};
 use super::marks::{Marks, commit_asynchronously};
 use super::progress::RestoreProgress;
 use super::step_batches::{in_groups, shared_lookup};
 use crate::finish::indexes::{IndexLimits, run_in_parallel};
-use holdfast_postgres_schema::globals::{ResultSettings, Setting};
+use holdfast_postgres_schema::globals::{ResultSettings, StoredSetting};
 use holdfast_postgres_schema::{OrderedStep, Step};
 use holdfast_postgres_server::backslashes::STANDARD_STRINGS;
 use holdfast_postgres_server::identifier::literal;
@@ -23,7 +23,7 @@ const TABLES_PER_QUERY: usize = 500;
 /// A database that is being restored into. An application may be using it.
 #[derive(Debug, Clone)]
 pub struct WorkDatabase {
-    pub target: Target,
+    pub target: RestoreServer,
     pub database: String,
     /// The final name, if the database is hidden. Only the restore connects to a hidden database.
     pub name: Option<String>,
@@ -70,11 +70,11 @@ impl WorkDatabase {
     async fn open_under(&self, search_path: Option<&str>) -> Result<Session, Fault> {
         if self.name.is_none() {
             let session = self.target.local_session(&self.database).await?;
-            Target::apply_search_path(&session, search_path).await?;
+            RestoreServer::apply_search_path(&session, search_path).await?;
             return Ok(session);
         }
         let session = self.open_pinned(Purpose::Control).await?;
-        Target::set_up_hidden(&session, search_path).await?;
+        RestoreServer::set_up_hidden(&session, search_path).await?;
         Ok(session)
     }
 
@@ -107,7 +107,7 @@ impl WorkDatabase {
 
     /// Opens a session for computing derived data, such as materialised views. It must not parse a
     /// backup's text, because it has all of `settings`.
-    pub async fn open_to_compute(&self, settings: &[&Setting]) -> Result<Session, Fault> {
+    pub async fn open_to_compute(&self, settings: &[&StoredSetting]) -> Result<Session, Fault> {
         self.open_with_settings(settings, |_| true).await
     }
 
@@ -115,7 +115,7 @@ impl WorkDatabase {
     /// or the server rejects it, the target's default applies, as with pg_restore.
     async fn open_with_settings(
         &self,
-        settings: &[&Setting],
+        settings: &[&StoredSetting],
         is_applied: fn(&str) -> bool,
     ) -> Result<Session, Fault> {
         let context = "cannot set up a session";

@@ -16,7 +16,7 @@ use tokio_postgres::types::Type;
 
 use crate::select::{SelectedDatabase, SelectedRelation};
 use crate::{
-    Destination, LoadTarget, RestoreProgress, RestoreReporter, Restorer, Sums, lock,
+    DatabaseDestination, LoadTarget, RestoreProgress, RestoreReporter, Restorer, Sums, lock,
     run_on_sessions,
 };
 
@@ -37,7 +37,7 @@ impl Restorer {
         &self,
         database: &SelectedDatabase,
         relations: Vec<&SelectedRelation>,
-        destination: &Destination,
+        destination: &DatabaseDestination,
         loaded: &Sums,
         reporter: &RestoreReporter,
     ) -> Result<Vec<Fault>, Fault> {
@@ -84,7 +84,7 @@ impl Restorer {
     async fn same_in_groups(
         &self,
         groups: Vec<ReadGroup>,
-        destination: &Destination,
+        destination: &DatabaseDestination,
         loaded: &Sums,
     ) -> Result<BTreeSet<Oid>, Fault> {
         let same = &Mutex::new(BTreeSet::new());
@@ -119,7 +119,7 @@ async fn small_groups(
     session: &Session,
     database: &SelectedDatabase,
     relations: &[&SelectedRelation],
-    destination: &Destination,
+    destination: &DatabaseDestination,
     loaded: &Sums,
 ) -> Result<Vec<ReadGroup>, Fault> {
     let mut tables = Vec::new();
@@ -225,7 +225,7 @@ async fn count(
 /// Sums up the rows that a condition has kept.
 pub(super) async fn sum_kept(
     database: &SelectedDatabase,
-    destination: &Destination,
+    destination: &DatabaseDestination,
 ) -> Result<RowSum, Fault> {
     let session = destination.data_session().await?;
     let mut total = RowSum::default();

@@ -290,7 +290,7 @@ impl DatabaseRestore {
     }
 }
 
-impl crate::Target {
+impl crate::RestoreServer {
     /// Drops a hidden database with all its contents. Subscriptions would prevent that, so they are
     /// dropped first, without contacting their publishers.
     ///

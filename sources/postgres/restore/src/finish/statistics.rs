@@ -7,7 +7,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::indexes::IndexLimits;
-use crate::destination::Target;
+use crate::destination::RestoreServer;
 use crate::destination::marks::commit_asynchronously;
 use crate::destination::pool::run_on_sessions;
 use crate::destination::progress::RestoreProgress;
@@ -63,11 +63,11 @@ impl WorkDatabase {
                     if !are_done {
                         progress.started(&table);
                         if let Some(path) = path {
-                            Target::apply_search_path(&session, Some(path)).await?;
+                            RestoreServer::apply_search_path(&session, Some(path)).await?;
                         }
                         analyze_all_of(&session, &table, progress).await?;
                         if path.is_some() {
-                            Target::apply_search_path(&session, self.search_path.as_deref())
+                            RestoreServer::apply_search_path(&session, self.search_path.as_deref())
                                 .await?;
                         }
                     }

@@ -14,7 +14,7 @@ use super::absent_tables::marked_tables;
 use super::table_of;
 use crate::select::SelectedDatabase;
 use crate::{
-    DatabaseRestore, Destination, Marks, RestoreProgress, RestoreReporter, RowDifferences,
+    DatabaseDestination, DatabaseRestore, Marks, RestoreProgress, RestoreReporter, RowDifferences,
 };
 
 /// The prefix of the marks for tables with postponed parts. The table's OID at the source follows
@@ -89,7 +89,7 @@ pub(crate) struct DifferingTables {
 /// Reports the rows that were left out, or that moved to other partitions.
 pub(crate) async fn report(
     database: &SelectedDatabase,
-    destination: &Destination,
+    destination: &DatabaseDestination,
     session: &Session,
     reporter: &RestoreReporter,
 ) -> Result<DifferingTables, Fault> {

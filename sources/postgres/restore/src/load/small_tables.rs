@@ -22,7 +22,8 @@ use super::postponed_rows::{postpone, postponed};
 use super::table_of;
 use crate::select::{Base, BaseObject, SelectedDatabase, SelectedRelation, Selection, broken};
 use crate::{
-    Destination, LoadOutcome, Restorer, RowBlock, TableRows, load_together, prefer_fast_compression,
+    DatabaseDestination, LoadOutcome, Restorer, RowBlock, TableRows, load_together,
+    prefer_fast_compression,
 };
 
 /// The maximum number of tables in one transaction.
@@ -192,7 +193,7 @@ struct GroupLoader<'a> {
     restorer: &'a Restorer,
     restore: &'a LoggedRestore,
     database: &'a SelectedDatabase,
-    destination: Destination,
+    destination: DatabaseDestination,
     session: Session,
     layer_reader: &'a dyn LayerReader,
     /// The tables that are absent or postponed, or that a release without groups has loaded.

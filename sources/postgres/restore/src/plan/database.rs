@@ -3,8 +3,8 @@
 use super::objects::{doubt, find_libc_locale, finding};
 use super::target_facts::TargetFacts;
 use super::trial::{try_objects, try_properties};
-use super::{Finding, Level, MISSING_ROLE};
-use crate::Target;
+use super::{Finding, MISSING_ROLE, PlanLevel};
+use crate::RestoreServer;
 use holdfast_postgres_schema::globals::DatabaseFacts;
 use holdfast_postgres_schema::{Archive, Entry, EntryId, PlanOptions};
 use holdfast_types::Fault;
@@ -36,7 +36,7 @@ impl RestoredDatabase<'_> {
     /// Any server error other than a rejection.
     pub async fn findings(
         &self,
-        server: &Target,
+        server: &RestoreServer,
         place: Option<String>,
     ) -> Result<Vec<Finding>, Fault> {
         let target = &self.read_locales(server).await?;
@@ -52,7 +52,7 @@ impl RestoredDatabase<'_> {
     }
 
     /// Returns the target's facts with the locales that the database needs and the server has.
-    pub(super) async fn read_locales(&self, server: &Target) -> Result<TargetFacts, Fault> {
+    pub(super) async fn read_locales(&self, server: &RestoreServer) -> Result<TargetFacts, Fault> {
         let locale = &self.facts.locale;
         let mut names = vec![locale.collate.clone(), locale.ctype.clone()];
         names.extend(self.archive.entries.iter().filter_map(find_libc_locale));
@@ -138,7 +138,7 @@ impl RestoredDatabase<'_> {
     /// cannot be created.
     pub(super) async fn of_objects(
         &self,
-        server: &Target,
+        server: &RestoreServer,
         vital: &BTreeSet<EntryId>,
     ) -> Result<Vec<Finding>, Fault> {
         let entries = &self.archive.entries;
@@ -158,7 +158,7 @@ impl RestoredDatabase<'_> {
             let found = finding(self, entry, vital.contains(&entry.id), &answers)?;
             let is_dependent = missing.contains(&entry.id) && !refused.contains(&entry.id);
             Some(match found.level {
-                Level::Blocks => found,
+                PlanLevel::Blocks => found,
                 _ if is_dependent => {
                     Finding::refused(found.object, "it depends on a missing object")
                 }

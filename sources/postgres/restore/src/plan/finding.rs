@@ -10,7 +10,7 @@ pub(crate) const MISSING_ROLE: &str =
 
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Level {
+pub enum PlanLevel {
     /// The object is restored unchanged.
     Restored,
     /// No job note is needed, because the user expects it or it is noted when it happens. For
@@ -33,7 +33,7 @@ pub struct Finding {
     /// The object's kind and name.
     pub object: String,
     /// The severity.
-    pub level: Level,
+    pub level: PlanLevel,
     /// The difference or the reason. If the server rejects something, this is its message.
     pub what: String,
     /// The statement, option or step that fixes it.
@@ -41,7 +41,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    fn new(object: impl Into<String>, level: Level, what: impl Into<String>) -> Self {
+    fn new(object: impl Into<String>, level: PlanLevel, what: impl Into<String>) -> Self {
         Self {
             object: object.into(),
             level,
@@ -52,28 +52,28 @@ impl Finding {
 
     /// Creates a finding for an object that is restored unchanged.
     pub(crate) fn restored(object: impl Into<String>) -> Self {
-        Self::new(object, Level::Restored, "is restored unchanged")
+        Self::new(object, PlanLevel::Restored, "is restored unchanged")
     }
 
     /// Creates a finding that needs no job note.
     pub(crate) fn remark(object: impl Into<String>, what: impl Into<String>) -> Self {
-        Self::new(object, Level::Remark, what)
+        Self::new(object, PlanLevel::Remark, what)
     }
 
     /// Creates a finding for an object that is restored with a difference, or skipped because of an
     /// option.
     pub fn changed(object: impl Into<String>, how: impl Into<String>) -> Self {
-        Self::new(object, Level::Changed, how)
+        Self::new(object, PlanLevel::Changed, how)
     }
 
     /// Creates a finding for an object that is left out.
     pub fn missing(object: impl Into<String>, why: impl Into<String>) -> Self {
-        Self::new(object, Level::Missing, why)
+        Self::new(object, PlanLevel::Missing, why)
     }
 
     /// Creates a finding for an object that the server will reject.
     pub fn refused(object: impl Into<String>, why: impl Into<String>) -> Self {
-        Self::new(object, Level::Refused, why)
+        Self::new(object, PlanLevel::Refused, why)
     }
 
     /// Creates a finding that blocks the whole restore.
@@ -82,7 +82,7 @@ impl Finding {
         why: impl Into<String>,
         help: impl Into<String>,
     ) -> Self {
-        Self::new(object, Level::Blocks, why).help(help)
+        Self::new(object, PlanLevel::Blocks, why).help(help)
     }
 
     /// Converts an error to a blocking finding.
@@ -104,7 +104,7 @@ impl Finding {
         }
         Ok(Self {
             help: fault.hint,
-            ..Self::new(object, Level::Blocks, fault.message)
+            ..Self::new(object, PlanLevel::Blocks, fault.message)
         })
     }
 
@@ -130,9 +130,11 @@ pub(crate) fn merge_findings(
     others: impl IntoIterator<Item = Finding>,
 ) {
     let stands = |finding: &Finding, other: &Finding| match finding.level {
-        Level::Restored | Level::Changed => false,
-        Level::Remark | Level::Missing | Level::Refused => other.level != Level::Blocks,
-        Level::Blocks => true,
+        PlanLevel::Restored | PlanLevel::Changed => false,
+        PlanLevel::Remark | PlanLevel::Missing | PlanLevel::Refused => {
+            other.level != PlanLevel::Blocks
+        }
+        PlanLevel::Blocks => true,
     };
     let mut others = others.into_iter().peekable();
     if others.peek().is_none() {
@@ -172,9 +174,9 @@ mod tests {
         let expected = [changed("a"), blocks("b"), used, refused, changed("new")];
         assert_eq!(findings, expected);
         merge_findings(&mut findings, ["a", "r"].map(blocks));
-        let levels: Vec<Level> = findings.iter().map(|finding| finding.level).collect();
-        let stops = Level::Blocks;
-        let differs = Level::Changed;
-        assert_eq!(levels, [stops, stops, Level::Remark, stops, differs]);
+        let levels: Vec<PlanLevel> = findings.iter().map(|finding| finding.level).collect();
+        let stops = PlanLevel::Blocks;
+        let differs = PlanLevel::Changed;
+        assert_eq!(levels, [stops, stops, PlanLevel::Remark, stops, differs]);
     }
 }

@@ -4,7 +4,7 @@ use super::Finding;
 use super::target_facts::TargetFacts;
 use crate::destination::fallbacks::{reason, try_in_savepoint};
 use crate::finish::publish::without_secrets;
-use holdfast_postgres_schema::globals::{GlobalStatement, Globals, Role};
+use holdfast_postgres_schema::globals::{GlobalStatement, Globals, ServerRole};
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::run;
@@ -128,7 +128,7 @@ async fn limit_attributes(
     globals: &mut Globals,
     target: &TargetFacts,
 ) -> Result<Vec<Finding>, Fault> {
-    type Attribute = (&'static str, fn(&mut Role) -> &mut bool);
+    type Attribute = (&'static str, fn(&mut ServerRole) -> &mut bool);
     const ATTRIBUTES: [Attribute; 4] = [
         ("SUPERUSER", |role| &mut role.superuser),
         ("REPLICATION", |role| &mut role.replication),
@@ -144,7 +144,7 @@ async fn limit_attributes(
             .roles
             .iter_mut()
             .filter(|role| !target.roles.contains(&role.name));
-        let with_it: Vec<&mut Role> = new
+        let with_it: Vec<&mut ServerRole> = new
             .filter_map(|role| (*flag(role)).then_some(role))
             .collect();
         if with_it.is_empty() || may_create_role(session, word).await? {

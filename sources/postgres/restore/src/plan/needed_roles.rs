@@ -10,7 +10,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
 use super::objects::mentioned_roles;
-use super::{Finding, Level};
+use super::{Finding, PlanLevel};
 use crate::load::large_objects;
 use crate::select::{Selection, TargetDatabase};
 
@@ -119,8 +119,11 @@ pub(super) fn keep_needed(
 /// Makes a note of each role that is created, because nobody asked for it. One that cannot be created
 /// only blocks the objects that need it.
 pub(super) fn adapt_findings(findings: &mut Vec<Finding>) {
-    findings.retain(|finding| finding.level != Level::Blocks);
-    for finding in findings.iter_mut().filter(|it| it.level == Level::Restored) {
+    findings.retain(|finding| finding.level != PlanLevel::Blocks);
+    for finding in findings
+        .iter_mut()
+        .filter(|it| it.level == PlanLevel::Restored)
+    {
         *finding = Finding::changed(
             &finding.object,
             "it is created, because the server lacks it",

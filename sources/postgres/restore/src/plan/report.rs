@@ -5,9 +5,9 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::condition::try_condition;
-use super::{RestorePlan, patterns};
+use super::{ObjectPlan, patterns};
 use crate::select::{Selection, TargetDatabase};
-use crate::{Finding, Level, Restorer};
+use crate::{Finding, PlanLevel, Restorer};
 
 /// The maximum number of unchanged objects that are listed per database. The rest are only counted.
 const FINE_NAMED: usize = 1000;
@@ -15,7 +15,7 @@ const FINE_NAMED: usize = 1000;
 /// The maximum number of objects that one error lists.
 const BLOCKING_NAMED: usize = 100;
 
-impl RestorePlan<'_> {
+impl ObjectPlan<'_> {
     /// Fails with one error that lists everything that blocks the restore.
     ///
     /// # Errors
@@ -25,7 +25,7 @@ impl RestorePlan<'_> {
         let mut hints = Vec::<&str>::new();
         let mut unnamed = 0;
         for (database, finding) in &self.findings {
-            if finding.level != Level::Blocks {
+            if finding.level != PlanLevel::Blocks {
                 continue;
             }
             if list.len() == BLOCKING_NAMED {
@@ -72,14 +72,14 @@ impl RestorePlan<'_> {
                 _ => object.clone(),
             };
             match finding.level {
-                Level::Changed => notes.add(format!("{named}: {what}")),
+                PlanLevel::Changed => notes.add(format!("{named}: {what}")),
                 // The step that fails reports this itself. A strict job fails before that.
-                Level::Refused if !notes.is_strict() => {}
-                Level::Missing | Level::Refused => {
+                PlanLevel::Refused if !notes.is_strict() => {}
+                PlanLevel::Missing | PlanLevel::Refused => {
                     let problem = format!("{named} is missing: {what}");
                     notes.problem(problem, finding.help.as_deref())?;
                 }
-                Level::Restored | Level::Remark | Level::Blocks => {}
+                PlanLevel::Restored | PlanLevel::Remark | PlanLevel::Blocks => {}
             }
         }
         for database in &self.databases {
@@ -97,7 +97,7 @@ impl RestorePlan<'_> {
         let mut findings = Vec::new();
         let mut restored: BTreeMap<Option<String>, usize> = BTreeMap::new();
         for (database, finding) in self.findings {
-            if finding.level == Level::Restored {
+            if finding.level == PlanLevel::Restored {
                 let count = restored.entry(database.clone()).or_default();
                 *count += 1;
                 if *count > FINE_NAMED {
@@ -156,12 +156,12 @@ fn placed(database: Option<&str>, object: &str) -> String {
 
 fn check_finding(database: Option<&str>, finding: Finding) -> CheckFinding {
     let (level, what) = match finding.level {
-        Level::Restored => (CheckLevel::Fine, finding.what),
-        Level::Remark | Level::Changed => (CheckLevel::Handled, finding.what),
-        Level::Missing | Level::Refused => {
+        PlanLevel::Restored => (CheckLevel::Fine, finding.what),
+        PlanLevel::Remark | PlanLevel::Changed => (CheckLevel::Handled, finding.what),
+        PlanLevel::Missing | PlanLevel::Refused => {
             (CheckLevel::Handled, format!("missing: {}", finding.what))
         }
-        Level::Blocks => (CheckLevel::Blocks, finding.what),
+        PlanLevel::Blocks => (CheckLevel::Blocks, finding.what),
     };
     CheckFinding {
         object: placed(database, &finding.object),

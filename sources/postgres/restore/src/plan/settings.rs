@@ -2,7 +2,7 @@
 
 use super::trial::refusals;
 use super::{Finding, RestoredDatabase, join_names};
-use crate::Target;
+use crate::RestoreServer;
 use holdfast_postgres_schema::globals::ResultSettings;
 use holdfast_postgres_schema::{Entry, Kind};
 use holdfast_postgres_server::backslashes::STANDARD_STRINGS;
@@ -22,7 +22,7 @@ const NOT_PORTABLE: [&str; 6] = [
 
 impl RestoredDatabase<'_> {
     /// Returns the findings for the settings under which derived values are computed.
-    pub(super) async fn of_settings(&self, server: &Target) -> Result<Vec<Finding>, Fault> {
+    pub(super) async fn of_settings(&self, server: &RestoreServer) -> Result<Vec<Finding>, Fault> {
         let may_read = |it: &Entry| it.kind() == Kind::MaterializedView || it.label == "FUNCTION";
         if !self.archive.entries.iter().any(may_read) {
             return Ok(Vec::new());
@@ -35,7 +35,10 @@ impl RestoredDatabase<'_> {
 }
 
 /// Finds the time zones, locales and other values that the server does not have.
-async fn unknown_values(server: &Target, settings: &ResultSettings) -> Result<Vec<Finding>, Fault> {
+async fn unknown_values(
+    server: &RestoreServer,
+    settings: &ResultSettings,
+) -> Result<Vec<Finding>, Fault> {
     let owners = settings.owners.iter().map(Some);
     let values: BTreeSet<_> = (owners.chain([settings.owners.first()]))
         .flat_map(|owner| settings.values(owner))

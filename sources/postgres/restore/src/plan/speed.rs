@@ -8,7 +8,7 @@ use holdfast_source::LayerReader;
 use holdfast_types::{ByteCount, Fault};
 
 use crate::Restorer;
-use crate::select::{Base, SelectedDatabase, Selection, Stage};
+use crate::select::{Base, SelectedDatabase, Selection, SelectionStage};
 
 /// The seconds for each GiB of rows on two cores: wide rows, and narrow ones with several indexes.
 const SECONDS_PER_GIB: [u64; 2] = [12, 60];
@@ -99,7 +99,7 @@ impl Restorer {
         let mut first = Workload::default();
         for database in &selection.databases {
             all.add(database, layer_reader).await?;
-            if matches!(database.stage, Stage::First(_)) {
+            if matches!(database.stage, SelectionStage::First(_)) {
                 first.add(database, layer_reader).await?;
             }
         }

@@ -1,7 +1,7 @@
 //! The capabilities of a restore's target server.
 
 use super::trial::refusals;
-use crate::Target;
+use crate::RestoreServer;
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
@@ -162,7 +162,7 @@ impl TargetFacts {
     /// installed before `initdb`.
     pub async fn try_locales(
         &mut self,
-        server: &Target,
+        server: &RestoreServer,
         names: impl IntoIterator<Item = String>,
     ) -> Result<(), Fault> {
         let unknown = BTreeSet::from_iter(names.into_iter().filter(|it| !self.knows_locale(it)));

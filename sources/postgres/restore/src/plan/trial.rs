@@ -4,7 +4,7 @@
 use super::Finding;
 use super::database::RestoredDatabase;
 use super::target_facts::TargetFacts;
-use crate::Target;
+use crate::RestoreServer;
 use crate::destination::fallbacks::reason;
 use crate::finish::publish::without_secrets;
 use holdfast_postgres_schema::{Entry, EntryId, Kind};
@@ -22,7 +22,7 @@ pub(super) type TrialErrors = BTreeMap<EntryId, Option<String>>;
 
 /// Tries each statement separately, and returns the server's error for each.
 pub(super) async fn refusals(
-    server: &Target,
+    server: &RestoreServer,
     statements: &[&str],
 ) -> Result<Vec<Option<Fault>>, Fault> {
     let mut refusals = Vec::with_capacity(statements.len());
@@ -45,7 +45,7 @@ pub(super) async fn refusals(
 }
 
 /// Opens a session with a transaction and the savepoint that each trial rolls back to.
-async fn begin(server: &Target) -> Result<Session, Fault> {
+async fn begin(server: &RestoreServer) -> Result<Session, Fault> {
     let session = server.maintenance().await?;
     let sql = "BEGIN; SET LOCAL search_path = public; SAVEPOINT trial";
     run(&session, CONTEXT, sql).await?;
@@ -76,7 +76,7 @@ fn trial(entry: &Entry) -> Option<String> {
 /// # Errors
 /// The session cannot be opened.
 pub(super) async fn try_objects(
-    server: &Target,
+    server: &RestoreServer,
     target: &TargetFacts,
     entries: &[&Entry],
 ) -> Result<TrialErrors, Fault> {
@@ -125,7 +125,7 @@ fn for_role(statement: &str, database: &str) -> Option<String> {
 /// # Errors
 /// Any server error other than a rejection.
 pub(super) async fn try_properties(
-    server: &Target,
+    server: &RestoreServer,
     database: &RestoredDatabase<'_>,
 ) -> Result<Vec<Finding>, Fault> {
     let facts = database.facts;

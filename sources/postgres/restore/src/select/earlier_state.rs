@@ -8,23 +8,23 @@ use holdfast_postgres_state::logged_state::LogSelection;
 use holdfast_types::{AsOf, Fault, Millis, TimeRequest, Timestamp, write_time_note};
 
 use super::SelectedDatabase;
-use super::log::{Continuation, LogRestore};
+use super::log::{LogAddition, LogRestore};
 use super::unknown_objects::UnknownObjects;
 use crate::Finding;
 
 /// A whole state of a database.
 struct EarlierState {
     time: Timestamp,
-    extension: Continuation,
+    extension: LogAddition,
 }
 
 impl EarlierState {
     fn describe(&self) -> String {
         let time = self.time;
         match self.extension {
-            Continuation::None => format!("the end of the backup, as of {time}"),
-            Continuation::Log(_) => format!("{time}, the last time that the collected log covers"),
-            Continuation::Point(_) => format!("the complete point of {time}"),
+            LogAddition::None => format!("the end of the backup, as of {time}"),
+            LogAddition::Log(_) => format!("{time}, the last time that the collected log covers"),
+            LogAddition::Point(_) => format!("the complete point of {time}"),
         }
     }
 }
@@ -39,11 +39,11 @@ impl LogRestore<'_> {
         let mut last = match covered.and_then(|it| Some((it.as_of.time()?, it))) {
             Some((time, covered)) => EarlierState {
                 time,
-                extension: Continuation::Log(Box::new(covered)),
+                extension: LogAddition::Log(Box::new(covered)),
             },
             None => EarlierState {
                 time: selected.newest()?.catalog.ended_at,
-                extension: Continuation::None,
+                extension: LogAddition::None,
             },
         };
         if let Some(point) = Box::pin(self.find_point(selected)).await? {
@@ -55,7 +55,7 @@ impl LogRestore<'_> {
             if is_better {
                 last = EarlierState {
                     time: point.stored.time,
-                    extension: Continuation::Point(point),
+                    extension: LogAddition::Point(point),
                 };
             }
         }
@@ -67,19 +67,19 @@ impl LogRestore<'_> {
         &self,
         selected: &SelectedDatabase,
         covered: Option<LogSelection>,
-    ) -> Result<Continuation, Fault> {
+    ) -> Result<LogAddition, Fault> {
         let state = self.find_last_state(selected, covered).await?;
         let name = selected.source_name()?.escape_debug();
         self.restore.notes.add(match &state.extension {
-            Continuation::None => format!(
+            LogAddition::None => format!(
                 "database {name}: restoring {}, because the collected log covers no later time",
                 state.describe()
             ),
-            Continuation::Log(covered) => format!(
+            LogAddition::Log(covered) => format!(
                 "database {name}: restoring as of {}, the last time that the collected log covers",
                 AsOf::from(covered.as_of)
             ),
-            Continuation::Point(_) => format!("database {name}: restoring {}", state.describe()),
+            LogAddition::Point(_) => format!("database {name}: restoring {}", state.describe()),
         });
         self.restore.notes.add(write_time_note(state.time));
         Ok(state.extension)
@@ -92,14 +92,14 @@ impl LogRestore<'_> {
         selected: &mut SelectedDatabase,
         covered: Option<LogSelection>,
         gaps: &mut UnknownObjects,
-    ) -> Result<Option<Continuation>, Fault> {
+    ) -> Result<Option<LogAddition>, Fault> {
         let newest = selected.newest()?;
         if !self.precedes(&newest.catalog) {
             return Ok(None);
         }
         let state = self.find_last_state(selected, covered).await?;
         let Some(finding) = self.judge(selected, &state, gaps).await? else {
-            let is_end = matches!(state.extension, Continuation::None);
+            let is_end = matches!(state.extension, LogAddition::None);
             let named = self.layer_reader.named_end(newest.layer).filter(|_| is_end);
             gaps.note_covered(named.unwrap_or(state.time));
             return Ok(None);

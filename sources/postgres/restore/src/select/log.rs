@@ -22,7 +22,7 @@ use super::unknown_objects::UnknownObjects;
 use super::{LayerCatalog, SelectedDatabase, short_lived_partitions};
 
 /// What a restore adds to a database's layers.
-pub(super) enum Continuation {
+pub(super) enum LogAddition {
     None,
     Log(Box<LogSelection>),
     Point(Box<UsablePoint>),
@@ -91,7 +91,7 @@ impl LogRestore<'_> {
         }
         unknown.refuse_from_log(self.as_of)?;
         for (selected, extension) in databases.iter_mut().zip(extensions) {
-            let is_log = matches!(extension, Continuation::Log(_));
+            let is_log = matches!(extension, LogAddition::Log(_));
             let mut gaps = Box::pin(self.apply(selected, extension)).await?;
             if is_log && !gaps.is_empty() {
                 let earlier = Box::pin(self.replace_log(selected, &mut gaps)).await?;
@@ -109,7 +109,7 @@ impl LogRestore<'_> {
         &self,
         selected: &mut SelectedDatabase,
         unknown: &mut UnknownObjects,
-    ) -> Result<Continuation, Fault> {
+    ) -> Result<LogAddition, Fault> {
         if self.is_upper_bound() {
             let covered = self.find_covered(selected).await?;
             return self.choose_last(selected, covered).await;
@@ -122,13 +122,13 @@ impl LogRestore<'_> {
             let ended_at = selected.newest()?.catalog.ended_at;
             selected.state.is_after_idle_time =
                 covered.is_none() && self.as_of.time() > Some(ended_at);
-            return Ok(covered.map_or(Continuation::None, |it| Continuation::Log(Box::new(it))));
+            return Ok(covered.map_or(LogAddition::None, |it| LogAddition::Log(Box::new(it))));
         }
         let earlier = self.choose_earlier(selected, covered, &mut gaps).await?;
         if earlier.is_none() {
             unknown.append(gaps);
         }
-        Ok(earlier.unwrap_or(Continuation::None))
+        Ok(earlier.unwrap_or(LogAddition::None))
     }
 
     /// Chooses a state that does not depend on a log whose changes have revealed `gaps`.
@@ -136,7 +136,7 @@ impl LogRestore<'_> {
         &self,
         selected: &mut SelectedDatabase,
         gaps: &mut UnknownObjects,
-    ) -> Result<Option<Continuation>, Fault> {
+    ) -> Result<Option<LogAddition>, Fault> {
         if self.is_upper_bound() {
             return self.choose_last(selected, None).await.map(Some);
         }
@@ -147,13 +147,13 @@ impl LogRestore<'_> {
     async fn apply(
         &self,
         selected: &mut SelectedDatabase,
-        extension: Continuation,
+        extension: LogAddition,
     ) -> Result<UnknownObjects, Fault> {
         let mut gaps = UnknownObjects::default();
         match extension {
-            Continuation::None => {}
-            Continuation::Log(log) => Box::pin(self.apply_log(selected, *log, &mut gaps)).await?,
-            Continuation::Point(point) => {
+            LogAddition::None => {}
+            LogAddition::Log(log) => Box::pin(self.apply_log(selected, *log, &mut gaps)).await?,
+            LogAddition::Point(point) => {
                 Box::pin(self.apply_point(selected, *point, &mut gaps)).await?;
             }
         }

@@ -17,7 +17,7 @@ use super::unknown_objects::restored;
 use super::{LayerCatalog, SelectedDatabase};
 
 /// The parts of a layer that a restore of the whole source must compare too.
-struct SourceState {
+struct SourceParts {
     /// `None` if the restore skips them.
     globals: Option<Globals>,
     databases: BTreeSet<Oid>,
@@ -38,7 +38,7 @@ pub(super) struct GapFinder<'a> {
     names: BTreeMap<ObjectKey, String>,
     /// The sequences whose values the layer has.
     sequences: Vec<SequenceValue>,
-    source: Option<SourceState>,
+    source: Option<SourceParts>,
 }
 
 impl<'a> GapFinder<'a> {
@@ -59,7 +59,7 @@ impl<'a> GapFinder<'a> {
             let globals = from_json(&layer_reader.blob(layer, &catalog.globals).await?)?;
             let databases = layer_reader.databases().into_iter();
             let missing = layer_reader.missing_databases().into_iter();
-            source = Some(SourceState {
+            source = Some(SourceParts {
                 globals: (restore.job_options.globals != Scope::Without).then_some(globals),
                 databases: databases.map(|id| split_relation_id(id).0).collect(),
                 missing: missing.map(|(name, _)| name).collect(),

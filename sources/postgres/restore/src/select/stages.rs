@@ -15,7 +15,7 @@ use crate::Finding;
 
 /// The part of a database that a selection has.
 #[derive(Debug, Clone)]
-pub(crate) enum Stage {
+pub(crate) enum SelectionStage {
     /// All that is restored of it.
     Only,
     /// All but these objects.
@@ -126,7 +126,7 @@ fn split_off(
         first.name.clone(),
         TargetDatabase::Existing(tables),
     );
-    rest.stage = Stage::Rest;
+    rest.stage = SelectionStage::Rest;
     rest.state = first.state.clone();
     rest.without = first.without.clone();
     rest.without.entries.extend(&late.last);
@@ -140,7 +140,7 @@ fn split_off(
             rest.list_tables()
         ),
     ));
-    first.stage = Stage::First(Arc::new(late));
+    first.stage = SelectionStage::First(Arc::new(late));
     Ok(rest)
 }
 
@@ -163,7 +163,7 @@ impl SelectedDatabase {
             self.name.clone(),
             self.into.clone(),
         );
-        whole.stage = Stage::First(Arc::new(archive.find_late(|_| false)));
+        whole.stage = SelectionStage::First(Arc::new(archive.find_late(|_| false)));
         whole.state = self.state.clone();
         whole.without = self.without.clone();
         whole
@@ -176,13 +176,14 @@ impl SelectedDatabase {
 
     /// Returns the selection that precedes this one, if this one has late tables.
     pub(crate) fn find_first<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
-        let is_first = |it: &&Self| matches!(it.stage, Stage::First(_)) && it.name == self.name;
-        matches!(self.stage, Stage::Rest).then(|| all.iter().find(is_first))?
+        let is_first =
+            |it: &&Self| matches!(it.stage, SelectionStage::First(_)) && it.name == self.name;
+        matches!(self.stage, SelectionStage::Rest).then(|| all.iter().find(is_first))?
     }
 
     /// Returns the selection with the tables that follow this one's.
     pub(crate) fn find_rest<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
         all.iter()
-            .find(|it| matches!(it.stage, Stage::Rest) && it.name == self.name)
+            .find(|it| matches!(it.stage, SelectionStage::Rest) && it.name == self.name)
     }
 }

@@ -1,7 +1,7 @@
 //! Reads globals and databases from the catalogs.
 
-use super::database::{DatabaseFacts, Extension, Grant, LocaleFacts, Setting};
-use super::{Globals, Membership, ParameterGrant, ResultSettings, Role, Tablespace};
+use super::database::{DatabaseFacts, Extension, GrantedPrivilege, LocaleFacts, StoredSetting};
+use super::{Globals, Membership, ParameterGrant, ResultSettings, ServerRole, Tablespace};
 use crate::pg_dump::text;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{TextRow, query_rows};
@@ -32,7 +32,7 @@ fn rights(acl: &str) -> String {
     )
 }
 
-fn parse_rights(answer: &TextRow, column: usize) -> Result<Option<Vec<Grant>>, Fault> {
+fn parse_rights(answer: &TextRow, column: usize) -> Result<Option<Vec<GrantedPrivilege>>, Fault> {
     if answer.maybe(column).is_none() {
         return Ok(None);
     }
@@ -44,7 +44,7 @@ fn parse_rights(answer: &TextRow, column: usize) -> Result<Option<Vec<Grant>>, F
         else {
             return Err(Fault::internal("malformed privileges"));
         };
-        grants.push(Grant {
+        grants.push(GrantedPrivilege {
             grantee: grantee.strip_prefix('+').map(str::to_owned),
             right: right.to_owned(),
             grantable: grantable == "true",
@@ -54,11 +54,11 @@ fn parse_rights(answer: &TextRow, column: usize) -> Result<Option<Vec<Grant>>, F
     Ok(Some(grants))
 }
 
-fn parse_settings(list: Vec<String>) -> Vec<Setting> {
+fn parse_settings(list: Vec<String>) -> Vec<StoredSetting> {
     list.into_iter()
         .filter_map(|text| {
             let (name, value) = text.split_once('=')?;
-            Some(Setting {
+            Some(StoredSetting {
                 name: name.to_owned(),
                 value: value.to_owned(),
             })
@@ -111,7 +111,7 @@ impl Globals {
     }
 }
 
-async fn roles(session: &Session, passwords: bool) -> Result<Vec<Role>, Fault> {
+async fn roles(session: &Session, passwords: bool) -> Result<Vec<ServerRole>, Fault> {
     let (table, password) = if passwords {
         ("pg_authid", "r.rolpassword")
     } else {
@@ -126,7 +126,7 @@ async fn roles(session: &Session, passwords: bool) -> Result<Vec<Role>, Fault> {
     let mut parameter_grants = read_parameter_grants(session).await?;
     let mut roles = Vec::new();
     for row in query_rows(session, "cannot read roles", &sql).await? {
-        roles.push(Role {
+        roles.push(ServerRole {
             name: row.text(0),
             superuser: row.flag(1),
             inherit: row.flag(2),
@@ -279,7 +279,9 @@ impl DatabaseFacts {
     }
 }
 
-async fn database_settings(session: &Session) -> Result<Vec<(Option<String>, Setting)>, Fault> {
+async fn database_settings(
+    session: &Session,
+) -> Result<Vec<(Option<String>, StoredSetting)>, Fault> {
     let sql = format!(
         "SELECT CASE s.setrole WHEN 0 THEN NULL ELSE pg_get_userbyid(s.setrole) END, {SETTINGS} \
          FROM pg_catalog.pg_db_role_setting AS s JOIN pg_catalog.pg_database AS d ON d.oid = s.setdatabase \

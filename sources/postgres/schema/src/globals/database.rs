@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A configuration setting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Setting {
+pub struct StoredSetting {
     /// The parameter.
     pub name: String,
     /// The value as stored in the catalog. List elements are already quoted.
@@ -15,7 +15,7 @@ pub struct Setting {
 
 /// A granted privilege.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Grant {
+pub struct GrantedPrivilege {
     /// The grantee, or `None` for `PUBLIC`.
     pub grantee: Option<String>,
     /// The privilege, such as `CONNECT`.
@@ -78,9 +78,9 @@ pub struct DatabaseFacts {
     /// The database's comment.
     pub comment: Option<String>,
     /// The privileges, if they are not the default.
-    pub grants: Option<Vec<Grant>>,
+    pub grants: Option<Vec<GrantedPrivilege>>,
     /// The database's settings, for all roles (`None`) or for one role.
-    pub settings: Vec<(Option<String>, Setting)>,
+    pub settings: Vec<(Option<String>, StoredSetting)>,
     /// The settings that affect results. `None` in layers from releases that did not record them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result_settings: Option<ResultSettings>,

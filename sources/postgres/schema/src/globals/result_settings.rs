@@ -1,7 +1,7 @@
 //! The settings that affect query results, such as the time zone. A restore computes generated
 //! columns, indexes, checks and materialised views under them.
 
-use super::database::Setting;
+use super::database::StoredSetting;
 use holdfast_postgres_server::backslashes::STANDARD_STRINGS;
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::session::Session;
@@ -70,7 +70,7 @@ GROUP BY c.relowner ORDER BY count(computed.oid) DESC, count(*) FILTER (WHERE c.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ResultSettings {
     /// The settings of the server and the database.
-    pub common: Vec<Setting>,
+    pub common: Vec<StoredSetting>,
     /// The owners of tables and materialised views. Empty if none has its own settings. The first
     /// is the main owner: it has the most relations that call functions, or else the most tables.
     pub owners: Vec<OwnerSettings>,
@@ -82,7 +82,7 @@ pub struct OwnerSettings {
     /// The role's name.
     pub role: String,
     /// The role's own settings, which override the common ones.
-    pub settings: Vec<Setting>,
+    pub settings: Vec<StoredSetting>,
     /// Whether any of its indexes or generated columns calls a user's function. Only those can
     /// depend on a setting.
     pub calls_functions: bool,
@@ -109,10 +109,10 @@ impl ResultSettings {
             names.join(", ")
         );
         let defaults = query_rows(session, CONTEXT, &sql).await?;
-        let mut common: Vec<Setting> = (defaults.iter())
+        let mut common: Vec<StoredSetting> = (defaults.iter())
             .filter_map(|row| relevant(&row.text(0), row.text(1)))
             .collect();
-        let mut stored: BTreeMap<Option<String>, Vec<Setting>> = BTreeMap::new();
+        let mut stored: BTreeMap<Option<String>, Vec<StoredSetting>> = BTreeMap::new();
         for row in query_rows(session, CONTEXT, STORED).await? {
             let Some(setting) = relevant(&row.text(1), row.text(2)) else {
                 continue;
@@ -143,7 +143,7 @@ impl ResultSettings {
     }
 
     /// Builds the settings of an older backup, which has only those of the database.
-    pub(super) fn of_database<'a>(settings: impl Iterator<Item = &'a Setting>) -> Self {
+    pub(super) fn of_database<'a>(settings: impl Iterator<Item = &'a StoredSetting>) -> Self {
         let common = settings.filter_map(|setting| relevant(&setting.name, setting.value.clone()));
         Self {
             common: common.collect(),
@@ -152,16 +152,16 @@ impl ResultSettings {
     }
 
     /// Returns the settings for tables, which are those of the main owner.
-    pub fn for_tables(&self) -> Vec<&Setting> {
+    pub fn for_tables(&self) -> Vec<&StoredSetting> {
         self.of_owner(self.owners.first())
     }
 
     /// Returns the settings of a materialised view's owner, who refreshes it.
-    pub fn for_view(&self, view: &(String, String)) -> Vec<&Setting> {
+    pub fn for_view(&self, view: &(String, String)) -> Vec<&StoredSetting> {
         self.of_owner(self.owners.iter().find(|owner| owner.views.contains(view)))
     }
 
-    fn of_owner<'a>(&'a self, owner: Option<&'a OwnerSettings>) -> Vec<&'a Setting> {
+    fn of_owner<'a>(&'a self, owner: Option<&'a OwnerSettings>) -> Vec<&'a StoredSetting> {
         let own = owner.into_iter().flat_map(|owner| &owner.settings);
         self.common.iter().chain(own).collect()
     }
@@ -180,8 +180,8 @@ impl ResultSettings {
 
 /// Returns the setting if it can affect results. Settings of applications and extensions have a dot
 /// in their names.
-fn relevant(name: &str, value: String) -> Option<Setting> {
+fn relevant(name: &str, value: String) -> Option<StoredSetting> {
     let name = name.to_lowercase();
     let is_relevant = name.contains('.') || ResultSettings::built_in().any(|it| it == name);
-    is_relevant.then_some(Setting { name, value })
+    is_relevant.then_some(StoredSetting { name, value })
 }

@@ -1,7 +1,7 @@
 //! Builds the statements that recreate globals and databases.
 
-use super::database::{DatabaseFacts, Grant, Setting};
-use super::{GlobalStatement, Globals, Membership, ParameterGrant, Role, Tablespace};
+use super::database::{DatabaseFacts, GrantedPrivilege, StoredSetting};
+use super::{GlobalStatement, Globals, Membership, ParameterGrant, ServerRole, Tablespace};
 use crate::pg_dump::text;
 use holdfast_postgres_server::identifier::{literal, quote};
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ const LISTS: [&str; 8] = [
     "createrole_self_grant",
 ];
 
-impl Setting {
+impl StoredSetting {
     /// `name TO value`, for `ALTER DATABASE … SET` and the like.
     pub fn assignment(&self) -> String {
         let value = if LISTS.contains(&self.name.as_str()) {
@@ -72,7 +72,7 @@ fn split_list(text: &str) -> Vec<String> {
 
 /// Builds statements that revoke an object's default privileges and then apply `grants`. If `owner`
 /// is `None`, the restoring role owns the object and keeps its privileges.
-pub fn grants(object: &str, owner: Option<&str>, grants: &[Grant]) -> Vec<String> {
+pub fn grants(object: &str, owner: Option<&str>, grants: &[GrantedPrivilege]) -> Vec<String> {
     let mut list = vec![format!("REVOKE ALL ON {object} FROM PUBLIC")];
     list.extend(owner.map(|owner| format!("REVOKE ALL ON {object} FROM {}", quote(owner))));
     for grant in grants {
@@ -91,8 +91,8 @@ pub fn grants(object: &str, owner: Option<&str>, grants: &[Grant]) -> Vec<String
 }
 
 /// Keeps the grants to existing roles and to `PUBLIC`.
-pub fn of_roles(given: &[Grant], roles: &BTreeSet<String>) -> Vec<Grant> {
-    let is_known = |grant: &&Grant| {
+pub fn of_roles(given: &[GrantedPrivilege], roles: &BTreeSet<String>) -> Vec<GrantedPrivilege> {
+    let is_known = |grant: &&GrantedPrivilege| {
         let grantee = grant.grantee.as_ref();
         grantee.is_none_or(|name| roles.contains(name))
     };
@@ -110,7 +110,7 @@ impl Globals {
         server_major: u32,
     ) -> Vec<GlobalStatement> {
         let mut list = Vec::new();
-        let new: Vec<&Role> = self
+        let new: Vec<&ServerRole> = self
             .roles
             .iter()
             .filter(|role| !roles.contains(&role.name))
@@ -133,7 +133,7 @@ impl Globals {
     }
 }
 
-impl Role {
+impl ServerRole {
     fn statements(&self) -> Vec<GlobalStatement> {
         let name = quote(&self.name);
         let flag = |on: bool, word: &str| {
@@ -396,7 +396,7 @@ mod tests {
     #[test]
     fn lists_of_names_are_split_as_the_server_keeps_them() {
         let setting = |name: &str, value: &str| {
-            Setting {
+            StoredSetting {
                 name: name.to_owned(),
                 value: value.to_owned(),
             }
@@ -420,7 +420,7 @@ mod tests {
 
     #[test]
     fn a_database_without_its_owner_is_as_closed_as_it_was() {
-        let grant = |grantee: Option<&str>, right: &str| Grant {
+        let grant = |grantee: Option<&str>, right: &str| GrantedPrivilege {
             grantee: grantee.map(str::to_owned),
             right: right.to_owned(),
             grantable: false,
@@ -472,7 +472,7 @@ mod tests {
 
     #[test]
     fn only_what_is_missing_is_made() {
-        let role = |name: &str| Role {
+        let role = |name: &str| ServerRole {
             name: name.to_owned(),
             superuser: false,
             inherit: true,

@@ -12,7 +12,7 @@ use super::sizes::measure;
 
 /// The role's privileges on a relation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Access {
+pub struct RelationPrivileges {
     /// The role may read the relation.
     pub select: bool,
     /// The role is the owner, a member of the owner or a superuser, so it may publish the relation.
@@ -31,7 +31,7 @@ pub struct RelationFacts {
     /// The owner's name.
     pub owner: String,
     /// The role's privileges.
-    pub access: Access,
+    pub access: RelationPrivileges,
     /// The parent table, if this is a partition.
     pub partition_of: Option<Oid>,
     /// Whether tables inherit from this one. They are separate relations.
@@ -148,7 +148,7 @@ fn facts(
     let in_extension: bool = row.get(15);
     let key: Option<Vec<i16>> = row.get(19);
     let immediate: Option<bool> = row.get(18);
-    let access = Access {
+    let access = RelationPrivileges {
         owner: row.get(8),
         select: row.get(9),
         schema: row.get(10),

@@ -3,7 +3,7 @@
 //! tokio-postgres still handles logins, errors, cancellation and the end of the statement.
 //!
 //! # Concurrency
-//! The connection's driver fills the queue ([`Splitter`]), and the reader of the copy drains it
+//! The connection's driver fills the queue ([`RowSplitter`]), and the reader of the copy drains it
 //! ([`BlockReader`]). A full queue blocks the driver, and therefore the server.
 //!
 //! # Memory
@@ -146,7 +146,7 @@ impl Drop for BlockReader {
 
 /// Separates rows from the server's other messages.
 #[derive(Debug)]
-pub(super) struct Splitter {
+pub(super) struct RowSplitter {
     block_queue: BlockQueue,
     input: Box<[u8]>,
     start: usize,
@@ -164,7 +164,7 @@ pub(super) struct Splitter {
     is_full: bool,
 }
 
-impl Splitter {
+impl RowSplitter {
     pub(super) fn new() -> Self {
         Self {
             block_queue: BlockQueue::default(),
@@ -215,7 +215,7 @@ impl Splitter {
         self.input.get_mut(self.end..).unwrap_or_default()
     }
 
-    /// Records that `length` bytes were read into [`Splitter::room`]. Zero means the connection has
+    /// Records that `length` bytes were read into [`RowSplitter::room`]. Zero means the connection has
     /// ended.
     pub(super) fn came(&mut self, length: usize) {
         self.end = self.end.saturating_add(length).min(self.input.len());
@@ -361,7 +361,7 @@ impl Splitter {
     }
 }
 
-impl Drop for Splitter {
+impl Drop for RowSplitter {
     /// Ends the stream of rows when the connection is dropped.
     fn drop(&mut self) {
         self.block_queue.end();

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_postgres::config::{Config, SslMode, SslNegotiation};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
-use super::block_queue::{BlockQueue, Splitter};
+use super::block_queue::{BlockQueue, RowSplitter};
 use super::error::unreachable;
 use super::tls;
 use crate::dsn::{Dsn, Host, TlsMode};
@@ -24,12 +24,12 @@ use crate::dsn::{Dsn, Host, TlsMode};
 static FALLBACKS: LazyLock<LogLimit> = LazyLock::new(LogLimit::default);
 
 /// An open stream to a server, before the first message of the protocol.
-pub(crate) struct Transport {
+pub(crate) struct ServerTransport {
     stream: Stream,
     channel: Channel,
 }
 
-impl Transport {
+impl ServerTransport {
     /// Returns the stream and its security properties.
     pub(crate) fn into_parts(self) -> (Stream, Channel) {
         (self.stream, self.channel)
@@ -50,7 +50,7 @@ pub(crate) struct Channel {
 /// # Errors
 /// `Unavailable` if the server does not respond. `FailedPrecondition` if TLS is required but not
 /// offered, or the certificate is not trusted.
-pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<Transport, Fault> {
+pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<ServerTransport, Fault> {
     let mut socket = connect(env, dsn).await?;
     let host = match &dsn.host {
         Host::Tcp(host) if dsn.tls != TlsMode::Disable => {
@@ -76,7 +76,7 @@ pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<Transport, Fault> {
             }
             other => other?,
         };
-        Ok(Transport {
+        Ok(ServerTransport {
             stream: Stream::new(socket),
             channel: Channel {
                 encrypted: true,
@@ -104,8 +104,8 @@ async fn connect(env: &Env, dsn: &Dsn) -> Result<Box<dyn Socket>, Fault> {
     Ok(connection.socket)
 }
 
-fn plain(socket: Box<dyn Socket>) -> Transport {
-    Transport {
+fn plain(socket: Box<dyn Socket>) -> ServerTransport {
+    ServerTransport {
         stream: Stream::new(socket),
         channel: Channel {
             encrypted: false,
@@ -145,7 +145,7 @@ pub(super) fn announce(config: &mut Config, channel: &Channel) {
 /// A stream that is either already encrypted or never will be.
 pub(crate) struct Stream {
     socket: Box<dyn Socket>,
-    splitter: Splitter,
+    splitter: RowSplitter,
     end_point: Option<Vec<u8>>,
 }
 
@@ -153,7 +153,7 @@ impl Stream {
     fn new(socket: Box<dyn Socket>) -> Self {
         Self {
             socket,
-            splitter: Splitter::new(),
+            splitter: RowSplitter::new(),
             end_point: None,
         }
     }

@@ -3,7 +3,7 @@
 use crate::destination::support::{Backup, Watch, make_everything, run_with, session, target};
 use holdfast_env::Env;
 use holdfast_postgres::restore::{
-    DatabaseRestore, Finding, Level, RestoreName, RestoredDatabase, Target, TargetFacts,
+    DatabaseRestore, Finding, PlanLevel, RestoreName, RestoreServer, RestoredDatabase, TargetFacts,
 };
 use holdfast_postgres::schema::PlanOptions;
 use holdfast_postgres::schema::globals::Globals;
@@ -15,7 +15,7 @@ use holdfast_types::JobId;
 fn blocking(findings: &[Finding]) -> Vec<String> {
     let blocking = findings
         .iter()
-        .filter(|finding| finding.level == Level::Blocks);
+        .filter(|finding| finding.level == PlanLevel::Blocks);
     blocking
         .map(|it| format!("{}: {}", it.object, it.what))
         .collect()
@@ -28,7 +28,7 @@ async fn every_object_has_a_finding_and_what_cannot_be_is_said_before() {
     server.psql(&database, "CREATE PUBLICATION holdfast_x FOR TABLE app.hen");
     let backup = Backup::take(server, &database).await;
     let options = PlanOptions::default();
-    let on = async |place: &Target, facts: &TargetFacts| {
+    let on = async |place: &RestoreServer, facts: &TargetFacts| {
         let restored = RestoredDatabase {
             facts: &backup.facts,
             archive: &backup.archive,
@@ -85,7 +85,7 @@ async fn every_object_has_a_finding_and_what_cannot_be_is_said_before() {
     let mut facts = TargetFacts::read(&weak).await.expect("facts");
     facts.extensions.remove("citext");
     facts.major = 14;
-    let findings = on(&Target::new(Env::system(), dsn), &facts).await;
+    let findings = on(&RestoreServer::new(Env::system(), dsn), &facts).await;
     let found = blocking(&findings);
     for expected in [
         "extension citext: ",
@@ -110,7 +110,7 @@ async fn every_object_has_a_finding_and_what_cannot_be_is_said_before() {
         let found = findings.iter().find(|finding| finding.object == object);
         let found = found.expect(object);
         assert!(
-            found.level == Level::Refused && found.what.contains(what),
+            found.level == PlanLevel::Refused && found.what.contains(what),
             "{found:?}"
         );
         assert!(found.help.is_some(), "{found:?}");
@@ -147,7 +147,7 @@ async fn a_role_that_may_only_create_databases_restores_what_it_may() {
         rights: false,
         ..PlanOptions::default()
     };
-    let target = Target::new(Env::system(), dsn);
+    let target = RestoreServer::new(Env::system(), dsn);
     let restored = RestoredDatabase {
         facts: &backup.facts,
         archive: &backup.archive,

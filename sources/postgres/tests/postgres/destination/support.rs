@@ -9,7 +9,7 @@ use holdfast_postgres::layer::fingerprint::fingerprint;
 use holdfast_postgres::restore::Restorer;
 use holdfast_postgres::restore::{
     DatabaseRestore, IndexLimits, LoadOutcome, LoadTarget, Marks, RestoreName, RestoreProgress,
-    RowBlock, Target, load_noted,
+    RestoreServer, RowBlock, load_noted,
 };
 use holdfast_postgres::schema::MaterializedView;
 use holdfast_postgres::schema::dump;
@@ -48,8 +48,8 @@ pub(crate) fn dsn(server: &Server, database: &str) -> Dsn {
     server.dsn(database).parse().expect("a connection string")
 }
 
-pub(crate) fn target(server: &Server) -> Target {
-    Target::new(Env::system(), dsn(server, "postgres"))
+pub(crate) fn target(server: &Server) -> RestoreServer {
+    RestoreServer::new(Env::system(), dsn(server, "postgres"))
 }
 
 pub(crate) async fn session(server: &Server, database: &str) -> Session {

@@ -5,7 +5,7 @@ use crate::destination::support::{
     session, target,
 };
 use holdfast_env::Env;
-use holdfast_postgres::restore::{Level, RestoreName, StagedTable, TableRestore, TargetFacts};
+use holdfast_postgres::restore::{PlanLevel, RestoreName, StagedTable, TableRestore, TargetFacts};
 use holdfast_postgres::schema::DumpTool;
 use holdfast_postgres_testing::Server;
 use holdfast_types::{Fault, JobId, RestoreOptions};
@@ -67,7 +67,7 @@ async fn fill(
     if let Some(found) = plan
         .findings
         .iter()
-        .find(|finding| finding.level == Level::Blocks)
+        .find(|finding| finding.level == PlanLevel::Blocks)
     {
         let message = format!("{}: {}", found.object, found.what);
         let help = found.help.clone().unwrap_or_default();

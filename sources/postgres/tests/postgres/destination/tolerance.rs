@@ -5,9 +5,9 @@ use crate::destination::support::{
     Backup, Watch, contents, discard, hidden_databases, restore_of, run, run_with, schema_text,
 };
 use holdfast_env::Env;
-use holdfast_postgres::restore::{DatabaseRestore, RestoreName, Target};
+use holdfast_postgres::restore::{DatabaseRestore, RestoreName, RestoreServer};
 use holdfast_postgres::schema::PlanOptions;
-use holdfast_postgres::schema::globals::Setting;
+use holdfast_postgres::schema::globals::StoredSetting;
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_types::{ErrorCode, JobId};
@@ -127,14 +127,17 @@ async fn who_is_no_superuser_gets_the_rows_and_is_told_which_keys_are_missing() 
     for (name, value) in [("log_min_duration_statement", "1s"), ("work_mem", "8MB")] {
         let name = name.to_owned();
         let value = value.to_owned();
-        backup.facts.settings.push((None, Setting { name, value }));
+        backup
+            .facts
+            .settings
+            .push((None, StoredSetting { name, value }));
     }
     let dsn: Dsn = server
         .dsn_as("weak", "postgres")
         .parse()
         .expect("a connection string");
     let name = RestoreName::new(JobId(602), 0);
-    let target = Target::new(Env::system(), dsn);
+    let target = RestoreServer::new(Env::system(), dsn);
     let restore = DatabaseRestore::new(target, &name, backup.facts.clone(), "weakly");
     let options = PlanOptions {
         owners: false,

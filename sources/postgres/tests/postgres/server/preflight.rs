@@ -1,5 +1,5 @@
 use holdfast_postgres::backup::preflight::{
-    Finding, Mode, PublicationReason, Report, Request, Severity, check,
+    Finding, Mode, PreflightReport, PublicationReason, Request, Severity, check,
 };
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::layout::{Handling, WholeReason};
@@ -8,17 +8,17 @@ use holdfast_types::Fault;
 
 use crate::server::{dsn, dsn_as, env};
 
-async fn check_only(dsn: &Dsn, database: &str) -> Result<Report, Fault> {
+async fn check_only(dsn: &Dsn, database: &str) -> Result<PreflightReport, Fault> {
     check(&env(), dsn, Some(&[database]), &Request::default()).await
 }
 
-async fn look(server: &Server, role: &str, database: &str) -> Report {
+async fn look(server: &Server, role: &str, database: &str) -> PreflightReport {
     check_only(&dsn_as(server, role, database), database)
         .await
         .expect("a report")
 }
 
-fn about<'a>(report: &'a Report, about: &str) -> Vec<&'a Finding> {
+fn about<'a>(report: &'a PreflightReport, about: &str) -> Vec<&'a Finding> {
     report
         .all_findings()
         .filter(|finding| finding.about == about)
@@ -26,7 +26,7 @@ fn about<'a>(report: &'a Report, about: &str) -> Vec<&'a Finding> {
 }
 
 /// Runs the suggested fix for every finding that prevents log mode or the backup itself.
-fn manual_sql(server: &Server, database: &str, report: &Report) {
+fn manual_sql(server: &Server, database: &str, report: &PreflightReport) {
     for finding in report
         .all_findings()
         .filter(|finding| finding.severity >= Severity::NoLog)

@@ -17,14 +17,14 @@ use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 const MAX_ATTEMPTS: usize = 64;
 
 /// A parsed certificate.
-pub(super) struct ChainLink<'a> {
+pub(super) struct LinkCertificate<'a> {
     der: &'a CertificateDer<'a>,
     pub(super) x509: X509Certificate<'a>,
     /// It is in the root file.
     is_listed: bool,
 }
 
-impl<'a> ChainLink<'a> {
+impl<'a> LinkCertificate<'a> {
     pub(super) fn read(der: &'a CertificateDer<'a>, is_listed: bool) -> Option<Self> {
         let (_, x509) = X509Certificate::from_der(der).ok()?;
         Some(Self {
@@ -107,19 +107,19 @@ impl<'a> ChainLink<'a> {
 }
 
 /// A depth-first search for the chain from a server's certificate to a root.
-struct ChainSearch<'a> {
-    candidates: &'a [ChainLink<'a>],
+struct TrustSearch<'a> {
+    candidates: &'a [LinkCertificate<'a>],
     algorithms: &'a WebPkiSupportedAlgorithms,
     now: UnixTime,
     attempts: usize,
 }
 
-impl<'a> ChainSearch<'a> {
+impl<'a> TrustSearch<'a> {
     /// Returns `chain`, which starts with the server's certificate, extended up to a root.
     fn complete(
         &mut self,
-        chain: &[&'a ChainLink<'a>],
-    ) -> Result<Vec<&'a ChainLink<'a>>, CertificateError> {
+        chain: &[&'a LinkCertificate<'a>],
+    ) -> Result<Vec<&'a LinkCertificate<'a>>, CertificateError> {
         let mut error = CertificateError::UnknownIssuer;
         let Some((last, below)) = chain.split_last() else {
             return Err(error);
@@ -150,7 +150,7 @@ impl<'a> ChainSearch<'a> {
 /// Verifies that `server` leads to a root among `trusted`. Returns whether an authority of the
 /// chain has name constraints.
 pub(super) fn verify(
-    server: &ChainLink<'_>,
+    server: &LinkCertificate<'_>,
     intermediates: &[CertificateDer<'_>],
     trusted: &[CertificateDer<'_>],
     algorithms: &WebPkiSupportedAlgorithms,
@@ -159,10 +159,12 @@ pub(super) fn verify(
     if !server.may_serve() {
         return Err(CertificateError::InvalidPurpose.into());
     }
-    let listed = trusted.iter().filter_map(|der| ChainLink::read(der, true));
-    let sent = (intermediates.iter()).filter_map(|der| ChainLink::read(der, false));
+    let listed = trusted
+        .iter()
+        .filter_map(|der| LinkCertificate::read(der, true));
+    let sent = (intermediates.iter()).filter_map(|der| LinkCertificate::read(der, false));
     let candidates: Vec<_> = listed.chain(sent).collect();
-    let mut search = ChainSearch {
+    let mut search = TrustSearch {
         candidates: &candidates,
         algorithms,
         now,

@@ -6,7 +6,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
 use super::certificate::{Version1, names_host};
-use super::chain::{self, ChainLink};
+use super::chain::{self, LinkCertificate};
 
 /// Verifies a server's certificate. In every mode, the server must prove that it has the
 /// certificate's key: channel binding depends on that.
@@ -29,7 +29,7 @@ impl ServerCertVerifier for PostgresVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(trusted) = &self.trusted {
-            let server = ChainLink::read(certificate, trusted.contains(certificate));
+            let server = LinkCertificate::read(certificate, trusted.contains(certificate));
             let server = server.ok_or(CertificateError::BadEncoding)?;
             let is_constrained =
                 chain::verify(&server, intermediates, trusted, &self.algorithms, now)?;
