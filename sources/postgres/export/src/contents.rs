@@ -16,6 +16,8 @@ use holdfast_types::{ExportPart, Fault, RestoreOptions, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+use crate::unrecorded_shapes::may_reject_binary;
+
 /// The definitions of an exported database, and the list of its tables.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Contents {
@@ -49,6 +51,9 @@ pub struct ExportedTable {
     pub(crate) search_path: Option<String>,
     /// The schema and name of the partitioned table through which its rows must be loaded.
     pub root: Option<(String, String)>,
+    /// Whether a generated column may keep it from taking binary rows.
+    #[serde(default)]
+    pub(crate) may_reject_binary: bool,
 }
 
 impl ExportedTable {
@@ -141,6 +146,7 @@ impl Contents {
                 weight: objects.len() as u64 + 1,
                 search_path: catalog.running_path(layout.oid),
                 root,
+                may_reject_binary: may_reject_binary(&layout, relations.get(&layout.oid).copied()),
                 layout,
             });
         }

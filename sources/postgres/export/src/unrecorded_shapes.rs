@@ -1,7 +1,10 @@
-//! Finds the shapes of types in the schema, for the layers of releases that did not record them.
+//! Finds in the schema what a layer does not record about types: their shapes in the layers of earlier
+//! releases, and those of generated columns.
 
 use crate::contents::Contents;
 use holdfast_postgres_schema::Entry;
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::value_shape::{ScalarKind, ValueShape};
 
 /// Returns the shape of a type, as far as loading its values depends on it. Its name may be followed
@@ -12,6 +15,21 @@ pub(crate) fn find_shape(text: &str, contents: &Contents) -> ValueShape {
         return ValueShape::Array(Box::new(find_named(element, contents)));
     }
     find_named(&name, contents)
+}
+
+/// Whether a generated column may have a type without binary input. A binary `COPY` wants that of
+/// every column, even of one that it does not fill. `table` is the entry that creates the table.
+pub(crate) fn may_reject_binary(layout: &Layout, table: Option<&Entry>) -> bool {
+    layout.generated.iter().any(|column| {
+        let start = format!("\n    {} ", quote(column));
+        // A table's definition leaves out the columns that it inherits.
+        let Some((_, rest)) = table.and_then(|it| it.definition.split_once(&start)) else {
+            return true;
+        };
+        // Only built-in types have no schema.
+        let name = take_name(rest);
+        name == "aclitem" || name.contains('.')
+    })
 }
 
 /// Returns the first word of a text, without quotes and without what it has in parentheses.
