@@ -105,6 +105,17 @@ mod tests {
     }
 
     #[test]
+    fn the_manual_has_every_error_code_with_its_exit() {
+        let errors = include_str!("../../docs/reference/ERRORS.md");
+        let commands = include_str!("../../docs/reference/COMMANDS.md");
+        for code in ErrorCode::ALL {
+            assert!(errors.contains(&format!("\n## {code}\n")), "{code}");
+            let exit = Exit::of(&Fault::new(code, "x")) as u8;
+            assert!(commands.contains(&format!("\n| {exit} | ")), "{exit}");
+        }
+    }
+
+    #[test]
     fn plugins_have_the_exit_codes_that_are_expected_of_them() {
         let code = |worst| Exit::of_plugin(worst) as u8;
         assert_eq!(code(None), 0);

@@ -215,6 +215,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_manual_lists_every_setting() {
+        let manual = include_str!("../../docs/reference/COMMANDS.md");
+        for setting in Setting::ALL {
+            assert!(manual.contains(&format!("\n| `{setting}` | ")), "{setting}");
+        }
+    }
+
+    #[test]
     fn defaults_lie_in_their_ranges() {
         for setting in Setting::ALL {
             assert!(

@@ -23,7 +23,12 @@ pub struct ScrapeData {
 
 /// Collects metrics by name.
 #[derive(Default)]
-struct Page(Registry);
+struct Page {
+    registry: Registry,
+    /// The help of each metric, by name. The text omits those without a value.
+    #[cfg(test)]
+    help: BTreeMap<String, String>,
+}
 
 impl Page {
     fn figures(&mut self, name: &str, help: &str, values: impl IntoIterator<Item = (Labels, f64)>) {
@@ -35,7 +40,9 @@ impl Page {
             }
             family.get_or_create(&labels).set(value);
         }
-        self.0.register(name, help, family);
+        self.registry.register(name, help, family);
+        #[cfg(test)]
+        self.help.insert(name.to_owned(), help.to_owned());
     }
 
     fn figure(&mut self, name: &str, help: &str, value: f64) {
@@ -53,6 +60,12 @@ impl ScrapeData {
     /// # Errors
     /// If the encoder rejects a metric.
     pub fn text(&self) -> Result<String, fmt::Error> {
+        let mut text = String::new();
+        encode(&mut text, &self.collect().registry)?;
+        Ok(text)
+    }
+
+    fn collect(&self) -> Page {
         let mut page = Page::default();
         self.cluster(&mut page);
         self.coordinators(&mut page);
@@ -66,9 +79,7 @@ impl ScrapeData {
         self.restore_tests(&mut page);
         self.write_holds(&mut page);
         self.channels(&mut page);
-        let mut text = String::new();
-        encode(&mut text, &page.0)?;
-        Ok(text)
+        page
     }
 
     fn cluster(&self, page: &mut Page) {
@@ -206,7 +217,9 @@ impl ScrapeData {
             "Latest time to which a source can be restored, in seconds since 1970; 0 if it has no backup. If parts are backed up separately, the oldest part counts",
             self.health.sources.iter().map(|source| {
                 let labels = vec![("source", source.name.clone())];
-                (labels, seconds(protected_until(source))) }), );
+                (labels, seconds(protected_until(source)))
+            }),
+        );
         page.figures(
             "holdfast_source_stored_bytes",
             "Size of the layers that this cluster has of a source, without collected logs",
@@ -452,6 +465,21 @@ fn count_jobs(jobs: &[v1::Job], page: &mut Page) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_manual_lists_every_metric() {
+        let mut data = ScrapeData::default();
+        data.health.jobs = Some(Vec::new());
+        let mut table = "| metric | value |\n|---|---|\n".to_owned();
+        for (name, help) in data.collect().help {
+            table += &format!("| `{name}` | {help} |\n");
+        }
+        let manual = include_str!("../../../docs/reference/ALERTS.md");
+        assert!(
+            manual.contains(&format!("{table}\n")),
+            "docs/reference/ALERTS.md must have this table:\n\n{table}"
+        );
+    }
 
     #[test]
     fn figures_have_their_labels_and_text_is_escaped() {
