@@ -311,8 +311,23 @@ async fn play_round(scene: &Scene, workload: &mut Workload) -> bool {
     assert_eq!(state, expected);
     if conflicts.is_empty() {
         assert_eq!(Some(state), replay);
+        repeat_undo(scene, &workload.client, &accident, &number).await;
     }
     !conflicts.is_empty()
+}
+
+/// The application writes the accident's values on purpose. A second undo must keep them.
+async fn repeat_undo(scene: &Scene, client: &Client, accident: &str, number: &str) {
+    let statements = accident.split("; ");
+    let updates = Vec::from_iter(statements.filter(|it| it.starts_with("UPDATE parents")));
+    if updates.is_empty() {
+        return;
+    }
+    scene.run(&updates.join("; ")).await;
+    let meant = read_state(client).await;
+    let again = scene.undo(number, &["--yes", "--on-conflict", "merge"]);
+    assert!([0, 8].contains(&again.code), "{}", again.stderr);
+    assert_eq!(read_state(client).await, meant);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -51,6 +51,49 @@ async fn only_the_accident_is_undone_and_an_undo_is_a_transaction_like_any_other
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_undo_keeps_later_writes_that_look_like_the_accident() {
+    let scene = Scene::new(SHOP).await;
+    let accident = "UPDATE sales SET state = 'void' WHERE id <= 2; DELETE FROM sales WHERE id = 3";
+    let accident = scene.commit(accident).await;
+    let other = scene
+        .commit("UPDATE sales SET state = 'void' WHERE id = 4")
+        .await;
+    let both = format!("{accident},{other}");
+    scene.undo(&both, &["--yes"]).assert_ok();
+    scene.run("UPDATE sales SET state = 'void', total = 7 WHERE id = 1; DELETE FROM sales WHERE id = 3").await;
+    let expected = scene.rows(&BOTH);
+    for chosen in [&accident, &both] {
+        let plan = scene.undo(chosen, &["--on-conflict", "merge"]).stdout;
+        assert!(plan.contains("got the same value again"), "{plan}");
+        assert!(plan.contains("it was deleted since"), "{plan}");
+        let merged = scene.undo(chosen, &["--on-conflict", "merge", "--yes"]);
+        assert_eq!(merged.code, 8, "{}", merged.stderr);
+        assert_eq!(scene.rows(&BOTH), expected);
+    }
+    scene
+        .undo(&accident, &["--on-conflict", "overwrite", "--yes"])
+        .assert_ok();
+    assert_eq!(
+        scene.psql("SELECT count(*) FROM sales WHERE state = 'new'"),
+        "200"
+    );
+
+    // A value that an undo has brought back is still the accident's.
+    let first = scene
+        .commit("UPDATE sales SET state = 'a' WHERE id = 9; DELETE FROM sales WHERE id = 10")
+        .await;
+    let second = "UPDATE sales SET state = 'b' WHERE id = 9; INSERT INTO sales (id) OVERRIDING SYSTEM VALUE VALUES (10)";
+    for chosen in [scene.commit(second).await, first] {
+        scene.undo(&chosen, &["--yes"]).assert_ok();
+        scene.run("").await;
+    }
+    assert_eq!(
+        scene.psql("SELECT count(*) FROM sales WHERE state = 'new'"),
+        "200"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
     let scene = Scene::new(SHOP).await;
     let sales = || {
@@ -147,6 +190,21 @@ async fn triggers_fire_only_on_request_and_missing_rights_are_named() {
     assert_eq!(
         scene.psql("SELECT what FROM trail ORDER BY id"),
         "DELETE\nINSERT"
+    );
+
+    let guard = "CREATE OR REPLACE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+        RAISE insufficient_privilege USING MESSAGE = NEW.email, DETAIL = NEW::text; END $$";
+    let accident = scene.commit("DELETE FROM customers WHERE id = 3").await;
+    scene.run(guard).await;
+    let refused = scene.undo(
+        &accident,
+        &["--yes", "--fire-triggers", "--exclude-table", "trail"],
+    );
+    assert_refused(&refused, "a function raised an error");
+    assert!(
+        !refused.stderr.contains("@example.org"),
+        "{}",
+        refused.stderr
     );
 }
 

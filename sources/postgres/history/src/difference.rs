@@ -136,17 +136,37 @@ pub(crate) enum OtherChange {
     MovedSince,
 }
 
+/// The number of low bits of `holdfast_other_change` that are the [`OtherChange`]. The others are the
+/// [repaired columns](RowMarks::repaired).
+pub(crate) const OTHER_CHANGE_BITS: u32 = 2;
+
+/// Columns, as a bit for each number. All from [`Self::LAST`] on share one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct ColumnSet(pub(crate) u64);
+
+impl ColumnSet {
+    /// It leaves room for an [`OtherChange`] and a sign.
+    const LAST: i16 = 60;
+
+    pub(crate) fn of(attnums: impl IntoIterator<Item = i16>) -> Self {
+        let bits = attnums.into_iter().map(|it| 1 << it.clamp(0, Self::LAST));
+        Self(bits.fold(0, |all, bit| all | bit))
+    }
+}
+
 /// What the two states alone do not show of a row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct RowMarks {
     /// Not zero if a row has left or taken its key. All keys that such moves connect have the same.
     pub(crate) group: u64,
     pub(crate) other_change: OtherChange,
+    /// The columns that got their earlier value back, and then that of the changes again.
+    pub(crate) repaired: ColumnSet,
 }
 
-/// Marks a row, given its key in the log. It returns `None` for one that is left out.
+/// Marks a projected row, given its key in the log. It returns `None` for one that is left out.
 pub(crate) type RowMarker =
-    Arc<dyn Fn(Side, &Key) -> Result<Option<RowMarks>, Fault> + Send + Sync>;
+    Arc<dyn Fn(Side, &Key, &Tuple) -> Result<Option<RowMarks>, Fault> + Send + Sync>;
 
 /// One of the two states of a table.
 #[derive(Clone)]
@@ -299,7 +319,7 @@ impl DifferenceBuilder {
         // No key is repeated, so the position is free to carry the marks.
         entry.version.position = ChangePosition {
             commit: WalPosition(marks.group),
-            ordinal: marks.other_change as u64,
+            ordinal: marks.repaired.0 << OTHER_CHANGE_BITS | marks.other_change as u64,
         };
         self.fold.put(entry)
     }
@@ -341,16 +361,16 @@ struct Candidates {
 
 impl RowSink for Candidates {
     fn take(&mut self, row: Tuple) -> Result<(), Fault> {
+        let projected = self.projection.apply(self.side, &row)?;
         let marks = match &self.marker {
-            Some(mark) => mark(
-                self.side,
-                &self.identities[self.side as usize].key_of(row.bytes())?,
-            )?,
+            Some(mark) => {
+                let key = self.identities[self.side as usize].key_of(row.bytes())?;
+                mark(self.side, &key, &projected)?
+            }
             None => Some(RowMarks::default()),
         };
         marks.map_or(Ok(()), |marks| {
-            self.builder
-                .add(self.side, self.projection.apply(self.side, &row)?, marks)
+            self.builder.add(self.side, projected, marks)
         })
     }
 }
@@ -434,7 +454,7 @@ fn compare_changes(
 struct RowPair {
     /// On each side, one of them and their number.
     sides: [Option<(Tuple, u64)>; 2],
-    /// The greatest of their encoded marks.
+    /// Their encoded marks together.
     marks: ChangePosition,
 }
 
@@ -467,7 +487,8 @@ impl Pairs {
                 own.clone_into(&mut identity);
             }
             pair.sides[usize::from(is_after)].get_or_insert((row, 0)).1 += 1;
-            pair.marks = pair.marks.max(version.position);
+            pair.marks.commit = pair.marks.commit.max(version.position.commit);
+            pair.marks.ordinal |= version.position.ordinal;
         }
         self.add(pair)
     }

@@ -3,7 +3,8 @@
 //! The rows that differ between the states before and after the changes go into temporary tables.
 //! The server then compares them with the live rows. A row that is still as after the changes is set
 //! back, one that is as before them needs nothing, and any other is a conflict. So running an undo
-//! twice changes nothing, and no record of the first run is needed.
+//! twice changes nothing, and no record of the first run is needed. The later log shows the rows that
+//! only look untouched (`departures`, `repairs`).
 //!
 //! The plan, the job and the script all run the same statements (`checks`, `writes`).
 
@@ -21,6 +22,7 @@ mod moves;
 mod net_steps;
 mod own_keys;
 mod preparation;
+mod repairs;
 mod report;
 mod rights;
 mod script;

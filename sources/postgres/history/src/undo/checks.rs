@@ -24,7 +24,7 @@ use super::live_tables::LiveColumn;
 use super::staging::text_of;
 use super::writes::UndoAction;
 use super::{UndoTable, UndoWork, groups};
-use crate::difference::{OtherChange, Side};
+use crate::difference::{ColumnSet, OTHER_CHANGE_BITS, OtherChange, Side};
 
 /// The advisory lock that keeps two undos apart. It spells `holdfast`.
 const UNDO_LOCK: i64 = 0x686f_6c64_6661_7374;
@@ -33,6 +33,7 @@ pub(super) const KEY_TAKEN: &str = "another row has its key";
 
 const MOVED_SINCE: &str = "it got another key or partition since";
 const STALE: &str = "it was written after the backup that has its value";
+const REPAIRED: &str = "it was set back since, and then got the same value again";
 const CHANGED_BETWEEN: &str = "other transactions changed it in between";
 
 /// Wraps statements of PL/pgSQL, in quotes that no name in them can end.
@@ -96,7 +97,8 @@ pub(super) fn join_all(conditions: impl IntoIterator<Item = String>) -> String {
 /// Returns the condition that a staged row has such a mark.
 pub(super) fn has_other_change(other_change: OtherChange) -> String {
     format!(
-        "coalesce(a.holdfast_other_change, b.holdfast_other_change) = {}",
+        "coalesce(a.holdfast_other_change, b.holdfast_other_change) % {} = {}",
+        1 << OTHER_CHANGE_BITS,
         other_change as u8
     )
 }
@@ -195,6 +197,23 @@ impl UndoTable {
         join_all(self.updated_names().map(is_as).chain(["true".to_owned()]))
     }
 
+    /// Returns the condition that a column to set back has its value from a later write.
+    fn has_repaired_value(&self) -> String {
+        let updated = self.difference.updated_columns.iter();
+        let conditions = updated.map(|place| {
+            let column = &self.columns.columns[*place];
+            format!(
+                " OR a.holdfast_other_change & {} <> 0 AND {}",
+                ColumnSet::of([column.attnum]).0 << OTHER_CHANGE_BITS,
+                is_set_back(&column.name, true)
+            )
+        });
+        format!(
+            "b.holdfast_copies IS NOT NULL AND (false{})",
+            String::from_iter(conditions)
+        )
+    }
+
     /// Returns the final value of a column.
     fn choose_value(&self, column: &LiveColumn, merges: bool) -> String {
         let name = &column.column.name;
@@ -252,6 +271,7 @@ impl UndoTable {
             format!("{is_missing} NOT ({})", self.are_set_as(&["b."]))
         };
         let was_deleted = has_other_change(OtherChange::DeletedSince);
+        let was_repaired = self.has_repaired_value();
         let is_other_row = if self.has_whole_rows {
             format!("{live} <> {after}")
         } else {
@@ -265,11 +285,12 @@ impl UndoTable {
             "SELECT holdfast_row, l.ctid AS holdfast_place, coalesce(a.holdfast_group, b.holdfast_group) AS holdfast_group,
   CASE WHEN b.holdfast_copies IS NULL THEN 'delete' WHEN l.ctid IS NULL THEN 'insert' ELSE 'update' END AS holdfast_action,
   CASE WHEN {was_moved} THEN '{MOVED_SINCE}'
-    WHEN {was_deleted} AND l.ctid IS NOT NULL AND ({is_other_row}) THEN 'it was deleted since, and a row with its key was inserted'
+    WHEN {was_deleted} AND l.ctid IS NOT NULL AND a.holdfast_copies IS NOT NULL AND ({is_other_row}) THEN 'it was deleted since, and a row with its key was inserted'
     WHEN {was_changed} THEN '{CHANGED_BETWEEN}'
     WHEN {is_stale} AND ({merges} OR {live} = {after}) THEN '{STALE}'
-    WHEN l.ctid IS NULL THEN CASE WHEN a.holdfast_copies IS NOT NULL THEN 'it was deleted since' END
+    WHEN l.ctid IS NULL THEN CASE WHEN a.holdfast_copies IS NOT NULL OR {was_deleted} THEN 'it was deleted since' END
     WHEN a.holdfast_copies IS NULL THEN '{KEY_TAKEN}'
+    WHEN {was_repaired} THEN '{REPAIRED}'
     WHEN {merges} AND b.holdfast_copies IS NOT NULL OR {live} = {after} THEN NULL
     WHEN b.holdfast_copies IS NOT NULL AND {} THEN 'other columns were changed since'
     ELSE 'it was changed again' END AS holdfast_conflict,

@@ -22,10 +22,11 @@ use super::live_tables::LiveTable;
 use super::moves::{Commits, RowMoves};
 use super::net_steps::NetSteps;
 use super::own_keys::OwnKeys;
+use super::repairs::Repairs;
 use super::state_pairs::TablePair;
 use super::transaction_set::TableSteps;
 use super::undone_changes::TableChanges;
-use crate::difference::{OtherChange, RowMarker, RowMarks, Side, TableDifference, TableState};
+use crate::difference::{RowMarker, RowMarks, Side, TableDifference, TableState};
 use crate::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
 use crate::same_values::SameValues;
 use crate::stretches::TableStretch;
@@ -150,12 +151,13 @@ pub(super) fn list_moving(tables: &[TableChanges<'_>]) -> Result<BTreeSet<Oid>, 
     moving.map(|it| Ok(it.describe()?.layout.oid)).collect()
 }
 
-/// Returns the tables in which the changes may have left rows.
-pub(super) fn list_written(tables: &[TableChanges<'_>]) -> Result<BTreeSet<Oid>, Fault> {
-    let written = tables
-        .iter()
-        .filter(|it| it.expected().is_none_or(|it| it.inserted + it.updated > 0));
-    written.map(|it| Ok(it.describe()?.layout.oid)).collect()
+/// Returns the tables whose counts may pass a test.
+pub(super) fn list_having(
+    tables: &[TableChanges<'_>],
+    test: fn(RowCounts) -> bool,
+) -> Result<BTreeSet<Oid>, Fault> {
+    let having = tables.iter().filter(|it| it.expected().is_none_or(test));
+    having.map(|it| Ok(it.describe()?.layout.oid)).collect()
 }
 
 /// What the comparisons of all tables share.
@@ -167,6 +169,7 @@ pub(super) struct UndoComparison<'a> {
     pub(super) commits: &'a Commits,
     pub(super) moves: Arc<RowMoves>,
     pub(super) departures: Arc<Departures>,
+    pub(super) repairs: Arc<Repairs>,
 }
 
 impl UndoComparison<'_> {
@@ -284,13 +287,21 @@ impl UndoComparison<'_> {
     }
 
     /// Returns `None` if no row has a mark, or is left out.
-    fn make_marker(&self, table: Oid, own_keys: Option<Arc<OwnKeys>>) -> Option<RowMarker> {
+    fn make_marker(
+        &self,
+        table: Oid,
+        columns: &ColumnMatch,
+        own_keys: Option<Arc<OwnKeys>>,
+    ) -> Option<RowMarker> {
         let moves = Arc::clone(&self.moves);
         let departures = Arc::clone(&self.departures);
-        if own_keys.is_none() && !moves.has_any(table) && !departures.has_any(table) {
+        let repairs = Arc::clone(&self.repairs);
+        let columns = columns.columns.clone();
+        let has_marks = moves.has_any(table) || departures.has_any(table) || !repairs.is_empty();
+        if own_keys.is_none() && !has_marks {
             return None;
         }
-        Some(Arc::new(move |side, key| {
+        Some(Arc::new(move |side, key, row| {
             if let Some(own_keys) = &own_keys
                 && !own_keys.has(key)?
             {
@@ -298,13 +309,16 @@ impl UndoComparison<'_> {
             }
             let mut marks = RowMarks {
                 group: moves.find_group(table, key),
-                other_change: OtherChange::None,
+                ..RowMarks::default()
             };
-            // The undo of a group moves rows itself, and a group notices a missing row anyway.
-            if side == Side::After && marks.group == 0 {
-                marks.other_change = departures
-                    .find_last(table, key)?
-                    .judge(WalPosition::ZERO, WalPosition::ZERO);
+            match side {
+                // The undo of a group moves rows itself, and a group notices a missing row anyway.
+                _ if marks.group > 0 => {}
+                Side::Before => repairs.mark((table, key), &columns, row, &mut marks)?,
+                Side::After => {
+                    let departure = departures.find_last(table, key)?;
+                    marks.other_change = departure.judge(WalPosition::ZERO, WalPosition::ZERO);
+                }
             }
             Ok(Some(marks))
         }))
@@ -377,7 +391,7 @@ impl UndoComparison<'_> {
         }
         let mut builder = columns.begin_difference(pair.states[1].history).await?;
         builder.only_deleted = pair.only_deleted;
-        let marker = self.make_marker(relations[0].layout.oid, pair.own_keys.clone());
+        let marker = self.make_marker(relations[0].layout.oid, &columns, pair.own_keys.clone());
         let finding = TableDifference::find(
             &states[0],
             states.get(1),
@@ -443,8 +457,18 @@ impl UndoComparison<'_> {
         let departures = Arc::clone(&self.departures);
         let table = first.layout().oid;
         let on_conflict = self.on_conflict;
-        let finishing =
-            scratch.blocking(move |_| net.finish(on_conflict, table, &moves, &departures, builder));
+        let repairs = Arc::clone(&self.repairs);
+        let stored = columns.columns.clone();
+        let finishing = scratch.blocking(move |_| {
+            net.finish(
+                on_conflict,
+                table,
+                &moves,
+                &departures,
+                |key, before, marks| repairs.mark((table, key), &stored, before, marks),
+                builder,
+            )
+        });
         Ok((columns, finishing.await?))
     }
 
@@ -511,8 +535,8 @@ impl UndoComparison<'_> {
                 }
                 let departure = departures.find_last(table, &keyed.key)?;
                 let marks = RowMarks {
-                    group: 0,
                     other_change: departure.judge(last, last),
+                    ..RowMarks::default()
                 };
                 for (side, projection) in Side::BOTH.into_iter().zip(&sides) {
                     builder.add(side, projection.apply(Side::Before, &keyed.row)?, marks)?;

@@ -136,6 +136,7 @@ impl NetSteps {
         table: Oid,
         moves: &RowMoves,
         departures: &Departures,
+        mark_repaired: impl Fn(&Key, &Tuple, &mut RowMarks) -> Result<(), Fault>,
         mut builder: DifferenceBuilder,
     ) -> Result<TableDifference, Fault> {
         builder.has_new_base = self.counts.truncations > 0;
@@ -171,18 +172,17 @@ impl NetSteps {
                 _ if net.was_changed_between => OtherChange::ChangedBetween,
                 _ => OtherChange::None,
             };
+            let mut marks = RowMarks {
+                group,
+                other_change,
+                ..RowMarks::default()
+            };
+            if let Some((before, _)) = net.sides[0].as_ref().filter(|_| group == 0) {
+                mark_repaired(&key, before, &mut marks)?;
+            }
             for (side, rows) in Side::BOTH.into_iter().zip(net.sides) {
                 let Some((row, copies)) = rows else { continue };
-                (0..copies).try_for_each(|_| {
-                    builder.add(
-                        side,
-                        row.clone(),
-                        RowMarks {
-                            group,
-                            other_change,
-                        },
-                    )
-                })?;
+                (0..copies).try_for_each(|_| builder.add(side, row.clone(), marks))?;
             }
         }
         builder.finish()

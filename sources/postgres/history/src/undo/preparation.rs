@@ -11,10 +11,11 @@ use holdfast_types::undo::{OnConflict, Undo, UndoPart, UndoPlan};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::comparison::{Obstacle, UndoComparison, list_moving, list_written};
+use super::comparison::{Obstacle, UndoComparison, list_having, list_moving};
 use super::departures::{Departures, describe_unseen};
 use super::live_constraints::read_foreign_keys;
 use super::moves::{Commits, RowMoves};
+use super::repairs::Repairs;
 use super::undone_changes::{TableChanges, UndoneChanges, choose_database};
 use super::{
     PreparedUndo, UndoTable, UndoWork, dropped_columns, left_out, report, rights, staging,
@@ -64,7 +65,7 @@ impl PreparedUndo {
             commits,
         ))
         .await?;
-        let written = list_written(&changes.tables)?;
+        let written = list_having(&changes.tables, |it| it.inserted + it.updated > 0)?;
         let undone = match undo.part {
             UndoPart::DroppedColumns(_) => {
                 &Commits::all_in(commits.range.start..commits.range.start)
@@ -73,6 +74,12 @@ impl PreparedUndo {
         };
         let whole = JoinedHistory::join(newest, chains);
         let departures = Box::pin(Departures::find(&whole, &written, undone)).await?;
+        let mut harmed = list_having(&changes.tables, |it| it.weight() > it.inserted)?;
+        // Another database has not had the later writes, and may number its columns differently.
+        if is_same != Some(true) || undone.range.is_empty() {
+            harmed.clear();
+        }
+        let repairs = Box::pin(Repairs::find(&whole, &harmed, undone)).await?;
         // Otherwise a row that is not as the changes left it is a conflict anyway.
         if undo.on_conflict != OnConflict::Stop && !written.is_empty() {
             plan.notes
@@ -85,6 +92,7 @@ impl PreparedUndo {
             commits,
             moves: Arc::new(moves),
             departures: Arc::new(departures),
+            repairs: Arc::new(repairs),
         };
         let tables = Box::pin(compare_all(&comparison, &changes, &mut plan, steps)).await?;
         let facts = &newest.newest().facts;

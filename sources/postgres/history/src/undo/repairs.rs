@@ -1,0 +1,306 @@
+//! Finds the rows that were repaired, as by an earlier undo, and that later writes have made look as
+//! after the accident again. The live row cannot tell them from rows that nobody has written since.
+
+use holdfast_postgres_log::changes::{Event, RowChange};
+use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
+use holdfast_postgres_log::key::Key;
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
+use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
+use holdfast_postgres_server::tuple::{Field, Tuple};
+use holdfast_postgres_state::new_fold;
+use holdfast_types::Fault;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use twox_hash::XxHash3_64;
+
+use super::moves::Commits;
+use crate::chains::JoinedHistory;
+use crate::difference::{ColumnSet, OtherChange, RowMarks};
+use crate::lines::{ChangeSink, LineRequest, Reshaped};
+
+/// The number of keys that are remembered. Beyond it, the later versions of all rows are sorted.
+const MAX_KEYS: usize = 1_000_000;
+
+/// The number of a column's later values that are remembered. A repair is one of the first.
+const MAX_VALUES: usize = 16;
+
+/// Stands for a row that is missing again. No column has its number.
+const GONE: Cell = (0, 0);
+
+/// The values that rows had between the undone transactions and their return to what those left.
+/// Dropping it removes its files.
+pub(super) struct Repairs {
+    /// Each row has those [`Cell`]s.
+    keys: ChangedKeys,
+    _scratch: ScratchDir,
+}
+
+/// Sorts the versions of the rows that the undone transactions have written.
+struct VersionSink {
+    commits: Commits,
+    layouts: BTreeMap<Oid, Arc<Layout>>,
+    /// The hashes of their keys. `None` if there are too many, or a truncation has named none.
+    written: Option<BTreeSet<u64>>,
+    /// Each row has a [`Cell`] for each value that the log shows.
+    fold: Fold,
+}
+
+/// A column's number, and the hash of its value.
+type Cell = (i16, u64);
+
+fn list_cells<'a>(columns: &'a [Column], row: &'a Tuple) -> impl Iterator<Item = Cell> + 'a {
+    let fields = columns.iter().zip(row.fields());
+    fields.filter_map(|(column, field)| match field {
+        Field::Unchanged => None,
+        Field::Null => Some((column.attnum, 0)),
+        Field::Value(value) => Some((column.attnum, XxHash3_64::oneshot(value))),
+    })
+}
+
+fn encode_cells(cells: impl IntoIterator<Item = Cell>) -> Result<Op, Fault> {
+    let mut bytes = Vec::new();
+    for (attnum, hash) in cells {
+        bytes.extend(attnum.to_be_bytes());
+        bytes.extend(hash.to_be_bytes());
+    }
+    let row = Tuple::build([Field::Value(&bytes)].into_iter())?;
+    Ok(Op::Put { row, origin: None })
+}
+
+fn decode_cells(row: &Tuple) -> impl Iterator<Item = Cell> {
+    let bytes = match row.fields().next() {
+        Some(Field::Value(bytes)) => bytes,
+        _ => &[],
+    };
+    let cells = bytes.as_chunks::<10>().0.iter();
+    cells.map(|&[high, low, ref hash @ ..]| {
+        (i16::from_be_bytes([high, low]), u64::from_be_bytes(*hash))
+    })
+}
+
+impl VersionSink {
+    fn put(&mut self, change: &RowChange, key: &Key, row: Option<&Tuple>) -> Result<(), Fault> {
+        if let Some(written) = &mut self.written {
+            let hash = XxHash3_64::oneshot(key.bytes());
+            let is_needed = if self.commits.has(change.position.commit) {
+                // A course begins without a row anyway.
+                !written.insert(hash) || row.is_some()
+            } else {
+                written.contains(&hash)
+            };
+            self.written.take_if(|it| it.len() > MAX_KEYS);
+            if !is_needed {
+                return Ok(());
+            }
+        }
+        let op = match row.zip(self.layouts.get(&change.relation)) {
+            Some((row, layout)) => encode_cells(list_cells(&layout.columns, row))?,
+            None => Op::Delete,
+        };
+        let version = Version {
+            relation: change.relation,
+            key: key.clone(),
+            position: change.position,
+        };
+        self.fold.put(FoldEntry { version, op })
+    }
+}
+
+impl ChangeSink for VersionSink {
+    fn take(&mut self, event: Event) -> Result<(), Fault> {
+        let change = match event {
+            Event::Row(change) => change,
+            Event::Truncate(it) if self.commits.has(it.position.commit) => {
+                self.written = None;
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        if let Some(old) = change.old_key.as_ref().filter(|it| **it != change.key) {
+            self.put(&change, old, None)?;
+        }
+        self.put(&change, &change.key, change.new.as_ref())
+    }
+}
+
+/// What has become of one row since the undone transactions.
+#[derive(Default)]
+struct RowCourse {
+    /// The values that those left, or `None` if they left no row.
+    left: Option<BTreeMap<i16, u64>>,
+    now: Option<BTreeMap<i16, u64>>,
+    /// The other values that each column has had since.
+    between: BTreeMap<i16, BTreeSet<u64>>,
+}
+
+impl RowCourse {
+    /// Adds a version, or a deletion.
+    fn add(&mut self, cells: Option<impl Iterator<Item = Cell>>, is_undone: bool) {
+        match cells {
+            Some(cells) => self.now.get_or_insert_default().extend(cells),
+            None => self.now = None,
+        }
+        if is_undone {
+            self.left.clone_from(&self.now);
+            self.between.clear();
+            return;
+        }
+        for (attnum, hash) in self.now.iter().flatten() {
+            if self
+                .left
+                .as_ref()
+                .is_none_or(|it| it.get(attnum) != Some(hash))
+            {
+                let values = self.between.entry(*attnum).or_default();
+                if values.len() < MAX_VALUES {
+                    values.insert(*hash);
+                }
+            }
+        }
+    }
+
+    /// Lists the values in between, of the columns that are again as they were left.
+    fn list_between(&self) -> Vec<Cell> {
+        let is_back = |attnum: &i16| match (&self.left, &self.now) {
+            (Some(left), Some(now)) => left.get(attnum) == now.get(attnum),
+            (None, None) => true,
+            _ => false,
+        };
+        let mut cells = Vec::new();
+        for (attnum, values) in self.between.iter().filter(|(attnum, _)| is_back(attnum)) {
+            cells.extend(values.iter().map(|hash| (*attnum, *hash)));
+        }
+        if self.now.is_none() && !cells.is_empty() {
+            cells.push(GONE);
+        }
+        cells
+    }
+}
+
+impl Repairs {
+    /// Reads all transactions from the first of `commits` on.
+    pub(super) async fn find(
+        history: &JoinedHistory<'_>,
+        tables: &BTreeSet<Oid>,
+        commits: &Commits,
+    ) -> Result<Self, Fault> {
+        let scratch = history.last().chain.scratch_dirs.take().await?;
+        let mut sink = VersionSink {
+            commits: commits.clone(),
+            layouts: BTreeMap::new(),
+            written: Some(BTreeSet::new()),
+            fold: scratch
+                .blocking(|it| new_fold(&it, KeepVersions::All, "versions"))
+                .await?,
+        };
+        for own in history.list_windows(&(commits.range.start..WalPosition(u64::MAX))) {
+            let catalog = own.history.catalog(own.window.place);
+            let layouts = catalog.relations.iter().map(|entry| &entry.layout);
+            let layouts = layouts.filter(|it| it.is_tracked() && tables.contains(&it.oid));
+            sink.layouts = layouts.map(|it| (it.oid, Arc::new(it.clone()))).collect();
+            if sink.layouts.is_empty() {
+                continue;
+            }
+            let request = LineRequest {
+                layouts: sink.layouts.values().cloned().collect(),
+                commits: own.commits,
+                is_wanted: &|_| true,
+                reshaped: Reshaped::NamedColumns,
+            };
+            sink = own.history.read_lines(own.window, &request, sink).await?;
+        }
+        scratch
+            .blocking(move |scratch| Self::sum_up(sink, scratch))
+            .await
+    }
+
+    /// Blocking.
+    fn sum_up(sink: VersionSink, scratch: ScratchDir) -> Result<Self, Fault> {
+        let mut found = new_fold(&scratch, KeepVersions::Last, "repairs")?;
+        let history = sink.fold.finish_history()?;
+        let mut versions = history.versions();
+        let mut next = versions.next_entry()?;
+        while let Some(version) = next.as_ref().map(|it| it.version.clone()) {
+            let is_of_row = |it: &mut FoldEntry| {
+                it.version.relation == version.relation && it.version.key == version.key
+            };
+            let mut course = RowCourse::default();
+            while let Some(entry) = next.take_if(is_of_row) {
+                let cells = match &entry.op {
+                    Op::Put { row, .. } => Some(decode_cells(row)),
+                    Op::Delete => None,
+                };
+                course.add(cells, sink.commits.has(entry.version.position.commit));
+                next = versions.next_entry()?;
+            }
+            let cells = course.list_between();
+            if !cells.is_empty() {
+                let op = encode_cells(cells)?;
+                found.put(FoldEntry { version, op })?;
+            }
+        }
+        Ok(Self {
+            keys: found.finish()?.touched()?,
+            _scratch: scratch,
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    /// Marks a row that has had its values from `before` again. Blocking.
+    pub(super) fn mark(
+        &self,
+        (table, key): (Oid, &Key),
+        columns: &[Column],
+        before: &Tuple,
+        marks: &mut RowMarks,
+    ) -> Result<(), Fault> {
+        let Some(Op::Put { row, .. }) = self.keys.find(table, key)? else {
+            return Ok(());
+        };
+        let between = BTreeSet::from_iter(decode_cells(&row));
+        let mut cells = list_cells(columns, before);
+        if !between.contains(&GONE) {
+            let repaired = cells.filter(|it| between.contains(it));
+            marks.repaired = ColumnSet::of(repaired.map(|(attnum, _)| attnum));
+        } else if marks.other_change == OtherChange::None && cells.all(|it| between.contains(&it)) {
+            marks.other_change = OtherChange::DeletedSince;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_as_it_was_left_has_values_in_between() {
+        // Each word is a version, with a letter for each column, and `-` is no row. The first is undone.
+        let cases = [
+            ("aa ab ac", ""),
+            ("aa aa", ""),
+            ("aa ba ab", "1b"),
+            ("aa bb aa ac", "1b"),
+            ("aa ba aa ca", ""),
+            ("aa ba -", ""),
+            ("- ab", ""),
+            ("- ab -", "1a 2b gone"),
+        ];
+        for (versions, between) in cases {
+            let mut course = RowCourse::default();
+            for (place, word) in versions.split(' ').enumerate() {
+                let cells = (1..).zip(word.bytes().map(u64::from));
+                course.add((word != "-").then_some(cells), place == 0);
+            }
+            let show = |cell: Cell| match cell {
+                GONE => "gone".to_owned(),
+                (attnum, value) => format!("{attnum}{}", char::from(value.to_le_bytes()[0])),
+            };
+            let shown = Vec::from_iter(course.list_between().into_iter().map(show));
+            assert_eq!(shown.join(" "), between, "{versions}");
+        }
+    }
+}
