@@ -47,7 +47,11 @@ impl ServerError {
 #[must_use]
 pub fn fault(error: &tokio_postgres::Error) -> Fault {
     match error.as_db_error() {
-        Some(db) if imitates_data_error(db) => server_fault(ServerError::of(db), OF_USER_CODE),
+        // The hint for its SQLSTATE would mislead.
+        Some(db) if is_raised_by_user(db) => Fault {
+            hint: None,
+            ..server_fault(ServerError::of(db), OF_USER_CODE)
+        },
         Some(db) => {
             let message = match detail(db) {
                 Some(detail) => Cow::Owned(format!("{}: {detail}", db.message())),
@@ -165,6 +169,7 @@ pub fn is_undefined_function(fault: &Fault) -> bool {
 pub fn describe(error: &tokio_postgres::Error) -> String {
     use std::error::Error;
     match (error.as_db_error(), error.source()) {
+        (Some(db), _) if is_raised_by_user(db) => fault(error).message,
         (Some(db), _) => server_fault(ServerError::of(db), db.message()).message,
         // The remaining error sources are sockets, TLS and the protocol.
         (None, Some(source)) => format!("{error}: {source}"),
@@ -190,12 +195,13 @@ fn quotes_values(state: &SqlState) -> bool {
     state.code().starts_with("22") && *state != SqlState::INVALID_PARAMETER_VALUE
 }
 
-/// Returns whether a function raised its own text under the SQLSTATE of a value or a constraint.
-/// Holdfast's own statements raise such errors only directly in a `DO` block.
-fn imitates_data_error(error: &DbError) -> bool {
+/// Returns whether a function raised its own text under a SQLSTATE of its choice. Holdfast's own
+/// statements raise errors only directly in a `DO` block. The text of a plain `RAISE` is hidden
+/// where a statement reads rows, because elsewhere it explains a refusal, as of an event trigger.
+fn is_raised_by_user(error: &DbError) -> bool {
     let raiser = error.where_().and_then(|stack| stack.lines().next());
     error.routine() == Some("exec_stmt_raise")
-        && matches!(error.code().code().get(..2), Some("22" | "23"))
+        && *error.code() != SqlState::RAISE_EXCEPTION
         && !raiser.is_some_and(|it| it.contains("inline_code_block"))
 }
 

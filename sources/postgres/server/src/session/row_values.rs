@@ -30,10 +30,10 @@ pub fn hide_row_values(fault: Fault) -> Fault {
     let message = match state.get(..2).unwrap_or_default() {
         // These name only objects, or describe the server's state.
         "08" | "23" | "25" | "40" | "53" | "54" | "55" | "57" | "58" => return fault,
-        _ if ["0A000", "42501", "XX001", "XX002"].contains(&state) => return fault,
+        _ if ["42501", "XX001", "XX002"].contains(&state) => return fault,
         "21" | "22" => hide_data(message),
-        // A cast to a type such as `regclass` quotes the value as a name.
-        "3F" | "42" => hide_quoted(message),
+        // A cast to a type such as `regclass` shows the value as a name.
+        "0A" | "3F" | "42" => hide_named(message),
         _ => OF_USER_CODE.to_owned(),
     };
     Fault {
@@ -45,12 +45,7 @@ pub fn hide_row_values(fault: Fault) -> Fault {
 /// Removes what a data exception may show of a value: quoted text, all that follows a colon, and
 /// numbers.
 pub(super) fn hide_data(message: &str) -> String {
-    let mut message = hide_quoted(message);
-    if let Some((head, tail)) = message.split_once(COLONS)
-        && tail.trim() != HIDDEN
-    {
-        message = format!("{head}: …");
-    }
+    let message = hide_named(message);
     let words = message.split(' ').map(|word| {
         if word.contains(|letter: char| letter.is_ascii_digit()) {
             "…"
@@ -59,6 +54,15 @@ pub(super) fn hide_data(message: &str) -> String {
         }
     });
     Vec::from_iter(words).join(" ")
+}
+
+/// Removes quoted text, and all that follows a colon.
+fn hide_named(message: &str) -> String {
+    let message = hide_quoted(message);
+    match message.split_once(COLONS) {
+        Some((head, tail)) if tail.trim() != HIDDEN => format!("{head}: …"),
+        _ => message,
+    }
 }
 
 /// Replaces the quoted part of a message. A value may contain quotes, so the part extends to the
@@ -112,6 +116,8 @@ mod tests {
             "parse error near s3cret (XX000)",
             "time zone \"s3cret\" not recognized (22023)",
             "Relation »s3cret« existiert nicht (42P01)",
+            "cross-database references are not implemented: \"s3cret.example.com\" (0A000)",
+            "improper relation name (too many dotted names): www.s3cret.example.com (42601)",
         ] {
             let hidden = hide(message);
             assert!(hidden.starts_with("index i1: "), "{hidden}");
