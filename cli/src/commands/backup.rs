@@ -303,7 +303,7 @@ async fn without_chain(cluster: &LocalCluster, fault: Fault) -> Fault {
     let fault = if is_new {
         Fault::new(
             ErrorCode::ChainRule,
-            "no incremental can follow: the full backup was taken without --start-chain, or on another machine, or with another --state-dir",
+            "no incremental can follow: the full backup was taken without --start-chain, or on another machine, or with another --state-dir, or with another spelling of the address",
         )
     } else {
         fault

@@ -476,12 +476,19 @@ impl AddressParts {
             } else {
                 host.as_str()
             };
-            let found = file.find(PasswordKey {
-                hosts: &[host.as_str(), usual],
-                port: &port,
-                database: self.get("dbname").unwrap_or(role),
-                role,
-            })?;
+            let find = |database| {
+                file.find(PasswordKey {
+                    hosts: &[host.as_str(), usual],
+                    port: &port,
+                    database,
+                    role,
+                })
+            };
+            let found = match self.get("dbname") {
+                Some(database) => find(database)?,
+                // A login falls back on the maintenance database too.
+                None => find(role).or_else(|| find(MAINTENANCE))?,
+            };
             let origin = SettingOrigin::PasswordFile(file.path.clone());
             origins.insert("password".to_owned(), origin);
             Some(found)

@@ -231,7 +231,7 @@ fn passwords_come_from_who_is_asked_first_and_are_not_shown() {
     let file = directory.path().join("passwords");
     std::fs::write(
         &file,
-        "h:5432:ann:ann:s3cret-file\n*:*:shop:*:s3cret-shop\n",
+        "h:5432:ann:ann:s3cret-file\n*:*:shop:*:s3cret-shop\nh:5432:postgres:bob:s3cret-bob\n",
     )
     .expect("a file");
     set_permissions(&file, Permissions::from_mode(0o600)).expect("chmod");
@@ -260,6 +260,7 @@ fn passwords_come_from_who_is_asked_first_and_are_not_shown() {
         ),
         ("host=h", None, &[variable, passfile], "s3cret-variable"),
         ("host=h", None, &[passfile], "s3cret-file"),
+        ("host=h user=bob", None, &[passfile], "s3cret-bob"),
         (
             "host=h password=''",
             None,
