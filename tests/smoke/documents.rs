@@ -291,7 +291,7 @@ psql -d shop -c "DROP TABLE orders"
 says shop "SELECT count(*) FROM orders" 1000
 psql -d shop -c "DROP TABLE orders"
 holdfast backup shop INTO /backups/fleet --append
-holdfast restore --table shop.public.orders
+holdfast restore --table shop.public.orders --as-of latest
 says shop "SELECT count(*) FROM orders" 1000
 "#,
     ),

@@ -62,6 +62,27 @@ fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
     assert_eq!(count("previous"), "1");
 }
 
+#[test]
+fn a_full_in_between_does_not_hide_the_incrementals_after_it() {
+    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    backup("--start-chain").assert_ok();
+    backup("").assert_ok();
+    scene.sql("INSERT INTO orders VALUES (1)");
+    backup("--append").assert_ok();
+    for (database, more) in [("newest", ""), ("latest", "--as-of latest --strict")] {
+        scene
+            .types(&format!(
+                "holdfast restore ./c --to $SERVER/{database} {more}"
+            ))
+            .assert_ok();
+        assert_eq!(
+            scene.server.psql(database, "SELECT count(*) FROM orders"),
+            "1"
+        );
+    }
+}
+
 #[tokio::test]
 async fn a_hole_in_the_log_is_a_problem_of_a_restore_as_of_latest() {
     let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");

@@ -2,7 +2,8 @@
 //!
 //! The default is the newest chain. If it does not cover the requested instant but an older chain
 //! of the same source does, that one is read and the requester gets a note. The same applies if the
-//! newest backup no longer has the target and its last state is requested.
+//! newest backup no longer has the target and its last state is requested, or if incrementals have
+//! continued an older chain past the newest one.
 
 use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
 use holdfast_format::{
@@ -12,6 +13,7 @@ use holdfast_types::{
     AsOf, ChainKey, ErrorCode, Fault, Hlc, LogPoint, Millis, PointName, Position, RelationId,
     Target, Timestamp,
 };
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::from_log::{after_layer, list_for, log_point};
@@ -36,7 +38,7 @@ pub(super) struct RestoreChain {
     last_log: Option<LogPoint>,
     /// The collection, with the chain's key.
     pub(super) store: CollectionStore,
-    /// The newest chain, if the log of this older one reaches further.
+    /// The newest chain, if this older one reaches further.
     pub(super) later_chain: Option<Box<Self>>,
 }
 
@@ -73,16 +75,9 @@ pub(super) async fn find_chain(
         return Box::pin(finder.find_named(name)).await;
     }
     match parsed.as_of {
-        Some(AsOf::Latest) => Box::pin(finder.find_latest()).await,
+        Some(AsOf::Latest) => Box::pin(finder.find_latest_with_target()).await,
         Some(as_of) => Box::pin(finder.find_covering(as_of.resolve(now))).await,
-        None => {
-            let mut found = finder.open(&finder.chosen).await?;
-            if parsed.last_state && parsed.target != Target::Source && !parsed.names_chain() {
-                found = Box::pin(finder.find_last_state(found)).await?;
-                found = found.with_last_log(parsed).await?;
-            }
-            Ok(found.mention_log(parsed).await)
-        }
+        None => Box::pin(finder.find_newest_backup()).await,
     }
 }
 
@@ -213,6 +208,84 @@ impl ChainFinder<'_> {
         closed.map_or_else(|| refuse(read, position), Err)
     }
 
+    /// Finds the end of the newest backup that has the target.
+    async fn find_newest_backup(&self) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        let mut found = self.open(&self.chosen).await?;
+        let mut continued = None;
+        if let Some(older) = Box::pin(self.find_continued(&found)).await? {
+            continued = older.chain.last().map(|it| it.manifest.path.full.clone());
+            found = older;
+        }
+        if parsed.last_state && parsed.target != Target::Source && !parsed.names_chain() {
+            found = Box::pin(self.find_last_state(found)).await?;
+            found = found.with_last_log(parsed).await?;
+        }
+        let mut found = found.mention_log(parsed).await;
+        if let Some(full) = continued {
+            let own = format!("the newest backup is an incremental of the older chain {full}");
+            found.note = Some(match found.note {
+                Some(note) => format!("{own}; {note}"),
+                None => own,
+            });
+        }
+        Ok(found)
+    }
+
+    /// Opens the older chain of the same objects that has the newest backup, if one has. A full that
+    /// starts no chain leaves the one before it running.
+    async fn find_continued(&self, newest: &RestoreChain) -> Result<Option<RestoreChain>, Fault> {
+        let parsed = self.parsed;
+        let Some(last) = newest.chain.last().filter(|_| !parsed.names_chain()) else {
+            return Ok(None);
+        };
+        let end = last.manifest.end;
+        let mut later = self.list_older().await?;
+        later.retain(|it| it.end > end);
+        later.sort_by_key(|it| Reverse(it.end));
+        for summary in later.iter().take(MOST_CHAINS) {
+            let what = format!("listing the collected log in {}", parsed.collection);
+            let logged = self.store.log_until(&summary.full);
+            let is_followed = self.core.bounded(what, logged).await?.is_some();
+            // A followed chain gets one more incremental after the full that ends it.
+            let later_layers = summary.layers.iter().filter(|(_, own)| *own > end);
+            if is_followed && later_layers.count() == 1 {
+                continue;
+            }
+            if let Ok(found) = self.try_open(&summary.full).await?
+                && found.is_of_same_source(newest)
+                && found
+                    .chain
+                    .last()
+                    .is_some_and(|it| it.manifest.target == last.manifest.target)
+                && (found.plan(parsed).is_ok() || newest.plan(parsed).is_err())
+            {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds the latest restorable time, or the last state of a table that is gone by then.
+    async fn find_latest_with_target(&self) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        let latest = Box::pin(self.find_latest()).await?;
+        let has_last_state = parsed.last_state
+            && !parsed.names_chain()
+            && matches!(&parsed.target, Target::Tables(names) if names.len() == 1)
+            && latest.choose_point().is_ok()
+            && latest
+                .plan(parsed)
+                .is_err_and(|it| matches!(it.code, ErrorCode::NotFound | ErrorCode::NotCovered));
+        if has_last_state {
+            let last = Box::pin(self.find_newest_backup()).await?;
+            if last.plan(parsed).is_ok() {
+                return Ok(last);
+            }
+        }
+        Ok(latest)
+    }
+
     /// Finds the latest restorable time. The log of an older chain may reach further than the
     /// newest chain: just after a full, or if that full started no chain.
     async fn find_latest(&self) -> Result<RestoreChain, Fault> {
@@ -233,6 +306,13 @@ impl ChainFinder<'_> {
                 Some(indexed.map_or(Timestamp::MAX, |(end, _)| end.wall))
             }
         };
+        if let Ok(found) = &newest
+            && let Some(continued) = Box::pin(self.find_continued(found)).await?
+        {
+            let mut continued = continued.at_latest(parsed).await?;
+            continued.later_chain = newest.ok().map(Box::new);
+            return Ok(continued);
+        }
         let Some(mut followed) = self.find_followed(newest.as_ref().ok()).await? else {
             return newest;
         };
