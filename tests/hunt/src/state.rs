@@ -101,7 +101,9 @@ impl State {
                 // A virtual column may fail for a row.
                 Err(error) if error.is_about_rows() => {
                     let count = session.column(&format!("SELECT count(*) FROM ONLY {name}"))?;
-                    [count, vec![format!("{UNREADABLE}{}", error.message)]].concat()
+                    // The rest names a value of the first such row, and the order of rows varies.
+                    let cause = error.message.split(':').next().unwrap_or_default();
+                    [count, vec![format!("{UNREADABLE}{cause}")]].concat()
                 }
                 other => other.map_err(|error| format!("cannot read {name}: {error}"))?,
             };
