@@ -91,6 +91,20 @@ async fn a_repeated_undo_keeps_later_writes_that_look_like_the_accident() {
         scene.psql("SELECT count(*) FROM sales WHERE state = 'new'"),
         "200"
     );
+
+    let repeated = [
+        (
+            "INSERT INTO customers VALUES (77, 'n')",
+            "INSERT INTO customers VALUES (77, 'n')",
+        ),
+        ("DELETE FROM sales WHERE id = 8", "TRUNCATE sales"),
+    ];
+    for (accident, meant) in repeated {
+        let accident = scene.commit(accident).await;
+        scene.undo(&accident, &["--yes"]).assert_ok();
+        scene.run(meant).await;
+        assert_refused(&scene.undo(&accident, &["--yes"]), "conflict");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

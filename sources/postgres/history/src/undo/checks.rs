@@ -273,7 +273,7 @@ impl UndoTable {
         let was_deleted = has_other_change(OtherChange::DeletedSince);
         let was_repaired = self.has_repaired_value();
         let is_other_row = if self.has_whole_rows {
-            format!("{live} <> {after}")
+            format!("{live} <> {after} OR b.holdfast_copies IS NULL")
         } else {
             "true".to_owned()
         };

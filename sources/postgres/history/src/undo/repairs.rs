@@ -1,7 +1,7 @@
 //! Finds the rows that were repaired, as by an earlier undo, and that later writes have made look as
 //! after the accident again. The live row cannot tell them from rows that nobody has written since.
 
-use holdfast_postgres_log::changes::{Event, RowChange};
+use holdfast_postgres_log::changes::{ChangePosition, Event, RowChange};
 use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
@@ -41,6 +41,8 @@ struct VersionSink {
     layouts: BTreeMap<Oid, Arc<Layout>>,
     /// The hashes of their keys. `None` if there are too many, or a truncation has named none.
     written: Option<BTreeSet<u64>>,
+    /// The last truncation of each table.
+    truncated: BTreeMap<Oid, ChangePosition>,
     /// Each row has a [`Cell`] for each value that the log shows.
     fold: Fold,
 }
@@ -110,8 +112,12 @@ impl ChangeSink for VersionSink {
     fn take(&mut self, event: Event) -> Result<(), Fault> {
         let change = match event {
             Event::Row(change) => change,
-            Event::Truncate(it) if self.commits.has(it.position.commit) => {
-                self.written = None;
+            Event::Truncate(it) => {
+                let commit = it.position.commit;
+                self.written.take_if(|_| self.commits.has(commit));
+                let tables = it.relations.into_iter();
+                self.truncated
+                    .extend(tables.map(|table| (table, it.position)));
                 return Ok(());
             }
             _ => return Ok(()),
@@ -189,6 +195,7 @@ impl Repairs {
             commits: commits.clone(),
             layouts: BTreeMap::new(),
             written: Some(BTreeSet::new()),
+            truncated: BTreeMap::new(),
             fold: scratch
                 .blocking(|it| new_fold(&it, KeepVersions::All, "versions"))
                 .await?,
@@ -225,13 +232,23 @@ impl Repairs {
                 it.version.relation == version.relation && it.version.key == version.key
             };
             let mut course = RowCourse::default();
+            let mut truncated = sink.truncated.get(&version.relation).copied();
+            let truncate = |course: &mut RowCourse, at: ChangePosition| {
+                course.add(None::<std::iter::Empty<Cell>>, sink.commits.has(at.commit));
+            };
             while let Some(entry) = next.take_if(is_of_row) {
+                if let Some(at) = truncated.take_if(|it| *it < entry.version.position) {
+                    truncate(&mut course, at);
+                }
                 let cells = match &entry.op {
                     Op::Put { row, .. } => Some(decode_cells(row)),
                     Op::Delete => None,
                 };
                 course.add(cells, sink.commits.has(entry.version.position.commit));
                 next = versions.next_entry()?;
+            }
+            if let Some(at) = truncated {
+                truncate(&mut course, at);
             }
             let cells = course.list_between();
             if !cells.is_empty() {
