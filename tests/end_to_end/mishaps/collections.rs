@@ -1,6 +1,9 @@
 //! Collections that somebody copied, in part or to an odd place.
 
-use super::scene::{Scene, assert_ends};
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_tests::Cluster;
+
+use super::scene::{SMALL, Scene, assert_ends};
 
 const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, item text);
     INSERT INTO orders SELECT n, md5(n::text) FROM generate_series(1, 50000) AS n";
@@ -81,6 +84,45 @@ fn a_full_in_between_does_not_hide_the_incrementals_after_it() {
             "1"
         );
     }
+
+    scene.sql("DROP TABLE orders");
+    backup("--append").assert_ok();
+    scene
+        .types("holdfast restore ./c --to $SERVER/shop --table orders --as-of latest")
+        .assert_ok();
+    assert_eq!(scene.sql("SELECT count(*) FROM orders"), "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_backup_of_an_empty_new_server_does_not_pass_for_the_lost_one() {
+    // Its log is a file ahead of any new server's.
+    let lost = Scene::new(&format!("{ORDERS}; SELECT pg_switch_wal()"));
+    lost.sql("DELETE FROM orders WHERE id > 10; SELECT pg_switch_wal()");
+    let new = Server::start(Options::default());
+    let cluster = Cluster::start(SMALL).await;
+    let collection = cluster.collection();
+    for (verb, server) in [("add", &lost.server), ("update", &new)] {
+        let member = format!("m={}", server.dsn("postgres"));
+        cluster
+            .command(&["source", verb, "all", "--member", &member])
+            .assert_ok();
+        cluster
+            .command(&["backup", "all", "INTO", &collection])
+            .assert_ok();
+    }
+    let to = new.dsn("postgres");
+    let restore = |more: &[&str]| {
+        cluster.command(&[&["restore", "FROM", &collection, "--to", &to], more].concat())
+    };
+    assert_ends(&restore(&["--strict"]), 4, "lacks database shop");
+    let empty = restore(&["--as-of", "latest"]);
+    assert_ends(&empty, 8, "lacks database shop");
+    let mut words = empty
+        .stderr
+        .split_whitespace()
+        .skip_while(|it| *it != "--subdir");
+    restore(&["--subdir", words.nth(1).expect("a chain")]).assert_ok();
+    assert_eq!(new.psql("shop", "SELECT count(*) FROM orders"), "10");
 }
 
 #[tokio::test]

@@ -5,15 +5,16 @@
 //! newest backup no longer has the target and its last state is requested, or if incrementals have
 //! continued an older chain past the newest one.
 
+mod newest_backup;
+
 use holdfast_collection::{ChainSelection, ChainSummary, CollectionStore};
 use holdfast_format::{
     Chain, ChosenPoint, DatabaseRun, PointRequest, RestorePlan, describe_log_end,
 };
 use holdfast_types::{
-    AsOf, ChainKey, ErrorCode, Fault, Hlc, LogPoint, Millis, PointName, Position, RelationId,
-    Target, Timestamp,
+    AsOf, ChainKey, DatabaseName, ErrorCode, Fault, Hlc, LogPoint, Millis, PointName, Position,
+    RelationId, Target, Timestamp,
 };
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::from_log::{after_layer, list_for, log_point};
@@ -40,6 +41,8 @@ pub(super) struct RestoreChain {
     pub(super) store: CollectionStore,
     /// The newest chain, if this older one reaches further.
     pub(super) later_chain: Option<Box<Self>>,
+    /// The chain of a server that this one has replaced, and a database that only that one has.
+    pub(super) former_server: Option<(String, DatabaseName)>,
 }
 
 /// Opens the chains of a collection for a request.
@@ -74,11 +77,13 @@ pub(super) async fn find_chain(
     if let Some(name) = &parsed.point {
         return Box::pin(finder.find_named(name)).await;
     }
-    match parsed.as_of {
-        Some(AsOf::Latest) => Box::pin(finder.find_latest_with_target()).await,
-        Some(as_of) => Box::pin(finder.find_covering(as_of.resolve(now))).await,
-        None => Box::pin(finder.find_newest_backup()).await,
-    }
+    let mut found = match parsed.as_of {
+        Some(AsOf::Latest) => Box::pin(finder.find_latest_with_target()).await?,
+        Some(as_of) => return Box::pin(finder.find_covering(as_of.resolve(now))).await,
+        None => Box::pin(finder.find_newest_backup()).await?,
+    };
+    found.former_server = Box::pin(finder.find_former_server(&found)).await?;
+    Ok(found)
 }
 
 impl ChainFinder<'_> {
@@ -98,6 +103,7 @@ impl ChainFinder<'_> {
             last_log: None,
             store: open.store,
             later_chain: None,
+            former_server: None,
         })
     }
 
@@ -208,84 +214,6 @@ impl ChainFinder<'_> {
         closed.map_or_else(|| refuse(read, position), Err)
     }
 
-    /// Finds the end of the newest backup that has the target.
-    async fn find_newest_backup(&self) -> Result<RestoreChain, Fault> {
-        let parsed = self.parsed;
-        let mut found = self.open(&self.chosen).await?;
-        let mut continued = None;
-        if let Some(older) = Box::pin(self.find_continued(&found)).await? {
-            continued = older.chain.last().map(|it| it.manifest.path.full.clone());
-            found = older;
-        }
-        if parsed.last_state && parsed.target != Target::Source && !parsed.names_chain() {
-            found = Box::pin(self.find_last_state(found)).await?;
-            found = found.with_last_log(parsed).await?;
-        }
-        let mut found = found.mention_log(parsed).await;
-        if let Some(full) = continued {
-            let own = format!("the newest backup is an incremental of the older chain {full}");
-            found.note = Some(match found.note {
-                Some(note) => format!("{own}; {note}"),
-                None => own,
-            });
-        }
-        Ok(found)
-    }
-
-    /// Opens the older chain of the same objects that has the newest backup, if one has. A full that
-    /// starts no chain leaves the one before it running.
-    async fn find_continued(&self, newest: &RestoreChain) -> Result<Option<RestoreChain>, Fault> {
-        let parsed = self.parsed;
-        let Some(last) = newest.chain.last().filter(|_| !parsed.names_chain()) else {
-            return Ok(None);
-        };
-        let end = last.manifest.end;
-        let mut later = self.list_older().await?;
-        later.retain(|it| it.end > end);
-        later.sort_by_key(|it| Reverse(it.end));
-        for summary in later.iter().take(MOST_CHAINS) {
-            let what = format!("listing the collected log in {}", parsed.collection);
-            let logged = self.store.log_until(&summary.full);
-            let is_followed = self.core.bounded(what, logged).await?.is_some();
-            // A followed chain gets one more incremental after the full that ends it.
-            let later_layers = summary.layers.iter().filter(|(_, own)| *own > end);
-            if is_followed && later_layers.count() == 1 {
-                continue;
-            }
-            if let Ok(found) = self.try_open(&summary.full).await?
-                && found.is_of_same_source(newest)
-                && found
-                    .chain
-                    .last()
-                    .is_some_and(|it| it.manifest.target == last.manifest.target)
-                && (found.plan(parsed).is_ok() || newest.plan(parsed).is_err())
-            {
-                return Ok(Some(found));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Finds the latest restorable time, or the last state of a table that is gone by then.
-    async fn find_latest_with_target(&self) -> Result<RestoreChain, Fault> {
-        let parsed = self.parsed;
-        let latest = Box::pin(self.find_latest()).await?;
-        let has_last_state = parsed.last_state
-            && !parsed.names_chain()
-            && matches!(&parsed.target, Target::Tables(names) if names.len() == 1)
-            && latest.choose_point().is_ok()
-            && latest
-                .plan(parsed)
-                .is_err_and(|it| matches!(it.code, ErrorCode::NotFound | ErrorCode::NotCovered));
-        if has_last_state {
-            let last = Box::pin(self.find_newest_backup()).await?;
-            if last.plan(parsed).is_ok() {
-                return Ok(last);
-            }
-        }
-        Ok(latest)
-    }
-
     /// Finds the latest restorable time. The log of an older chain may reach further than the
     /// newest chain: just after a full, or if that full started no chain.
     async fn find_latest(&self) -> Result<RestoreChain, Fault> {
@@ -306,13 +234,6 @@ impl ChainFinder<'_> {
                 Some(indexed.map_or(Timestamp::MAX, |(end, _)| end.wall))
             }
         };
-        if let Ok(found) = &newest
-            && let Some(continued) = Box::pin(self.find_continued(found)).await?
-        {
-            let mut continued = continued.at_latest(parsed).await?;
-            continued.later_chain = newest.ok().map(Box::new);
-            return Ok(continued);
-        }
         let Some(mut followed) = self.find_followed(newest.as_ref().ok()).await? else {
             return newest;
         };
@@ -342,28 +263,6 @@ impl ChainFinder<'_> {
             }
         }
         Ok(None)
-    }
-
-    /// Finds the newest state that contains the whole target. If there is none, returns the newest
-    /// chain, which later reports what it lacks.
-    async fn find_last_state(&self, newest: RestoreChain) -> Result<RestoreChain, Fault> {
-        let parsed = self.parsed;
-        let members = chosen_members(&parsed.members);
-        let end = newest.chain.last().map(|layer| layer.manifest.end);
-        match newest.chain.newest_with(&parsed.target, &members) {
-            Some(last) if Some(last) == end => return Ok(newest),
-            Some(last) => return Ok(newest.up_to(last, parsed)),
-            None => {}
-        }
-        for summary in self.list_older().await?.iter().take(MOST_CHAINS) {
-            if let Ok(found) = self.try_open(&summary.full).await?
-                && let Some(last) = found.chain.newest_with(&parsed.target, &members)
-                && found.is_of_same_source(&newest)
-            {
-                return Ok(found.up_to(last, parsed));
-            }
-        }
-        Ok(newest)
     }
 }
 
@@ -575,6 +474,17 @@ impl RestoreChain {
                 "restoring the end of a backup, although the collected log continues until {until}: that leaves out up to {} of commits; restore as of 'latest' to get those commits too",
                 lost.in_words()
             ))
+        });
+        Self { note, ..self }
+    }
+
+    /// Notes that the chain is not the one that began last.
+    fn mention_chain(self) -> Self {
+        let full = self.chain.last().map_or("", |it| &it.manifest.path.full);
+        let own = format!("the newest backup is an incremental of the older chain {full}");
+        let note = Some(match &self.note {
+            Some(note) => format!("{own}; {note}"),
+            None => own,
         });
         Self { note, ..self }
     }

@@ -61,6 +61,24 @@ pub(super) async fn find_shortfalls(
     accept_shortfalls(core, parsed, &older, reasons, hint)
 }
 
+/// Describes the problem of restoring a new server, if the lost one may be meant.
+///
+/// # Errors
+/// As [`accept_shortfalls`].
+pub(super) fn describe_former_server(
+    core: &Core,
+    parsed: &RestoreRequest,
+    found: &RestoreChain,
+) -> Result<Vec<String>, Fault> {
+    let Some((full, database)) = &found.former_server else {
+        return Ok(Vec::new());
+    };
+    let lack = format!("the newest backup is of a new server, which lacks database {database}");
+    let reason = format!("restore the former server from the chain {full}, with --subdir {full}");
+    let hint = "to restore the new server, name its chain with --subdir".to_owned();
+    accept_shortfalls(core, parsed, &lack, vec![reason], hint)
+}
+
 /// Returns the problems of a restore that has a `lack` for each of these reasons.
 ///
 /// # Errors

@@ -1,0 +1,182 @@
+//! Finds the newest backup of a target, which need not be in the chain that began last.
+//!
+//! A full that starts no chain leaves the one before it running. A table may have been dropped, and
+//! one collection may hold chains of different databases.
+
+use holdfast_collection::ChainSummary;
+use holdfast_format::Manifest;
+use holdfast_types::{DatabaseName, ErrorCode, Fault, Hlc, Target};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use super::{ChainFinder, MOST_CHAINS, RestoreChain};
+use crate::jobs::restore::members::chosen_members;
+
+/// Where the newest backup of a target is.
+enum NewestBackup {
+    /// At the end of the chain that began last, or nowhere.
+    InNewestChain,
+    /// At the end of an older chain, which has been continued past that one.
+    Continued(Box<RestoreChain>),
+    /// In a layer of an older chain, or with `None` of the newest. Later backups lack the target.
+    LastState(Option<Box<RestoreChain>>, Hlc),
+}
+
+impl RestoreChain {
+    fn last_manifest(&self) -> Option<&Manifest> {
+        self.chain.last().map(|layer| &layer.manifest)
+    }
+}
+
+impl ChainFinder<'_> {
+    /// Finds the end of the newest backup that has the target.
+    pub(super) async fn find_newest_backup(&self) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        let newest = self.open(&self.chosen).await?;
+        match Box::pin(self.locate_target(&newest)).await? {
+            NewestBackup::InNewestChain => Ok(newest.mention_log(parsed).await),
+            NewestBackup::Continued(found) => Ok(found.mention_log(parsed).await.mention_chain()),
+            NewestBackup::LastState(older, end) => {
+                let found = older.map_or(newest, |it| *it);
+                found.up_to(end, parsed).with_last_log(parsed).await
+            }
+        }
+    }
+
+    /// Finds the latest restorable time, or the last state of a target that is gone by then.
+    pub(super) async fn find_latest_with_target(&self) -> Result<RestoreChain, Fault> {
+        let parsed = self.parsed;
+        let latest = Box::pin(self.find_latest()).await?;
+        let is_missing = |it: Fault| matches!(it.code, ErrorCode::NotFound | ErrorCode::NotCovered);
+        let is_settled = if latest.plan(parsed).is_err_and(is_missing) {
+            !self.is_all_gone(&latest)
+        } else {
+            latest.time_in_log().is_some()
+        };
+        if is_settled {
+            return Ok(latest);
+        }
+        match Box::pin(self.locate_target(&latest)).await? {
+            NewestBackup::InNewestChain => Ok(latest),
+            NewestBackup::Continued(found) => {
+                let mut found = found.at_latest(parsed).await?.mention_chain();
+                found.later_chain = Some(Box::new(latest));
+                Ok(found)
+            }
+            NewestBackup::LastState(..) => Box::pin(self.find_newest_backup()).await,
+        }
+    }
+
+    /// Whether a chain's end has no part of the target, so that its last state makes nothing older.
+    fn is_all_gone(&self, latest: &RestoreChain) -> bool {
+        let parts = match &self.parsed.target {
+            Target::Tables(names) => {
+                Vec::from_iter(names.iter().map(|it| Target::Tables(vec![it.clone()])))
+            }
+            other => vec![other.clone()],
+        };
+        let members = chosen_members(&self.parsed.members);
+        let end = latest.last_manifest().map(|it| it.end);
+        // Several databases would each get their own time.
+        latest.is_one_database(self.parsed)
+            && latest.choose_point().is_ok()
+            && parts
+                .iter()
+                .all(|it| latest.chain.newest_with(it, &members) != end)
+    }
+
+    async fn locate_target(&self, newest: &RestoreChain) -> Result<NewestBackup, Fault> {
+        let parsed = self.parsed;
+        let Some(last) = newest.last_manifest().filter(|_| !parsed.names_chain()) else {
+            return Ok(NewestBackup::InNewestChain);
+        };
+        let members = chosen_members(&parsed.members);
+        let takes_last_state = parsed.last_state && parsed.target != Target::Source;
+        let find_end = |chain: &RestoreChain| {
+            if takes_last_state {
+                return chain.chain.newest_with(&parsed.target, &members);
+            }
+            let own = chain.last_manifest()?;
+            (own.target == last.target).then_some(own.end)
+        };
+        let mut best = find_end(newest);
+        let mut older = None;
+        let mut summaries = self.list_older().await?;
+        summaries.sort_by_key(|it| Reverse(it.end));
+        for summary in summaries.iter().take(MOST_CHAINS) {
+            if Some(summary.end) <= best {
+                break;
+            }
+            if best == Some(last.end) && self.has_only_ended(summary, last.end).await? {
+                continue;
+            }
+            if let Ok(found) = self.try_open(&summary.full).await?
+                && found.is_of_same_source(newest)
+                && find_end(&found) > best
+            {
+                best = find_end(&found);
+                older = Some(Box::new(found));
+            }
+        }
+        let is_end_of = |chain: &RestoreChain| chain.last_manifest().map(|it| it.end) == best;
+        Ok(match (older, best) {
+            (_, None) => NewestBackup::InNewestChain,
+            (None, _) if is_end_of(newest) => NewestBackup::InNewestChain,
+            (Some(found), Some(end)) if end > last.end && is_end_of(&found) => {
+                NewestBackup::Continued(found)
+            }
+            (older, Some(end)) => NewestBackup::LastState(older, end),
+        })
+    }
+
+    /// Whether all that a chain has after a newer full is the incremental that ends a followed one.
+    async fn has_only_ended(&self, chain: &ChainSummary, full: Hlc) -> Result<bool, Fault> {
+        if chain.layers.iter().filter(|(_, end)| *end > full).count() != 1 {
+            return Ok(false);
+        }
+        let what = format!("listing the collected log in {}", self.parsed.collection);
+        let logged = self.core.bounded(what, self.store.log_until(&chain.full));
+        Ok(logged.await?.is_some())
+    }
+
+    /// Finds the chain before a whole source's, if it is of a server that was replaced by one with
+    /// fewer databases. A schedule also backs up the empty server that awaits a restore.
+    pub(super) async fn find_former_server(
+        &self,
+        found: &RestoreChain,
+    ) -> Result<Option<(String, DatabaseName)>, Fault> {
+        let is_whole = self.parsed.target == Target::Source && !self.parsed.names_chain();
+        let Some(now) = found
+            .last_manifest()
+            .filter(|it| is_whole && it.kind.is_logged())
+        else {
+            return Ok(None);
+        };
+        let mut older = self.list_older().await?;
+        older.retain(|it| it.full < now.path.full);
+        let is_empty = now.totals.rows.0 == 0 && now.is_full();
+        for summary in older.iter().take(if is_empty { MOST_CHAINS } else { 1 }) {
+            if let Ok(former) = self.try_open(&summary.full).await?
+                && former.is_of_same_source(found)
+                && let Some(lost) = former
+                    .last_manifest()
+                    .and_then(|it| find_lost_database(it, now))
+            {
+                return Ok(Some((summary.full.clone(), lost)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns a database that a member has lost, if its log has begun anew too.
+fn find_lost_database(then: &Manifest, now: &Manifest) -> Option<DatabaseName> {
+    then.members.iter().find_map(|former| {
+        let present = now.members.iter().find(|it| it.name == former.name)?;
+        let (reached, had) = then.logs_of(former)?;
+        let (position, has) = now.logs_of(present)?;
+        let has = BTreeSet::from_iter(has.into_iter().map(|(_, name)| name));
+        let (_, lost) = had.into_iter().find(|(_, name)| !has.contains(name))?;
+        (position < reached).then(|| lost.to_owned())
+    })
+}
