@@ -145,6 +145,6 @@ pub(super) fn describe_unseen(
     }
     let first = lacks.first()?;
     Some(format!(
-        "{first}; a row that got another key in that time counts as deleted, and one that took its key counts as the same row"
+        "{first}; a row that got another key in that time counts as deleted, and one that took its key counts as the same row, also if it was written after an earlier undo"
     ))
 }

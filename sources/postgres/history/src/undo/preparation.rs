@@ -80,8 +80,7 @@ impl PreparedUndo {
             harmed.clear();
         }
         let repairs = Box::pin(Repairs::find(&whole, &harmed, undone)).await?;
-        // Otherwise a row that is not as the changes left it is a conflict anyway.
-        if undo.on_conflict != OnConflict::Stop && !written.is_empty() {
+        if !written.is_empty() || !harmed.is_empty() {
             plan.notes
                 .extend(describe_unseen(&whole, undo.scope.since, env.clock.now()));
         }
