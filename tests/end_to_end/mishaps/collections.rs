@@ -93,6 +93,29 @@ fn a_full_in_between_does_not_hide_the_incrementals_after_it() {
     assert_eq!(scene.sql("SELECT count(*) FROM orders"), "1");
 }
 
+#[test]
+fn the_backup_of_a_part_does_not_pass_for_the_whole_server() {
+    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE other ()");
+    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER INTO ./c {more}"));
+    backup("--start-chain").assert_ok();
+    scene
+        .types("holdfast backup $SERVER/shop INTO ./c --table other")
+        .assert_ok();
+    let restore = || scene.types("holdfast restore FROM ./c --to $SERVER --as-of latest");
+    assert_ends(&restore(), 4, "only a part of the server");
+    scene.sql("INSERT INTO orders VALUES (1)");
+    backup("--append").assert_ok();
+    scene.server.psql(
+        "postgres",
+        "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots",
+    );
+    scene
+        .server
+        .psql("postgres", "DROP DATABASE shop WITH (FORCE)");
+    restore().assert_ok();
+    assert_eq!(scene.sql("SELECT count(*) FROM orders"), "1");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_backup_of_an_empty_new_server_does_not_pass_for_the_lost_one() {
     // Its log is a file ahead of any new server's.

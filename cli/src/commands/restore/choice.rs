@@ -3,12 +3,13 @@
 use futures::future::join_all;
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::MAINTENANCE;
-use holdfast_types::{Fault, Globals};
+use holdfast_types::{AsOf, Fault, Globals, Timestamp};
 use std::collections::BTreeSet;
 use std::io::{BufRead, Write, stderr, stdin};
 
 use super::destination::NamedDatabase;
 use super::{LATEST, RestoreInvocation};
+use crate::args::RestoreTime;
 use crate::commands::typed_collection;
 use crate::context::Context;
 use crate::output::printable_lines;
@@ -22,6 +23,7 @@ const CHAINS: usize = 20;
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ScopedChain {
     subdir: String,
+    end: Option<Timestamp>,
     what: ChainScope,
 }
 
@@ -46,6 +48,7 @@ impl ScopedChain {
     /// Reads the scope from the last layer that a restore would use.
     fn read(shown: v1::ShowBackupResponse) -> Self {
         let layers = shown.layers;
+        let end = layers.last().and_then(|layer| layer.end.parse().ok());
         let read = layers.iter().rposition(|layer| layer.is_read);
         let last = read.or_else(|| layers.len().checked_sub(1));
         let layer = last.and_then(|at| layers.into_iter().nth(at));
@@ -58,6 +61,7 @@ impl ScopedChain {
         };
         Self {
             subdir: shown.subdir,
+            end,
             what,
         }
     }
@@ -125,7 +129,7 @@ impl RestoreInvocation {
         api: &dyn ControlApi,
     ) -> Result<Option<String>, Fault> {
         let shown = self.show_chain(api).await?;
-        let newest = ScopedChain::read(shown);
+        let newest = self.widen(api, ScopedChain::read(shown)).await?;
         if let ChainScope::Tables(tables) = newest.what {
             self.arguments.target.table = tables;
             return Ok(None);
@@ -163,6 +167,47 @@ impl RestoreInvocation {
         }
         self.arguments.target.database = vec![chosen.database.clone()];
         Ok(Some(chosen.database.clone()))
+    }
+
+    /// Returns the chain that gives the scope. The one that began last may be a single backup of a
+    /// part, beside the chain that a schedule continues.
+    async fn widen(
+        &mut self,
+        api: &dyn ControlApi,
+        newest: ScopedChain,
+    ) -> Result<ScopedChain, Fault> {
+        let may_be_part = match newest.what {
+            ChainScope::Everything(_) => false,
+            // Otherwise the user is asked for the database.
+            ChainScope::Databases(_) => self.open.is_none(),
+            ChainScope::Tables(_) => true,
+        };
+        if !may_be_part || self.arguments.subdir != LATEST {
+            return Ok(newest);
+        }
+        let older = self.older_chains(api, &newest.subdir).await;
+        let is_whole = |it: &&ScopedChain| matches!(it.what, ChainScope::Everything(_));
+        let whole = older.iter().find(is_whole).filter(|_| self.open.is_none());
+        let wants_newest = matches!(
+            self.arguments.as_of,
+            None | Some(RestoreTime::At(AsOf::Latest))
+        );
+        let other = whole.or(older.first()).filter(|it| it.what != newest.what);
+        if let Some(continued) = other.filter(|it| wants_newest && it.end > newest.end) {
+            self.arguments.subdir.clone_from(&continued.subdir);
+            return Ok(continued.clone());
+        }
+        let Some(whole) = whole else {
+            return Ok(newest);
+        };
+        let [all, part] = [whole, &newest].map(|it| typed_line::again(&["--subdir", &it.subdir]));
+        let message = format!(
+            "the newest backup in {} has only a part of the server",
+            typed_collection(&self.from.0)
+        );
+        Err(Fault::precondition(message).hint(format!(
+            "restore the whole server, or that part:\n  {all}\n  {part}"
+        )))
     }
 
     /// Returns the readable chains before the newest. Others may be encrypted with different keys.
