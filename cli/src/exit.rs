@@ -109,7 +109,8 @@ mod tests {
         let errors = include_str!("../../docs/reference/ERRORS.md");
         let commands = include_str!("../../docs/reference/COMMANDS.md");
         for code in ErrorCode::ALL {
-            assert!(errors.contains(&format!("\n## {code}\n")), "{code}");
+            let name = code.as_str();
+            assert!(errors.contains(&format!("\n## {name}\n")), "{name}");
             let exit = Exit::of(&Fault::new(code, "x")) as u8;
             assert!(commands.contains(&format!("\n| {exit} | ")), "{exit}");
         }

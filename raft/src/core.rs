@@ -24,7 +24,7 @@ use crate::log_writer::LogWriter;
 use crate::machine::Machine;
 use crate::machine_store::MachineStore;
 use crate::newcomer::ConfirmedLeader;
-use crate::peers::{CallError, PeerCall, PeerConnections, PeerLane};
+use crate::peers::{CallError, PeerCall, PeerChannelKind, PeerConnections};
 use crate::snapshot::SnapshotStore;
 use crate::type_config::{CommandBytes, Metrics, TypeConfig};
 use crate::wire::{ForwardReply, ForwardRequest};
@@ -255,7 +255,7 @@ impl Core {
         self.peers
             .call(
                 (node.0, address),
-                PeerLane::Forward,
+                PeerChannelKind::Forward,
                 PeerCall::Forward,
                 request,
                 timeout,

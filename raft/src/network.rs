@@ -23,7 +23,7 @@ use tonic::Request;
 
 use crate::config::SNAPSHOT_CHUNK_SIZE;
 use crate::leadership::Participation;
-use crate::peers::{CallError, PeerCall, PeerConnections, PeerLane, call_error};
+use crate::peers::{CallError, PeerCall, PeerChannelKind, PeerConnections, call_error};
 use crate::snapshot::SnapshotFile;
 use crate::type_config::{TypeConfig, Vote};
 use crate::wire::{self, SnapshotAnnouncement, WIRE_VERSION};
@@ -50,7 +50,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    fn peer(&self, target: u64, node: &BasicNode, kind: PeerLane) -> PeerNetwork {
+    fn peer(&self, target: u64, node: &BasicNode, kind: PeerChannelKind) -> PeerNetwork {
         PeerNetwork {
             network: self.clone(),
             target,
@@ -65,15 +65,15 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = PeerNetwork;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> PeerNetwork {
-        self.peer(target, node, PeerLane::Log)
+        self.peer(target, node, PeerChannelKind::Log)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> PeerNetwork {
-        self.peer(target, node, PeerLane::Control)
+        self.peer(target, node, PeerChannelKind::Control)
     }
 
     async fn new_snapshot_client(&mut self, target: u64, node: &BasicNode) -> PeerNetwork {
-        self.peer(target, node, PeerLane::Snapshot)
+        self.peer(target, node, PeerChannelKind::Snapshot)
     }
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct PeerNetwork {
     network: Network,
     target: u64,
     address: String,
-    kind: PeerLane,
+    kind: PeerChannelKind,
     /// Whether the refusal by a node of another cluster was already logged. Every heartbeat is
     /// refused again.
     is_refused: AtomicBool,
@@ -92,7 +92,7 @@ pub(crate) struct PeerNetwork {
 impl PeerNetwork {
     async fn call<Q: serde::Serialize, A: serde::de::DeserializeOwned>(
         &self,
-        kind: PeerLane,
+        kind: PeerChannelKind,
         call: PeerCall,
         action: RPCTypes,
         payload: &Q,
@@ -156,8 +156,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let timeout = match self.kind {
-            PeerLane::Log => self.network.append_timeout,
-            PeerLane::Control | PeerLane::Forward | PeerLane::Snapshot => option.soft_ttl(),
+            PeerChannelKind::Log => self.network.append_timeout,
+            PeerChannelKind::Control | PeerChannelKind::Forward | PeerChannelKind::Snapshot => {
+                option.soft_ttl()
+            }
         };
         self.call(
             self.kind,
@@ -175,7 +177,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.call(
-            PeerLane::Control,
+            PeerChannelKind::Control,
             PeerCall::Vote,
             RPCTypes::Vote,
             &request,
@@ -190,7 +192,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.call(
-            PeerLane::Control,
+            PeerChannelKind::Control,
             PeerCall::PreVote,
             RPCTypes::Vote,
             &request,
@@ -205,7 +207,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.call(
-            PeerLane::Control,
+            PeerChannelKind::Control,
             PeerCall::TransferLeader,
             RPCTypes::TransferLeader,
             &request,
@@ -266,7 +268,7 @@ impl PeerNetwork {
             ..v1::SnapshotChunk::default()
         };
         let mut client = peers
-            .client(&self.address, PeerLane::Snapshot)
+            .client(&self.address, PeerChannelKind::Snapshot)
             .map_err(CallError::NotSent)?;
         let (chunks, queue) = mpsc::channel(CHUNKS_AHEAD);
         let call = client.install_snapshot(Request::new(ReceiverStream::new(queue)));

@@ -24,7 +24,7 @@ const MAX_CHANNELS: usize = 64;
 /// The connection that a message uses. Separate ones keep large appends and snapshots from delaying
 /// heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum PeerLane {
+pub(crate) enum PeerChannelKind {
     /// Heartbeats, votes.
     Control,
     /// Log entries.
@@ -77,7 +77,7 @@ pub(crate) struct PeerConnections {
     identity: Arc<NodeIdentity>,
     /// This node's advertised address.
     address: String,
-    channels: Mutex<BTreeMap<(String, PeerLane), Channel>>,
+    channels: Mutex<BTreeMap<(String, PeerChannelKind), Channel>>,
 }
 
 impl PeerConnections {
@@ -125,7 +125,7 @@ impl PeerConnections {
     pub(crate) fn client(
         &self,
         address: &str,
-        kind: PeerLane,
+        kind: PeerChannelKind,
     ) -> Result<RaftTransportClient<Channel>, Fault> {
         let mut channels = self.channels.lock();
         let key = (address.to_owned(), kind);
@@ -156,7 +156,7 @@ impl PeerConnections {
     pub(crate) async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
         (target, address): (u64, &str),
-        kind: PeerLane,
+        kind: PeerChannelKind,
         call: PeerCall,
         payload: &Q,
         timeout: Duration,
