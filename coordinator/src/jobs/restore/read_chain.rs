@@ -2,7 +2,7 @@
 //!
 //! The default is the newest chain. If it does not cover the requested instant but an older chain
 //! of the same source does, that one is read and the requester gets a note. The same applies if the
-//! newest backup no longer has the target and its last state is requested, or if incrementals have
+//! newest backup lacks the target and its last state is requested, or if incrementals have
 //! continued an older chain past the newest one.
 
 mod newest_backup;

@@ -12,7 +12,7 @@ async fn check_only(dsn: &Dsn, database: &str) -> Result<PreflightReport, Fault>
     check(&env(), dsn, Some(&[database]), &Request::default()).await
 }
 
-async fn look(server: &Server, role: &str, database: &str) -> PreflightReport {
+async fn check_as(server: &Server, role: &str, database: &str) -> PreflightReport {
     check_only(&dsn_as(server, role, database), database)
         .await
         .expect("a report")
@@ -123,7 +123,7 @@ async fn what_is_handled_is_told() {
         "CREATE TABLE fine (id int PRIMARY KEY); CREATE TABLE keyless (a int); CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE);
          CREATE TABLE odd (id int PRIMARY KEY, a aclitem, b oid, c int GENERATED ALWAYS AS (id + 1) STORED)",
     );
-    let report = look(server, "postgres", &database).await;
+    let report = check_as(server, "postgres", &database).await;
     assert_eq!(
         (report.mode, report.reasons.len()),
         (Mode::Log, 0),
@@ -187,7 +187,7 @@ async fn a_server_without_logical_decoding_gets_snapshot_mode() {
         "CREATE TABLE t (id int PRIMARY KEY); SELECT pg_create_physical_replication_slot('taken');
          BEGIN; INSERT INTO t VALUES (1); PREPARE TRANSACTION 'it''s old'",
     );
-    let report = look(&server, "postgres", "postgres").await;
+    let report = check_as(&server, "postgres", "postgres").await;
     assert_eq!(report.mode, Mode::Snapshot, "{report}");
     for name in ["wal_level", "max_replication_slots"] {
         assert_eq!(
@@ -220,7 +220,7 @@ async fn a_server_without_logical_decoding_gets_snapshot_mode() {
     server.psql("postgres", "ROLLBACK PREPARED 'it''s old'");
     server.stop();
     server.launch();
-    let report = look(&server, "postgres", "postgres").await;
+    let report = check_as(&server, "postgres", "postgres").await;
     assert_eq!(report.mode, Mode::Log, "{report}");
     let worst = report.all_findings().map(|finding| finding.severity).max();
     assert!(worst <= Some(Severity::Note), "{report}");
@@ -232,7 +232,7 @@ async fn a_server_without_room_for_wal_senders_gets_snapshot_mode() {
         .set("max_wal_senders", "0")
         .set("max_replication_slots", "5");
     let server = Server::start(options);
-    let report = look(&server, "postgres", "postgres").await;
+    let report = check_as(&server, "postgres", "postgres").await;
     assert_eq!(
         about(&report, "max_wal_senders")[0].severity,
         Severity::NoLog,
@@ -241,7 +241,7 @@ async fn a_server_without_room_for_wal_senders_gets_snapshot_mode() {
     manual_sql(&server, "postgres", &report);
     server.stop();
     server.launch();
-    let report = look(&server, "postgres", "postgres").await;
+    let report = check_as(&server, "postgres", "postgres").await;
     assert_eq!(report.mode, Mode::Log, "{report}");
 }
 
@@ -255,7 +255,7 @@ async fn a_standby_gets_snapshot_mode() {
         "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)",
     );
     let standby = Server::standby_of(primary);
-    let report = look(&standby, "postgres", &database).await;
+    let report = check_as(&standby, "postgres", &database).await;
     assert_eq!(report.mode, Mode::Snapshot, "{report}");
     assert_eq!(about(&report, "server")[0].severity, Severity::NoLog);
     let held =
@@ -283,7 +283,7 @@ async fn only_a_roles_own_sessions_count_against_its_limit() {
         "CREATE ROLE few_sessions LOGIN CONNECTION LIMIT 7",
     );
     let _of_another_role = connect(server, &database).await;
-    let report = look(server, "few_sessions", &database).await;
+    let report = check_as(server, "few_sessions", &database).await;
     let [finding] = about(&report, "connections")[..] else {
         panic!("{report}");
     };
