@@ -319,11 +319,16 @@ async fn play_round(scene: &Scene, workload: &mut Workload) -> bool {
 /// The application writes the accident's values on purpose. A second undo must keep them.
 async fn repeat_undo(scene: &Scene, client: &Client, accident: &str, number: &str) {
     let statements = accident.split("; ");
-    let updates = Vec::from_iter(statements.filter(|it| it.starts_with("UPDATE parents")));
-    if updates.is_empty() {
+    let is_repeatable = |sql: &&str| {
+        ["UPDATE parents", "logged", "scanned"]
+            .iter()
+            .any(|it| sql.contains(it))
+    };
+    let repeated = Vec::from_iter(statements.filter(is_repeatable));
+    if repeated.is_empty() {
         return;
     }
-    scene.run(&updates.join("; ")).await;
+    scene.run(&repeated.join("; ")).await;
     let meant = read_state(client).await;
     let again = scene.undo(number, &["--yes", "--on-conflict", "merge"]);
     assert!([0, 8].contains(&again.code), "{}", again.stderr);

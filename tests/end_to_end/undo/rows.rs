@@ -108,6 +108,38 @@ async fn a_repeated_undo_keeps_later_writes_that_look_like_the_accident() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_is_noticed_in_a_table_without_a_key() {
+    let tables = "CREATE TABLE visits AS SELECT n, 'a' AS page FROM generate_series(1, 3) n";
+    let scene = Scene::with(tables, &[("point_budget", "100%")]).await;
+    let commit_alone = async |sql| {
+        scene.run_to_point("").await;
+        let number = scene.commit(sql).await;
+        scene.run_to_point("").await;
+        number
+    };
+    let deletion = "DELETE FROM visits WHERE n = 1";
+    let accident = commit_alone(deletion).await;
+    scene.undo(&accident, &["--yes"]).assert_ok();
+    scene.run(deletion).await;
+    assert_refused(&scene.undo(&accident, &["--yes"]), "conflict");
+
+    // Later updates are undone first. That brings back the rows of the earlier one, and is no repair.
+    let update = "UPDATE visits SET page = 'b'";
+    let first = commit_alone(update).await;
+    let second = commit_alone("UPDATE visits SET page = 'c'").await;
+    scene.undo(&second, &["--yes"]).assert_ok();
+    scene.run("").await;
+    scene.undo(&first, &[]).assert_ok();
+    scene.run("UPDATE visits SET page = 'a'").await;
+    scene.run(update).await;
+    assert_refused(&scene.undo(&first, &["--yes"]), "conflict");
+    scene
+        .undo(&first, &["--yes", "--on-conflict", "overwrite"])
+        .assert_ok();
+    assert_eq!(scene.rows(&["visits"]), "(2,a)\n(3,a)");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
     let scene = Scene::new(SHOP).await;
     let sales = || {

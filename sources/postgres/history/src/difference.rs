@@ -140,6 +140,9 @@ pub(crate) enum OtherChange {
 /// [repaired columns](RowMarks::repaired).
 pub(crate) const OTHER_CHANGE_BITS: u32 = 2;
 
+/// The bit of `holdfast_other_change` that says that a table without a key has gained an equal row since.
+pub(crate) const ADDED_SINCE: u64 = 1 << OTHER_CHANGE_BITS;
+
 /// Columns, as a bit for each number. All from [`Self::LAST`] on share one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ColumnSet(pub(crate) u64);
@@ -167,6 +170,9 @@ pub(crate) struct RowMarks {
 /// Marks a projected row, given its key in the log. It returns `None` for one that is left out.
 pub(crate) type RowMarker =
     Arc<dyn Fn(Side, &Key, &Tuple) -> Result<Option<RowMarks>, Fault> + Send + Sync>;
+
+/// Tests a projected row in its canonical form. Blocking.
+pub(crate) type RowTest = Box<dyn Fn(&Tuple) -> Result<bool, Fault> + Send + Sync>;
 
 /// One of the two states of a table.
 #[derive(Clone)]
@@ -281,6 +287,8 @@ pub(crate) struct DifferenceBuilder {
     pub(crate) only_deleted: bool,
     /// See [`TableDifference::has_new_base`].
     pub(crate) has_new_base: bool,
+    /// Finds the rows that get the mark [`ADDED_SINCE`].
+    pub(crate) is_added_since: Option<RowTest>,
     scratch: ScratchDir,
 }
 
@@ -299,6 +307,7 @@ impl DifferenceBuilder {
                 count: 0,
                 only_deleted: false,
                 has_new_base: false,
+                is_added_since: None,
                 scratch,
             })
         };
@@ -331,6 +340,7 @@ impl DifferenceBuilder {
             has_key: !self.key.is_empty(),
             values: self.values,
             only_deleted: self.only_deleted,
+            is_added_since: self.is_added_since,
             count: 0,
             counts: RowCounts::default(),
             updated_columns: BTreeSet::new(),
@@ -464,6 +474,7 @@ struct Pairs {
     has_key: bool,
     values: SameValues,
     only_deleted: bool,
+    is_added_since: Option<RowTest>,
     count: u64,
     counts: RowCounts,
     updated_columns: BTreeSet<usize>,
@@ -493,7 +504,13 @@ impl Pairs {
         self.add(pair)
     }
 
-    fn add(&mut self, RowPair { mut sides, marks }: RowPair) -> Result<(), Fault> {
+    fn add(
+        &mut self,
+        RowPair {
+            mut sides,
+            mut marks,
+        }: RowPair,
+    ) -> Result<(), Fault> {
         if let [Some((old, _)), Some((new, _))] = &mut sides {
             *old = self.values.spell_like(old.clone(), new)?;
         }
@@ -508,6 +525,12 @@ impl Pairs {
         let is_equal = sides[0] == sides[1];
         if is_equal && group == 0 || self.only_deleted && before < after {
             return Ok(());
+        }
+        if let Some(is_added) = &self.is_added_since
+            && let Some((row, _)) = sides.iter().flatten().next()
+            && is_added(&self.values.make_canonical(row)?)?
+        {
+            marks.ordinal |= ADDED_SINCE;
         }
         self.has_groups |= group > 0;
         self.counts.deleted += before.saturating_sub(after);

@@ -4,10 +4,11 @@
 //! The server then compares them with the live rows. A row that is still as after the changes is set
 //! back, one that is as before them needs nothing, and any other is a conflict. So running an undo
 //! twice changes nothing, and no record of the first run is needed. The later log shows the rows that
-//! only look untouched (`departures`, `repairs`).
+//! only look untouched (`departures`, `repairs`, `later_rows`).
 //!
 //! The plan, the job and the script all run the same statements (`checks`, `writes`).
 
+mod cells;
 mod checks;
 mod columns;
 mod comparison;
@@ -15,6 +16,7 @@ mod constraint_checks;
 mod departures;
 mod dropped_columns;
 mod groups;
+mod later_rows;
 mod left_out;
 mod live_constraints;
 mod live_tables;

@@ -56,6 +56,7 @@ const ACCEPTED: [Acceptance; 7] = [
             "one of its own values: SQLSTATE 22023",
             "one of its own values: SQLSTATE 42883",
             "cannot compare the values of its key column",
+            "the server does not find some rows of",
             "it has no column that it had then",
             "changed none of the chosen tables",
         ],

@@ -145,6 +145,8 @@ impl Application {
             {
                 return Ok(Effect::Excused("its transaction had ended"));
             }
+            // A transaction that had failed could not set the savepoint.
+            _ if error.has_class("3B") => return Ok(Effect::Excused("its transaction had ended")),
             _ if has_diverged && !is_conflict(&error) => {
                 return Ok(Effect::Excused("its group had taken another course"));
             }

@@ -22,12 +22,15 @@ use super::dropped_columns::StaleState;
 use super::live_constraints::KeyEnd;
 use super::live_tables::LiveColumn;
 use super::staging::text_of;
-use super::writes::UndoAction;
+use super::writes::{UndoAction, fail_if};
 use super::{UndoTable, UndoWork, groups};
-use crate::difference::{ColumnSet, OTHER_CHANGE_BITS, OtherChange, Side};
+use crate::difference::{ADDED_SINCE, ColumnSet, OTHER_CHANGE_BITS, OtherChange, Side};
 
 /// The advisory lock that keeps two undos apart. It spells `holdfast`.
 const UNDO_LOCK: i64 = 0x686f_6c64_6661_7374;
+
+/// A larger table is not scanned for missing rows while the application waits.
+const MAX_LOCKED_SCAN_BYTES: u64 = 64 << 20;
 
 pub(super) const KEY_TAKEN: &str = "another row has its key";
 
@@ -84,6 +87,7 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
             "CREATE TEMPORARY TABLE {0} ON COMMIT DROP AS SELECT *, {applies} AS holdfast_applies, 0 AS holdfast_wave FROM (\n{rows}) AS compared;\nANALYZE {0};\n",
             table.target()
         ));
+        body.extend(table.check_missing_rows(locks));
     }
     body.push(groups::check_live_rows(work));
     body.push(check_constraints(work, locks));
@@ -304,6 +308,41 @@ WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid
         )
     }
 
+    /// Returns the statement that fails if a row was not found by its key, and is there all the same. That
+    /// happens after a change of collation, or with a type whose order is inconsistent. It scans the table
+    /// only if a row is missing whose deletion the log does not show.
+    fn check_missing_rows(&self, locks: bool) -> Option<String> {
+        if !self.columns.may_misorder_keys() {
+            return None;
+        }
+        let live = &self.live;
+        let missing = format!(
+            "SELECT {} FROM {} WHERE a.holdfast_copies IS NOT NULL AND {}
+  AND NOT EXISTS (SELECT FROM {} t WHERE t.holdfast_row = a.holdfast_row AND t.holdfast_place IS NOT NULL)
+  AND (b.holdfast_copies IS NULL OR NOT EXISTS (SELECT FROM ONLY {} l WHERE {}))",
+            text_of("a.", self.key_names()),
+            self.join_sides(),
+            has_other_change(OtherChange::None),
+            self.target(),
+            live.quoted,
+            self.match_key(|name| format!("a.{name}"))
+        );
+        let is_there = format!(
+            "EXISTS (SELECT {} FROM ONLY {} l INTERSECT {missing})",
+            text_of("l.", self.key_names()),
+            live.quoted
+        );
+        let message = format!(
+            "the server does not find some rows of {} by their keys: REINDEX that table, or exclude it",
+            live.name
+        );
+        Some(format!(
+            "IF (NOT {locks} OR pg_relation_size({}) <= {MAX_LOCKED_SCAN_BYTES}) AND (SELECT count(*) > 0 FROM ({missing}) m) THEN\n{}END IF;\n",
+            live.regclass(),
+            fail_if(&is_there, &message)
+        ))
+    }
+
     /// Returns the query for the numbers of updated rows that were deleted since, and of those in which
     /// an updated column was written again.
     pub(super) fn count_later_writes(&self) -> String {
@@ -317,6 +356,9 @@ FROM {} WHERE b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL",
 
     /// Equal rows are counted. An update is a deletion and an insertion that nothing connects, so a row
     /// that is already as before is a conflict too, unless all are. Nothing removes copies that may be newer.
+    ///
+    /// The new half of an update also comes back if a later update is undone. So it only shows a repair
+    /// together with an old half.
     fn compare_by_content(&self) -> String {
         let table = &self.live.quoted;
         let either = self
@@ -332,14 +374,17 @@ FROM {} WHERE b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL",
             }
         });
         format!(
-            "WITH staged AS (SELECT holdfast_row, coalesce(b.holdfast_copies, 0) AS holdfast_before, coalesce(a.holdfast_copies, 0) AS holdfast_after, {} AS holdfast_other_change, {} FROM {}),
+            "WITH staged AS (SELECT holdfast_row, coalesce(b.holdfast_copies, 0) AS holdfast_before, coalesce(a.holdfast_copies, 0) AS holdfast_after, {} AS holdfast_other_change,
+  coalesce(a.holdfast_other_change, b.holdfast_other_change) & {ADDED_SINCE} <> 0 AS holdfast_added_since, {} FROM {}),
 live AS (SELECT s.holdfast_row, l.ctid AS holdfast_place, row_number() OVER (PARTITION BY s.holdfast_row) AS holdfast_copy
   FROM ONLY {table} l JOIN staged s ON {} = {}),
 counted AS (SELECT s.*, coalesce(n.copies, 0) AS holdfast_live FROM staged s
   LEFT JOIN (SELECT holdfast_row, count(*) AS copies FROM live GROUP BY 1) n USING (holdfast_row))
 SELECT c.holdfast_row, l.holdfast_place, 0 AS holdfast_group,
   CASE WHEN holdfast_live < holdfast_before THEN 'insert' WHEN holdfast_live > holdfast_before AND holdfast_live <= holdfast_after THEN 'delete' END AS holdfast_action,
-  CASE WHEN holdfast_live <> holdfast_after THEN 'such rows were added or removed since' WHEN holdfast_other_change THEN '{CHANGED_BETWEEN}' END AS holdfast_conflict,
+  CASE WHEN holdfast_live <> holdfast_after THEN 'such rows were added or removed since' WHEN holdfast_other_change THEN '{CHANGED_BETWEEN}'
+    WHEN holdfast_added_since AND (SELECT bool_or(holdfast_added_since) IS NOT false FROM staged WHERE holdfast_before > holdfast_after)
+    THEN 'such rows were added and removed since' END AS holdfast_conflict,
   {}
 FROM counted c CROSS JOIN generate_series(least(holdfast_live, holdfast_before) + 1,
   greatest(holdfast_live, holdfast_before) + (holdfast_live = holdfast_before)::int) AS holdfast_number

@@ -287,6 +287,12 @@ impl ColumnMatch {
         !self.projection.key.is_empty()
     }
 
+    /// Whether the order of the key can depend on a collation or an extension.
+    pub(super) fn may_misorder_keys(&self) -> bool {
+        let mut key = self.projection.key.iter().map(|it| &self.columns[*it]);
+        key.any(|it| integer_bytes(it).is_none() && it.type_oid.0 != Type::UUID.oid())
+    }
+
     /// Returns the index of a live column, if the undo has its values.
     pub(super) fn place_of(&self, name: &str) -> Option<usize> {
         self.columns.iter().position(|column| column.name == name)

@@ -11,13 +11,14 @@ use holdfast_source::POINT_LAYER;
 use holdfast_types::changes::RowCounts;
 use holdfast_types::undo::OnConflict;
 use holdfast_types::{Fault, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::UndoTable;
 use super::columns::ColumnMatch;
 use super::departures::Departures;
 use super::dropped_columns::DroppedColumns;
+use super::later_rows::LaterRows;
 use super::live_tables::LiveTable;
 use super::moves::{Commits, RowMoves};
 use super::net_steps::NetSteps;
@@ -26,7 +27,9 @@ use super::repairs::Repairs;
 use super::state_pairs::TablePair;
 use super::transaction_set::TableSteps;
 use super::undone_changes::TableChanges;
-use crate::difference::{RowMarker, RowMarks, Side, TableDifference, TableState};
+use crate::difference::{
+    DifferenceBuilder, RowMarker, RowMarks, Side, TableDifference, TableState,
+};
 use crate::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
 use crate::same_values::SameValues;
 use crate::stretches::TableStretch;
@@ -160,6 +163,25 @@ pub(super) fn list_having(
     having.map(|it| Ok(it.describe()?.layout.oid)).collect()
 }
 
+/// Returns the tables without a key, each with the end of its changes.
+pub(super) fn list_keyless(
+    tables: &[TableChanges<'_>],
+    commits: &Commits,
+) -> Result<BTreeMap<Oid, WalPosition>, Fault> {
+    let mut ends = BTreeMap::new();
+    for changes in tables {
+        let layout = changes.describe()?.layout;
+        let end = match changes {
+            TableChanges::States(pair) => pair.end()?,
+            TableChanges::Steps(_) | TableChanges::Columns(_) => commits.range.end,
+        };
+        if !layout.is_tracked() {
+            ends.insert(layout.oid, end);
+        }
+    }
+    Ok(ends)
+}
+
 /// What the comparisons of all tables share.
 pub(super) struct UndoComparison<'a> {
     pub(super) session: &'a Session,
@@ -170,6 +192,7 @@ pub(super) struct UndoComparison<'a> {
     pub(super) moves: Arc<RowMoves>,
     pub(super) departures: Arc<Departures>,
     pub(super) repairs: Arc<Repairs>,
+    pub(super) later_rows: LaterRows,
 }
 
 impl UndoComparison<'_> {
@@ -324,6 +347,20 @@ impl UndoComparison<'_> {
         }))
     }
 
+    async fn begin_difference(
+        &self,
+        history: &DatabaseHistory<'_>,
+        live: &LiveTable,
+        columns: &ColumnMatch,
+    ) -> Result<DifferenceBuilder, Fault> {
+        let mut builder = columns.begin_difference(history).await?;
+        if !columns.has_key() {
+            let making = self.later_rows.make_test(live.oid, &columns.columns);
+            builder.is_added_since = making.await?;
+        }
+        Ok(builder)
+    }
+
     async fn match_columns(
         &self,
         layouts: [&Layout; 2],
@@ -389,7 +426,9 @@ impl UndoComparison<'_> {
                 table: side.history.open_table(&side.state, relation).await?,
             });
         }
-        let mut builder = columns.begin_difference(pair.states[1].history).await?;
+        let mut builder = self
+            .begin_difference(pair.states[1].history, live, &columns)
+            .await?;
         builder.only_deleted = pair.only_deleted;
         let marker = self.make_marker(relations[0].layout.oid, &columns, pair.own_keys.clone());
         let finding = TableDifference::find(
@@ -452,7 +491,7 @@ impl UndoComparison<'_> {
                 "its stored rows do not match the numbers that the log has for the transactions";
             return Err(why.to_owned().into());
         }
-        let builder = columns.begin_difference(last.history).await?;
+        let builder = self.begin_difference(last.history, live, &columns).await?;
         let moves = Arc::clone(&self.moves);
         let departures = Arc::clone(&self.departures);
         let table = first.layout().oid;

@@ -11,8 +11,9 @@ use holdfast_types::undo::{OnConflict, Undo, UndoPart, UndoPlan};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::comparison::{Obstacle, UndoComparison, list_having, list_moving};
+use super::comparison::{Obstacle, UndoComparison, list_having, list_keyless, list_moving};
 use super::departures::{Departures, describe_unseen};
+use super::later_rows::LaterRows;
 use super::live_constraints::read_foreign_keys;
 use super::moves::{Commits, RowMoves};
 use super::repairs::Repairs;
@@ -80,6 +81,10 @@ impl PreparedUndo {
             harmed.clear();
         }
         let repairs = Box::pin(Repairs::find(&whole, &harmed, undone)).await?;
+        let mut keyless = list_keyless(&changes.tables, commits)?;
+        keyless.retain(|_, _| is_same == Some(true));
+        let later_rows = Box::pin(LaterRows::find(&whole, &keyless)).await?;
+        plan.notes.extend(later_rows.describe_unlogged());
         if !written.is_empty() || !harmed.is_empty() {
             plan.notes
                 .extend(describe_unseen(&whole, undo.scope.since, env.clock.now()));
@@ -92,6 +97,7 @@ impl PreparedUndo {
             moves: Arc::new(moves),
             departures: Arc::new(departures),
             repairs: Arc::new(repairs),
+            later_rows,
         };
         let tables = Box::pin(compare_all(&comparison, &changes, &mut plan, steps)).await?;
         let facts = &newest.newest().facts;

@@ -6,13 +6,14 @@ use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
-use holdfast_postgres_server::tuple::{Field, Tuple};
+use holdfast_postgres_server::tuple::Tuple;
 use holdfast_postgres_state::new_fold;
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
+use super::cells::{Cell, decode_cells, encode_cells, list_cells};
 use super::moves::Commits;
 use crate::chains::JoinedHistory;
 use crate::difference::{ColumnSet, OtherChange, RowMarks};
@@ -45,39 +46,6 @@ struct VersionSink {
     truncated: BTreeMap<Oid, ChangePosition>,
     /// Each row has a [`Cell`] for each value that the log shows.
     fold: Fold,
-}
-
-/// A column's number, and the hash of its value.
-type Cell = (i16, u64);
-
-fn list_cells<'a>(columns: &'a [Column], row: &'a Tuple) -> impl Iterator<Item = Cell> + 'a {
-    let fields = columns.iter().zip(row.fields());
-    fields.filter_map(|(column, field)| match field {
-        Field::Unchanged => None,
-        Field::Null => Some((column.attnum, 0)),
-        Field::Value(value) => Some((column.attnum, XxHash3_64::oneshot(value))),
-    })
-}
-
-fn encode_cells(cells: impl IntoIterator<Item = Cell>) -> Result<Op, Fault> {
-    let mut bytes = Vec::new();
-    for (attnum, hash) in cells {
-        bytes.extend(attnum.to_be_bytes());
-        bytes.extend(hash.to_be_bytes());
-    }
-    let row = Tuple::build([Field::Value(&bytes)].into_iter())?;
-    Ok(Op::Put { row, origin: None })
-}
-
-fn decode_cells(row: &Tuple) -> impl Iterator<Item = Cell> {
-    let bytes = match row.fields().next() {
-        Some(Field::Value(bytes)) => bytes,
-        _ => &[],
-    };
-    let cells = bytes.as_chunks::<10>().0.iter();
-    cells.map(|&[high, low, ref hash @ ..]| {
-        (i16::from_be_bytes([high, low]), u64::from_be_bytes(*hash))
-    })
 }
 
 impl VersionSink {

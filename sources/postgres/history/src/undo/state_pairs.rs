@@ -74,6 +74,12 @@ impl TablePair<'_> {
         (!fits).then(|| why.to_owned())
     }
 
+    /// Returns the position from which the later state has no commit.
+    pub(super) fn end(&self) -> Result<WalPosition, Fault> {
+        let later = &self.states[1].state;
+        Ok(later.upto.unwrap_or(later.newest()?.catalog.end))
+    }
+
     /// Returns the table in both states.
     pub(super) fn relations(&self) -> Result<[&SelectedRelation; 2], Fault> {
         let [before, after] = self.states.each_ref().map(|it| it.state.relation(self.oid));

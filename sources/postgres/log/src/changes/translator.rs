@@ -117,6 +117,7 @@ impl Translator {
     }
 
     /// Like [`Self::keep_keys`], but a column that has kept its name and type keeps its values too.
+    /// In a table without a key, an update that lacks its old row counts as an insertion.
     pub(super) fn keep_named_columns(&mut self) {
         self.keep_keys();
         self.keeps_named = true;
@@ -355,6 +356,12 @@ impl Translator {
                 let old = old.map(|old| map.map_old(old)).transpose()?;
                 let new = new.map(|cells| map.map_cells(cells)).transpose()?;
                 if layout.is_multiset() {
+                    let has_new_row_only = kind == LineAction::Update && !layout.logs_old_rows();
+                    let kind = if self.keeps_named && has_new_row_only {
+                        LineAction::Insert
+                    } else {
+                        kind
+                    };
                     multiset_change(layout, kind, position, old.as_ref(), new.as_deref())
                 } else {
                     row_change(layout, position, old.as_ref(), new.as_deref())
