@@ -79,12 +79,17 @@ impl DatabaseState {
             .layer_reader
             .blob(POINT_LAYER, &details.catalog)
             .await?;
+        // The hold says which plugin wrote the log, and the points of release 0.3.0 lack it.
+        let catalog = DatabaseCatalog {
+            hold: base.hold.clone(),
+            ..DatabaseCatalog::decode(&catalog)?
+        };
         Ok(Probe::Usable(Box::new(StoredPoint {
             time,
             layers: place + 1,
             end: WalPosition(end),
             details,
-            layer: LayerCatalog::new(POINT_LAYER, DatabaseCatalog::decode(&catalog)?),
+            layer: LayerCatalog::new(POINT_LAYER, catalog),
             segments,
         })))
     }

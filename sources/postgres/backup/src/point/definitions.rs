@@ -242,7 +242,7 @@ async fn read_catalog(
         server_version: session.info().version,
         database: base.database,
         facts: DatabaseFacts::capture(session).await?,
-        hold: None,
+        hold: base.hold.clone(),
         start: base.end,
         end: base.end,
         ended_at: base.ended_at,
