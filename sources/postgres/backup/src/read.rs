@@ -69,7 +69,7 @@ pub(crate) async fn read(
         let stream = member.throttle.stream().await?;
         let mut opened = match open_range(session, &plan.layout, part).await {
             Ok(OpenOutcome::Reading(opened)) => opened,
-            Ok(OpenOutcome::Changed(back, LayoutChange::Gone)) => {
+            Ok(OpenOutcome::Changed(back, LayoutChange::Gone | LayoutChange::ColumnNames)) => {
                 renames += 1;
                 if !follow(member, database, &mut plan, renames).await? {
                     break;

@@ -106,6 +106,8 @@ pub enum LayoutChange {
     Rewritten,
     /// The columns differ.
     Columns,
+    /// Only the names of columns differ.
+    ColumnNames,
 }
 
 /// The rows of a range in `COPY … BINARY` format. Call [`PartRead::next`] until it returns `None`,
@@ -297,22 +299,25 @@ async fn compare(session: &Session, layout: &Layout) -> Result<RelationStanding,
     if !holds_lock(session, layout).await? {
         return Ok(RelationStanding::Changed(LayoutChange::Gone));
     }
-    Ok(if has_columns(session, layout).await? {
-        RelationStanding::AsPlanned { has_expressions }
-    } else {
-        RelationStanding::Changed(LayoutChange::Columns)
+    Ok(match compare_columns(session, layout).await? {
+        None => RelationStanding::AsPlanned { has_expressions },
+        Some(change) => RelationStanding::Changed(change),
     })
 }
 
-/// Whether a locked relation has the layout's columns in the snapshot, under their current names.
-/// Reads name their columns, and a name may have passed to another column since the snapshot.
-pub(crate) async fn has_columns(session: &Session, layout: &Layout) -> Result<bool, Fault> {
+/// Compares a locked relation's columns in the snapshot with the layout's. Reads name their columns,
+/// and a name may have passed to another column before or since the snapshot.
+async fn compare_columns(
+    session: &Session,
+    layout: &Layout,
+) -> Result<Option<LayoutChange>, Fault> {
     // The function bypasses the snapshot, and so returns the current name.
     let columns = session
         .query(
             "SELECT a.attnum, a.atttypid, a.atttypmod,
                     coalesce((pg_catalog.pg_identify_object_as_address(
-                        'pg_catalog.pg_class'::pg_catalog.regclass, a.attrelid, a.attnum)).object_names[3] = a.attname::text, false)
+                        'pg_catalog.pg_class'::pg_catalog.regclass, a.attrelid, a.attnum)).object_names[3] = a.attname::text, false),
+                    pg_catalog.convert_to(a.attname, CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END)
              FROM pg_catalog.pg_attribute a
              WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = '' ORDER BY a.attnum",
             &[&layout.oid.0],
@@ -325,7 +330,14 @@ pub(crate) async fn has_columns(session: &Session, layout: &Layout) -> Result<bo
                 && row.get::<_, i32>(2) == column.typmod
                 && row.get::<_, bool>(3)
         });
-    Ok(same)
+    if !same {
+        return Ok(Some(LayoutChange::Columns));
+    }
+    let names = columns
+        .iter()
+        .map(|row| String::from_utf8_lossy(row.get(4)));
+    let is_renamed = names.ne(layout.columns.iter().map(|it| it.name.as_str()));
+    Ok(is_renamed.then_some(LayoutChange::ColumnNames))
 }
 
 /// Whether this session's transaction holds a read lock on the relation, which prevents renaming,
@@ -376,7 +388,7 @@ pub async fn lock_unchanged(session: &Session, layout: &Layout) -> Result<(), Fa
         Err(fault) => Err(fault.context(layout.display_name())),
         Ok(()) => {
             check_file_node(session, layout).await?;
-            if !has_columns(session, layout).await? {
+            if compare_columns(session, layout).await?.is_some() {
                 return Err(moved(layout));
             }
             set_path(session, layout.oid).await

@@ -170,6 +170,11 @@ async fn every_alteration_is_seen() {
             "ALTER TABLE t ALTER COLUMN b TYPE varchar(30)",
             LayoutChange::Columns,
         ),
+        ("ALTER TABLE t RENAME a TO c", LayoutChange::ColumnNames),
+        (
+            "ALTER TABLE t RENAME a TO c; ALTER TABLE t RENAME id TO a; ALTER TABLE t RENAME c TO id",
+            LayoutChange::ColumnNames,
+        ),
         ("ALTER TABLE t RENAME TO other", LayoutChange::Gone),
         ("ALTER TABLE t SET SCHEMA elsewhere", LayoutChange::Gone),
         ("DROP TABLE t", LayoutChange::Gone),
