@@ -13,7 +13,7 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, Globals as Scope, TableName, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::unknown_objects::restored;
+use super::unknown_objects::{list_naming_schemas, restored};
 use super::{LayerCatalog, SelectedDatabase};
 
 /// The parts of a layer that a restore of the whole source must compare too.
@@ -70,7 +70,8 @@ impl<'a> GapFinder<'a> {
         let needed = chosen.as_ref().map(|chosen| {
             let tables = chosen.iter().map(|oid| ObjectKey::new(PG_CLASS, *oid));
             let others = restored(&archive, Some(chosen)).into_iter().map(key);
-            tables.chain(others).collect()
+            let schemas = list_naming_schemas(catalog, &archive, chosen).into_keys();
+            tables.chain(others).chain(schemas).collect()
         });
         let entries = archive.entries.iter();
         let skipped = entries.filter(|entry| selected.without.entries.contains(&entry.id));

@@ -345,9 +345,15 @@ impl DefinitionChanges {
             (false, _) => NEW,
             (true, false) => DROPPED,
         };
+        let catalog = &newest.catalog;
         let newest = archive(newest).await?;
         let mut changes = Vec::new();
         if let Some(chosen) = chosen {
+            for (key, name) in list_naming_schemas(catalog, &newest, chosen) {
+                if keys.contains(&key) {
+                    changes.push((None, name, why(&key)));
+                }
+            }
             for entry in restored(&newest, Some(chosen)) {
                 let key = ObjectKey::new(entry.catalog, entry.oid);
                 if keys.contains(&key) && !without.contains(&entry.id) {
@@ -422,6 +428,34 @@ pub(crate) fn restored<'a>(archive: &'a Archive, chosen: Option<&BTreeSet<Oid>>)
         (None, _) => true,
     };
     archive.entries.iter().filter(is_restored).collect()
+}
+
+/// Returns the schemas of the chosen tables that are in a publication, each with its name to show. The
+/// log covers such a table under any name, so its name may have been another's while its schema was renamed.
+pub(super) fn list_naming_schemas(
+    catalog: &DatabaseCatalog,
+    archive: &Archive,
+    chosen: &BTreeSet<Oid>,
+) -> BTreeMap<ObjectKey, String> {
+    const PG_NAMESPACE: Oid = Oid(2615);
+    /// The only schema for which an archive may have no entry.
+    const PUBLIC: Oid = Oid(2200);
+
+    let schemas = archive
+        .entries
+        .iter()
+        .filter(|it| it.kind() == Kind::Schema);
+    let oids: BTreeMap<&str, Oid> = schemas.map(|it| (it.name.as_str(), it.oid)).collect();
+    let tables = catalog
+        .relations
+        .iter()
+        .filter(|it| chosen.contains(&it.layout.oid));
+    let published = tables.filter(|it| it.standing.membership.is_some());
+    let describe = |name: &str| {
+        let key = ObjectKey::new(PG_NAMESPACE, oids.get(name).copied().unwrap_or(PUBLIC));
+        (key, format!("schema {}", name.escape_debug()))
+    };
+    published.map(|it| describe(&it.layout.schema)).collect()
 }
 
 /// Returns the defining text of each object, by name.
