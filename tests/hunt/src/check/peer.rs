@@ -24,6 +24,8 @@ pub(super) struct Peer {
     intact: Vec<String>,
     /// The other tables of those groups.
     damaged: Vec<String>,
+    /// Those among them that have rows, but with another text.
+    reworded: Vec<String>,
     /// The groups whose rows do not all come back with the same text.
     inexact: BTreeSet<Group>,
 }
@@ -73,7 +75,11 @@ impl Peer {
         let (intact, damaged): (Vec<_>, Vec<_>) = tables.partition(is_intact);
         let list_names =
             |tables: Vec<&ObjectName>| tables.iter().map(|it| unquote(&it.name)).collect();
+        let filled = differences
+            .iter()
+            .filter(|it| it.found.as_ref().is_some_and(|rows| !rows.is_empty()));
         Ok(Self {
+            reworded: filled.map(|it| unquote(&it.object.name)).collect(),
             state,
             failed,
             intact: list_names(intact),
@@ -103,6 +109,11 @@ impl Peer {
         self.intact.contains(&unquote(&answer.name))
     }
 
+    /// Whether an answer is about a table that has come back with other values. An error leaves it empty.
+    fn has_other_values(&self, answer: &ObjectName) -> bool {
+        self.reworded.contains(&unquote(&answer.name))
+    }
+
     fn has_failed(&self, group: Group) -> bool {
         self.failed.contains(&group)
     }
@@ -119,7 +130,7 @@ impl Peer {
             // A view may read any table of its group.
             Part::Answer => {
                 self.inexact.contains(&group)
-                    && !self.has_failed(group)
+                    && (!self.has_failed(group) || self.has_other_values(object))
                     && !self.is_exact_alone(object)
             }
             // A view is refreshed from the rows that the peer lacks.
