@@ -208,6 +208,34 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
 }
 
 #[tokio::test]
+async fn the_last_incremental_of_a_chain_does_not_hide_the_log_of_the_next() {
+    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let cluster = Cluster::start(SMALL).await;
+    register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
+    let into = scene.directory.path("c");
+    let full = format!("backup fleet INTO {into} --database shop --recovery-point 1s");
+    let wait_for_incrementals = async |count| {
+        eventually("an incremental ends", || async {
+            (scene.files("c/incrementals", "MANIFEST").len() >= count).then_some(())
+        })
+        .await;
+    };
+    for _ in 0..2 {
+        cluster
+            .command(&Vec::from_iter(full.split(' ')))
+            .assert_ok();
+    }
+    wait_for_incrementals(1).await;
+    scene.sql("INSERT INTO orders VALUES (1)");
+    scene.types("holdfast point add filled ./c").assert_ok();
+    scene.sql("DROP TABLE orders");
+    wait_for_incrementals(2).await;
+    let restore = "holdfast restore ./c --table shop.orders --as-of latest --to $SERVER/shop";
+    scene.types(restore).assert_ok();
+    assert_eq!(scene.sql("TABLE orders"), "1");
+}
+
+#[tokio::test]
 async fn a_mark_counts_although_nothing_was_committed_in_its_period() {
     let scene = Scene::new(TABLES);
     let _follower = scene.follow().await;

@@ -127,6 +127,12 @@ impl ChainFinder<'_> {
         Ok(older.filter(|it| it.full < self.chosen.full).collect())
     }
 
+    /// Returns the time until which a chain has a collected log, if it has one.
+    async fn find_log_end(&self, full: &str) -> Result<Option<Timestamp>, Fault> {
+        let what = format!("listing the collected log in {}", self.parsed.collection);
+        self.core.bounded(what, self.store.log_until(full)).await
+    }
+
     /// Finds the newest point with a name, in the chain that has it.
     async fn find_named(&self, name: &PointName) -> Result<RestoreChain, Fault> {
         let parsed = self.parsed;
@@ -250,12 +256,7 @@ impl ChainFinder<'_> {
         newest: Option<&RestoreChain>,
     ) -> Result<Option<RestoreChain>, Fault> {
         for summary in self.list_older().await?.iter().take(MOST_CHAINS) {
-            let what = format!("listing the collected log in {}", self.parsed.collection);
-            if self
-                .core
-                .bounded(what, self.store.log_until(&summary.full))
-                .await?
-                .is_some()
+            if self.find_log_end(&summary.full).await?.is_some()
                 && let Ok(found) = self.try_open(&summary.full).await?
                 && newest.is_none_or(|newest| found.is_of_same_source(newest))
             {

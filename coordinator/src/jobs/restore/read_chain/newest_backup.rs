@@ -100,14 +100,22 @@ impl ChainFinder<'_> {
             (own.target == last.target).then_some(own.end)
         };
         let mut best = find_end(newest);
-        let mut older = None;
+        let mut older: Option<Box<RestoreChain>> = None;
         let mut summaries = self.list_older().await?;
         summaries.sort_by_key(|it| Reverse(it.end));
         for summary in summaries.iter().take(MOST_CHAINS) {
             if Some(summary.end) <= best {
                 break;
             }
-            if best == Some(last.end) && self.has_only_ended(summary, last.end).await? {
+            let is_overtaken = match best {
+                Some(end) if end == last.end => self.has_only_ended(summary, end).await?,
+                Some(_) => {
+                    self.is_followed_past(older.as_deref().unwrap_or(newest), summary.end)
+                        .await?
+                }
+                None => false,
+            };
+            if is_overtaken {
                 continue;
             }
             if let Ok(found) = self.try_open(&summary.full).await?
@@ -134,9 +142,18 @@ impl ChainFinder<'_> {
         if chain.layers.iter().filter(|(_, end)| *end > full).count() != 1 {
             return Ok(false);
         }
-        let what = format!("listing the collected log in {}", self.parsed.collection);
-        let logged = self.core.bounded(what, self.store.log_until(&chain.full));
-        Ok(logged.await?.is_some())
+        Ok(self.find_log_end(&chain.full).await?.is_some())
+    }
+
+    /// Whether a chain's log would continue the target's last state beyond a time.
+    async fn is_followed_past(&self, chain: &RestoreChain, time: Hlc) -> Result<bool, Fault> {
+        match chain
+            .last_manifest()
+            .filter(|_| chain.is_one_database(self.parsed))
+        {
+            Some(last) => Ok(self.find_log_end(&last.path.full).await? > Some(time.wall)),
+            None => Ok(false),
+        }
     }
 
     /// Finds the chain before a whole source's, if it is of a server that was replaced by one with
