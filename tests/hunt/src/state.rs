@@ -185,6 +185,21 @@ pub(crate) struct Difference {
 }
 
 impl Difference {
+    /// Whether each row that differs does so as in `other`. An undo writes only some rows anew.
+    pub(crate) fn is_part_of(&self, other: &[String]) -> bool {
+        let (Some(expected), Some(found)) = (&self.expected, &self.found) else {
+            return false;
+        };
+        let is_between = |row: &String| {
+            let [expected, found, other] = [&expected[..], found, other]
+                .map(|rows| rows.iter().filter(|it| *it == row).count());
+            (expected.min(other)..=expected.max(other)).contains(&found)
+        };
+        expected.len() == found.len()
+            && expected.len() == other.len()
+            && expected.iter().chain(found).all(is_between)
+    }
+
     /// Says what differs, without names and values.
     pub(crate) fn summarise(&self) -> &'static str {
         match (self.object.part, &self.expected, &self.found) {

@@ -136,7 +136,14 @@ impl Peer {
             // A view is refreshed from the rows that the peer lacks.
             Part::ViewRows if self.has_failed(group) && self.inexact.contains(&group) => true,
             // An error leaves a table empty.
-            Part::Rows if found.is_some_and(|rows| !rows.is_empty()) => is_same,
+            Part::Rows if found.is_some_and(|rows| !rows.is_empty()) => {
+                is_same
+                    || self
+                        .state
+                        .0
+                        .get(object)
+                        .is_some_and(|rows| difference.is_part_of(rows))
+            }
             _ => is_same && !self.has_failed(group),
         }
     }
