@@ -76,6 +76,9 @@ pub struct JobOptions {
     pub needs_new_worker: bool,
     /// For a restore, the patterns of the tables with which a database opens before the others.
     pub first_tables: Vec<String>,
+    /// For a schedule, whether its incrementals are compacted even if the cluster's setting is off. Its
+    /// jobs do not have this option.
+    pub compact: bool,
 }
 
 /// What a job that reads a state is for. All three are stored as restores, which released versions
@@ -151,6 +154,7 @@ pub(crate) enum StoredOption {
     NextFull(Box<NextFull>),
     LaterChains(Vec<LaterChain>),
     NeedsNewWorker,
+    Compact,
 }
 
 impl StoredOption {
@@ -179,7 +183,11 @@ impl StoredOption {
             | Self::Condition(_)
             | Self::Undo(_)
             | Self::FirstTables(_) => 2,
-            Self::Compare | Self::NextFull(_) | Self::LaterChains(_) | Self::NeedsNewWorker => 3,
+            Self::Compare
+            | Self::NextFull(_)
+            | Self::LaterChains(_)
+            | Self::NeedsNewWorker
+            | Self::Compact => 3,
         }
     }
 }
@@ -224,6 +232,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             options
                 .needs_new_worker
                 .then_some(StoredOption::NeedsNewWorker),
+            options.compact.then_some(StoredOption::Compact),
         ];
         all.into_iter().flatten().collect()
     }
@@ -251,6 +260,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::PointBudget(share) => options.point_budget = Some(share),
                 StoredOption::Fallback(fallback) => options.fallback = Some(fallback),
                 StoredOption::Publication => options.publication = true,
+                StoredOption::Compact => options.compact = true,
                 StoredOption::Compare => options.compare = true,
                 StoredOption::NextFull(full) => options.next_full = Some(full),
                 StoredOption::AlertRows(rule) => options.alert_rows = Some(rule),
@@ -454,6 +464,7 @@ mod tests {
             point_budget: Some(20),
             publication: true,
             compare: true,
+            compact: true,
             next_full: Some(Box::new(NextFull {
                 path: crate::LayerPath::full("2026/01/02-030405.00"),
                 key: None,
@@ -486,7 +497,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), new_name_if_exists"
         );
     }
 

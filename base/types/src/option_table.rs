@@ -163,6 +163,16 @@ impl JobOption {
             field: Field::Switch(|options| &mut options.compare),
         },
         Self {
+            name: "compact",
+            flag: "compact",
+            short: None,
+            jobs: &[Backup],
+            sources: |_| true,
+            is_recorded: false,
+            help: "In a schedule, compact the chain after every 24 incrementals",
+            field: Field::Switch(|options| &mut options.compact),
+        },
+        Self {
             name: "alert_rows",
             flag: "alert-rows",
             short: None,

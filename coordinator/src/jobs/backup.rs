@@ -144,6 +144,10 @@ async fn submit_once(
         former: added.former,
         ..read(request, into)?
     };
+    if parsed.job_options.compact {
+        return Err(Fault::invalid("compact is an option of schedules")
+            .hint("merge a chain's incrementals with `holdfast backups compact`"));
+    }
     let (cluster, source) = core
         .replica
         .read(|ledger| identify(ledger, &parsed.source))?;

@@ -23,6 +23,8 @@ pub(crate) fn make_request(
     let template = &record.template;
     let key = &core.config.cluster_key;
     let (into, more_into) = written(key, &template.collection, &template.access)?;
+    let mut options = template.job_options.clone();
+    options.compact = false;
     Ok(v1::SubmitBackupRequest {
         request_key,
         source: template.source.to_string(),
@@ -35,7 +37,7 @@ pub(crate) fn make_request(
         execution_locality: template.execution_locality.to_string(),
         start_chain: None,
         encryption: open_keys(core, template.keys.as_ref())?,
-        options: v1::JobOptions::of(template.job_options.values()),
+        options: v1::JobOptions::of(options.values()),
     })
 }
 

@@ -116,44 +116,73 @@ fn what_has_no_meaning_for_a_compaction_is_refused() {
     });
 }
 
+/// Lets a schedule take the last of some incrementals, and waits until they are compacted.
+async fn check_schedule_compacts(scene: Scene, options: Option<v1::JobOptions>, layers: usize) {
+    let worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
+    let request = v1::CreateScheduleRequest {
+        source: "bank".into(),
+        into: "memory://vault".into(),
+        recurring: "@hourly".into(),
+        full_backup: "@weekly".into(),
+        first_run: "now".into(),
+        options,
+        ..v1::CreateScheduleRequest::default()
+    };
+    let made = scene.api.create_schedule(request).await.expect("made");
+    for _ in 1..layers {
+        let next = until("there is a layer to continue", || async {
+            scene.api.submit_backup(incremental()).await.ok()
+        })
+        .await;
+        scene.job_in(next.job, "succeeded").await;
+    }
+    let run = v1::ControlScheduleRequest {
+        schedule: made.schedules[0].id,
+        verb: "run".into(),
+    };
+    until("an incremental is due", || async {
+        scene.api.control_schedule(run.clone()).await.ok()
+    })
+    .await;
+    let description = format!("COMPACT {layers} layers");
+    let job = until("the chain is compacted", || async {
+        let jobs = v1::ListJobsRequest::default();
+        let jobs = scene.api.list_jobs(jobs).await.expect("a list").jobs;
+        jobs.into_iter()
+            .find(|job| job.description.starts_with(&description))
+    })
+    .await;
+    scene.job_in(job.id, "succeeded").await;
+    drop(worker);
+    scene.handle.shutdown().await;
+}
+
 #[test]
 fn a_schedule_has_its_chain_compacted() {
     play(async {
         let scene = Scene::start(&[EU]).await;
-        let worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
         scene.set("compact_at_layers", 2).await;
-        let request = v1::CreateScheduleRequest {
-            source: "bank".into(),
-            into: "memory://vault".into(),
-            recurring: "@hourly".into(),
-            full_backup: "@weekly".into(),
-            first_run: "now".into(),
-            ..v1::CreateScheduleRequest::default()
+        check_schedule_compacts(scene, None, 2).await;
+    });
+}
+
+#[test]
+fn only_a_schedule_can_ask_for_compaction() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        let options = Some(v1::JobOptions {
+            given: vec![v1::JobOption {
+                name: "compact".into(),
+                values: vec!["true".into()],
+            }],
+        });
+        let backup = v1::SubmitBackupRequest {
+            options: options.clone(),
+            ..full()
         };
-        let made = scene.api.create_schedule(request).await.expect("made");
-        let first = until("there is a full", || async {
-            scene.api.submit_backup(incremental()).await.ok()
-        })
-        .await;
-        scene.job_in(first.job, "succeeded").await;
-        let run = v1::ControlScheduleRequest {
-            schedule: made.schedules[0].id,
-            verb: "run".into(),
-        };
-        until("an incremental is due", || async {
-            scene.api.control_schedule(run.clone()).await.ok()
-        })
-        .await;
-        let job = until("the chain is compacted", || async {
-            let jobs = v1::ListJobsRequest::default();
-            let jobs = scene.api.list_jobs(jobs).await.expect("a list").jobs;
-            jobs.into_iter()
-                .find(|job| job.description.starts_with("COMPACT 2 layers"))
-        })
-        .await;
-        scene.job_in(job.id, "succeeded").await;
-        drop(worker);
-        scene.handle.shutdown().await;
+        let refusal = scene.api.submit_backup(backup).await.expect_err("a backup");
+        assert!(refusal.message.contains("option of schedules"), "{refusal}");
+        check_schedule_compacts(scene, options, 24).await;
     });
 }
 

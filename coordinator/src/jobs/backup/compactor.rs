@@ -21,6 +21,10 @@ use crate::stored_location::written;
 /// The interval between checks for finished runs. Nothing waits for a compaction.
 const COMPACTION_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The threshold of a schedule that asks for compaction, unless the cluster has one. It is a day of hourly
+/// incrementals.
+const USUAL_LAYERS: usize = 24;
+
 /// Starts the compactor of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("compactor", core, term, |core, _| async move {
@@ -35,12 +39,16 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 /// Submits the compactions that are due. `seen` has the last run of each schedule whose chain was
 /// examined.
 async fn submit_due(core: &Core, seen: &mut BTreeMap<ScheduleId, JobId>) {
-    let (min_layers, runs) = core.replica.read(|ledger| {
-        let min_layers = ledger.settings().get(Setting::CompactAfter);
+    let (setting, runs) = core.replica.read(|ledger| {
+        let setting = ledger.settings().get(Setting::CompactAfter);
         let runs = ended_runs(ledger).filter(|run| seen.get(&run.record.id) != Some(&run.job));
-        let runs: Vec<SuccessfulRun> = runs.filter(|_| min_layers > 0).collect();
-        (usize::try_from(min_layers).unwrap_or(usize::MAX), runs)
+        let runs = runs.filter(|run| setting > 0 || run.record.template.job_options.compact);
+        (setting, Vec::from_iter(runs))
     });
+    let min_layers = match setting {
+        0 => USUAL_LAYERS,
+        _ => usize::try_from(setting).unwrap_or(usize::MAX),
+    };
     for run in runs {
         if run.compact_if_due(core, min_layers).await {
             seen.insert(run.record.id, run.job);
