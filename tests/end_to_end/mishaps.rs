@@ -7,6 +7,7 @@ mod collections;
 mod comparisons;
 mod omissions;
 mod protection;
+mod quiet_times;
 pub(crate) mod scene;
 mod schedules;
 mod targets;

@@ -2,7 +2,8 @@
 
 use holdfast_env::PlaintextPolicy;
 use holdfast_node::ClusterKey;
-use holdfast_types::{ClusterId, Fault, Locality, WorkerId};
+use holdfast_types::{ClusterId, Fault, FollowCadence, Locality, WorkerId};
+use std::time::Duration;
 
 use crate::bounds::SPOOL_BYTES;
 
@@ -32,6 +33,10 @@ pub struct WorkerConfig {
     pub scratch_dir: String,
     /// The capacity of that spool, in bytes.
     pub spool_bytes: u64,
+    /// The time that a pack of segments covers.
+    pub pack_span: Duration,
+    /// See [`FollowCadence::IDLE_AFTER`].
+    pub idle_after: Duration,
 }
 
 impl WorkerConfig {
@@ -48,6 +53,8 @@ impl WorkerConfig {
             plaintext: PlaintextPolicy::refused(),
             scratch_dir: "work".to_owned(),
             spool_bytes: SPOOL_BYTES,
+            pack_span: FollowCadence::PACK_SPAN,
+            idle_after: FollowCadence::IDLE_AFTER,
         }
     }
 

@@ -26,6 +26,7 @@ mod error;
 mod export;
 pub mod fail_point;
 mod findings;
+mod follow_cadence;
 mod hint;
 mod ids;
 mod interval;
@@ -79,6 +80,7 @@ pub use end_point::EndPointHash;
 pub use error::{ErrorCode, Fault};
 pub use export::{ArchiveFormat, ExportPart};
 pub use findings::Findings;
+pub use follow_cadence::FollowCadence;
 pub use hint::{HintAction, HintCommand, HintPart, split_hint};
 pub use ids::{
     ChannelName, ClusterId, ConnectionName, Epoch, HoldId, Incarnation, JobId, MemberName, NodeId,

@@ -9,10 +9,12 @@
 //! session that finds no free slot stops reading from its worker.
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, WrapFuture};
-use holdfast_ledger::{Action, Outcome, Report, ReportOutcome};
+use holdfast_ledger::{Action, Ledger, Outcome, Report, ReportOutcome};
 use holdfast_node::{Backoff, Supervised, supervise};
 use holdfast_proto::{fault_to_wire, v1};
-use holdfast_types::{Epoch, ErrorCode, Fault, Incarnation, TaskId, WorkerId};
+use holdfast_types::{
+    Epoch, ErrorCode, Fault, Incarnation, JobId, JobSpec, TaskId, Timestamp, WorkerId,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -216,7 +218,7 @@ async fn commit(core: Arc<Core>, term: Arc<LeaderTerm>, batch: Vec<Submit>) {
         match core.replica.propose_command(&command).await {
             Ok(Outcome::Reports(outcomes)) => {
                 for (addressee, outcome) in addressees.into_iter().zip(outcomes) {
-                    acknowledge(&term, addressee, outcome);
+                    acknowledge(&core, &term, addressee, outcome);
                 }
                 return;
             }
@@ -251,7 +253,16 @@ fn address(submit: Submit) -> (AckTarget, Report) {
     (addressee, report)
 }
 
-fn acknowledge(term: &LeaderTerm, to: AckTarget, outcome: ReportOutcome) {
+/// Returns the end of the newest layer of the chain that a job follows.
+fn find_newest_layer(ledger: &Ledger, job: JobId) -> Option<Timestamp> {
+    let JobSpec::Follow(spec) = ledger.job(job)?.spec().as_ref() else {
+        return None;
+    };
+    let newest = ledger.catalogue().newest(&spec.collection, &spec.path.full);
+    newest.map(|layer| layer.end.wall)
+}
+
+fn acknowledge(core: &Core, term: &LeaderTerm, to: AckTarget, outcome: ReportOutcome) {
     let fault = match outcome {
         ReportOutcome::Accepted => None,
         ReportOutcome::Stale => Some(Fault::new(
@@ -263,6 +274,9 @@ fn acknowledge(term: &LeaderTerm, to: AckTarget, outcome: ReportOutcome) {
         )),
         ReportOutcome::Refused(fault) => Some(fault),
     };
+    let newest_layer = core
+        .replica
+        .read(|ledger| find_newest_layer(ledger, to.task.job));
     let ack = v1::ReportAck {
         job: to.task.job.0,
         task: to.task.index,
@@ -270,6 +284,7 @@ fn acknowledge(term: &LeaderTerm, to: AckTarget, outcome: ReportOutcome) {
         sequence: to.sequence,
         accepted: fault.is_none(),
         fault: fault.as_ref().map(fault_to_wire),
+        newest_layer_micros: newest_layer.map_or(0, Timestamp::as_micros),
     };
     // A worker without a stream resends the report when it reconnects.
     let _ = term.sessions.send(

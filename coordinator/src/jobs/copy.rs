@@ -11,7 +11,7 @@ pub(crate) mod settings;
 pub(crate) mod submit;
 
 use holdfast_collection::CollectionStore;
-use holdfast_ledger::{LayerRecord, Ledger, ScheduleRecord};
+use holdfast_ledger::{Job, LayerRecord, Ledger, ScheduleRecord};
 use holdfast_proto::v1;
 use holdfast_types::{
     Age, ChainKey, CopySpec, Fault, JobKind, ScheduleCopy, ScheduledLayer, Timestamp,
@@ -83,13 +83,24 @@ impl CopiedSchedule {
             .filter(move |layer| layer.source == template.source && layer.target.normal() == target)
     }
 
-    /// Returns the chains of the first collection that this cluster follows.
-    fn list_followed_chains<'a>(&self, ledger: &'a Ledger) -> BTreeSet<&'a str> {
+    /// Returns this cluster's follow jobs in the first collection.
+    fn list_followers<'a>(&self, ledger: &'a Ledger) -> impl Iterator<Item = &'a Job> {
         let collection = &self.record.template.collection;
-        let followers = ledger
-            .open_jobs()
-            .filter(|job| job.kind() == JobKind::Follow && job.spec().collection() == collection);
+        let jobs = ledger.open_jobs();
+        jobs.filter(move |job| {
+            job.kind() == JobKind::Follow && job.spec().collection() == collection
+        })
+    }
+
+    fn list_followed_chains<'a>(&self, ledger: &'a Ledger) -> BTreeSet<&'a str> {
+        let followers = self.list_followers(ledger);
         followers.flat_map(|job| job.spec().chains()).collect()
+    }
+
+    /// Returns the bytes that those jobs have stored. Quiet segments do not count.
+    fn count_followed_bytes(&self, ledger: &Ledger) -> u64 {
+        let followers = self.list_followers(ledger);
+        followers.map(|job| job.counters().bytes_written.0).sum()
     }
 
     fn first_collection(&self, core: &Core) -> Result<Collection, Fault> {

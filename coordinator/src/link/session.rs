@@ -259,8 +259,7 @@ async fn handle_task_report(
         task: wire.task,
         epoch: wire.epoch,
         sequence: wire.sequence,
-        accepted: false,
-        fault: None,
+        ..v1::ReportAck::default()
     };
     let report = if bytes > MAX_REPORT_BYTES {
         Err(Fault::invalid(format!(

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use futures::stream::{BoxStream, StreamExt};
+use holdfast_format::decode_pack;
 use holdfast_types::SegmentId;
 use object_store::memory::InMemory;
 use object_store::path::Path;
@@ -46,12 +47,18 @@ pub(super) fn refused(operation: &str) -> Error {
     }
 }
 
-/// Returns `<full>/<member>` and the end of the segment at a key, if it is one.
-fn segment_at(location: &Path) -> Option<(String, u64)> {
+/// Returns `<full>/<member>` and the end of each segment in an object.
+fn list_segments(location: &Path, payload: &PutPayload) -> Option<Vec<(String, u64)>> {
     let mut parts = location.as_ref().strip_prefix("log/")?.rsplitn(3, '/');
-    let id: SegmentId = parts.next()?.parse().ok()?;
+    let ids = match parts.next()?.parse::<SegmentId>() {
+        Ok(id) => vec![id],
+        Err(_) => {
+            let packed = decode_pack(&payload.clone().into()).ok()?;
+            packed.iter().map(|segment| segment.id).collect()
+        }
+    };
     let (owner, _database) = parts.nth(1)?.rsplit_once('-')?;
-    Some((owner.to_owned(), id.end))
+    Some(ids.iter().map(|id| (owner.to_owned(), id.end)).collect())
 }
 
 impl Bucket {
@@ -65,7 +72,7 @@ impl Bucket {
         let strikes = {
             let mut shared = self.sim_store.lock();
             let is_exposed = match shared.mutant {
-                Some(Mutant::LostSegments) => segment_at(location).is_some(),
+                Some(Mutant::LostSegments) => list_segments(location, &payload).is_some(),
                 other => other.is_some() && location.as_ref().contains("/data/"),
             };
             is_exposed && shared.rng.random_bool(MUTATION)
@@ -125,12 +132,12 @@ impl Bucket {
                 shared.local_puts += 1;
             }
         }
-        let segment = segment_at(location);
-        let has_rows = segment.is_some() || key.contains("/data/");
+        let segments = list_segments(location, payload);
+        let has_rows = segments.is_some() || key.contains("/data/");
         if has_rows && is_stray(&shared.tiers, &self.place, &self.host) {
             shared.strays.push(format!("{key} by {}", self.host));
         }
-        shared.segments.extend(segment);
+        shared.segments.extend(segments.into_iter().flatten());
         if key.ends_with(MANIFEST) {
             shared.manifests.insert(key.clone());
         }

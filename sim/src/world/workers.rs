@@ -14,6 +14,9 @@ use crate::trace;
 /// The number of concurrent tasks per worker.
 const SLOTS: u32 = 2;
 
+/// The time that a pack of segments covers. It is short, so that most logs have both forms.
+const PACK_SPAN: Duration = Duration::from_secs(8);
+
 /// The capacity of a worker's spool in bytes. A few seconds of an outage fill it.
 const SPOOL_BYTES: u64 = 64 << 10;
 
@@ -36,6 +39,8 @@ pub(super) fn start(
     config.locality = locality(&format!("region={region},zone={zone}"));
     config.slots = SLOTS;
     config.spool_bytes = SPOOL_BYTES;
+    config.pack_span = PACK_SPAN;
+    config.idle_after = Duration::ZERO;
     let control = host.clone();
     let servers = servers.clone();
     sim.host(host.name(), move || {

@@ -6,11 +6,13 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use holdfast_types::{
     CompletePoint, Fault, HoldId, JobOptions, LargeChange, RelationId, SegmentId, Target, Timestamp,
 };
 use std::fmt::Debug;
+use std::time::Duration;
 
 use crate::logged::LayerReader;
 use crate::point::PointMaker;
@@ -28,6 +30,8 @@ pub struct LoggedFollow {
     pub database: RelationId,
     /// The position from which changes are needed. The chain has all earlier ones.
     pub start: u64,
+    /// How long the member must write nothing before rounds [are idle](LogRound::is_idle).
+    pub idle_after: Duration,
 }
 
 /// Receives a round's changes, in order. The bytes may be split anywhere.
@@ -50,6 +54,9 @@ pub struct LogRound {
     /// Whether nothing changed in the database, and no backup waits for the log. The round then
     /// only moves the position and time, and need not be stored.
     pub is_quiet: bool,
+    /// Whether the whole member has long written nothing. The follower then ends its rest at the next
+    /// write, so rounds can be rarer.
+    pub is_idle: bool,
     /// Whether the follower connects anew for each round and each point. It then makes no round that
     /// need not be stored, and no point that the log makes needless.
     pub is_costly: bool,
@@ -91,10 +98,17 @@ pub trait LogFollower: Send {
     /// Reads the log from the previous round's end.
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault>;
 
-    /// Looks after the connection until the next round, for at most `duration`. It fails if the
+    /// Returns whether the last round proves that the database is still exactly as at a point. That point
+    /// then also serves for the round's time.
+    fn is_still_at(&self, point: &CompletePoint) -> bool {
+        let _ = point;
+        false
+    }
+
+    /// Looks after the connection until `pause` ends, or a round is needed sooner. It fails if the
     /// follower must leave the member alone.
-    async fn rest(&mut self, duration: std::time::Duration) -> Result<(), Fault> {
-        let _ = duration;
+    async fn rest(&mut self, pause: BoxFuture<'_, ()>) -> Result<(), Fault> {
+        pause.await;
         Ok(())
     }
 
@@ -154,8 +168,12 @@ pub trait LogReader: Debug + Send + Sync {
         segment: SegmentId,
     ) -> Result<(Bytes, Bytes), Fault>;
 
-    /// Returns only a segment's details.
-    async fn details(&self, database: RelationId, segment: SegmentId) -> Result<Bytes, Fault>;
+    /// Returns only the details of these segments.
+    async fn details(
+        &self,
+        database: RelationId,
+        segments: &[SegmentId],
+    ) -> Result<Vec<Bytes>, Fault>;
 
     /// Streams the changes of these segments, one segment after another.
     fn changes(

@@ -5,7 +5,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdfast_types::{CompletePoint, Fault};
+use holdfast_types::{CompletePoint, Fault, Timestamp};
 use std::time::Duration;
 
 use crate::logged::LayerReader;
@@ -26,6 +26,9 @@ pub trait PointSink: Send {
 pub struct PointAttempt {
     /// The point, or what prevented it.
     pub point: Result<CompletePoint, Fault>,
+    /// Whether all that the log lacks is as at the previous point, and this one says so. It can then
+    /// replace that one.
+    pub is_unchanged: bool,
     /// The time for which the member worked on it.
     pub cost: Duration,
     /// The object that cost the most, and how to make it cheaper.
@@ -42,6 +45,12 @@ pub trait PointMaker: Send {
         layer_reader: &dyn LayerReader,
         sink: &mut dyn PointSink,
     ) -> PointAttempt;
+
+    /// Takes note that the database [was still](crate::LogFollower::is_still_at) as at the last point at
+    /// a later time.
+    fn extend_last(&mut self, until: Timestamp) {
+        let _ = until;
+    }
 
     /// Closes its connections, because no point is due for a while.
     fn disconnect(&mut self) {}

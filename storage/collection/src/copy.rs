@@ -10,6 +10,7 @@
 
 mod layers;
 mod log;
+mod segments;
 mod target;
 
 use bytes::Bytes;

@@ -62,7 +62,7 @@ pub use error::is_damage;
 pub use expiry::{ExpiryMark, ExpiryReport, UnfinishedLayer};
 pub use followers::FollowerMark;
 pub use listing::{ChainSelection, ChainSummary};
-pub use log::{DatabaseLog, HourCheck, LogUpload, PackedObject};
+pub use log::{DatabaseLog, HourCheck, LogUpload, PreparedObject, QuietLog, continues_pack};
 pub use lost_layers::LostLayer;
 pub use names::{DataName, PartName, is_full_subdir};
 pub use options::{LimitKind, StoreLimit, StoreOptions};

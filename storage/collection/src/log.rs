@@ -2,30 +2,39 @@
 //!
 //! ```text
 //! log/<full>/<member>-<database>/<hour>/<segment>.hfl    segments, by the hour of their time
+//! log/<full>/<member>-<database>/<hour>/<name>.pack      many of those in one object
+//! log/<full>/<member>-quiet/<hour>/<name>.pack           the last segments of quiet databases
 //! log/<full>/<member>-<database>/data/<name>.hfc         descriptions, parts and objects of points
 //! log/<full>/points/<mark>                               requests for complete points, and names
-
 //! ```
 //!
 //! A segment states facts about flushed log, so it is valid whoever wrote it and whether or not a
 //! coordinator heard of it. It is written after the objects that it names.
 
 mod check;
+mod packs;
 mod point_names;
+mod quiet;
 mod upload;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use holdfast_format::{CatalogFile, Segment};
+use holdfast_format::{CatalogFile, Segment, StoredSegment};
 use holdfast_types::{ByteCount, Fault, LayerPath, ObjectRef, RelationId, SegmentId, Timestamp};
 use object_store::path::Path;
+use std::collections::BTreeSet;
 
 use crate::deadline::within;
+use crate::error::is_damage;
 use crate::names::DataName;
 use crate::store::{CollectionStore, LIST_DEADLINE, StoredObject, damaged};
 pub use check::HourCheck;
+pub use packs::continues_pack;
+pub(crate) use packs::{HourObjects, PackName};
 pub(crate) use point_names::{PointMark, marks_directory};
-pub use upload::{LogUpload, PackedObject};
+pub use quiet::QuietLog;
+use quiet::QuietPackName;
+pub use upload::{LogUpload, PreparedObject};
 
 /// The directory of all logs.
 pub(crate) const LOG: &str = "log";
@@ -41,6 +50,10 @@ const HOURS_AT_ONCE: usize = 4;
 /// Returns the directory of a chain's log.
 pub(crate) fn directory(full: &str) -> Path {
     Path::from(format!("{LOG}/{full}"))
+}
+
+fn database_directory(root: &Path, member: u16, database: RelationId) -> Path {
+    root.clone().join(format!("{member}-{}", database.0))
 }
 
 /// Returns the key of a segment in the directory of a database's log.
@@ -59,7 +72,10 @@ pub(crate) fn is_log_object(at: &Path) -> bool {
 
 fn has_member_data(at: &Path) -> bool {
     let name = at.filename().unwrap_or_default();
-    name.parse::<SegmentId>().is_ok() || name.parse::<DataName>().is_ok()
+    name.parse::<SegmentId>().is_ok()
+        || name.parse::<DataName>().is_ok()
+        || name.parse::<PackName>().is_ok()
+        || name.parse::<QuietPackName>().is_ok()
 }
 
 fn is_hour(name: &str) -> bool {
@@ -74,11 +90,15 @@ fn is_hour(name: &str) -> bool {
 #[derive(Debug, Clone)]
 pub struct DatabaseLog {
     store: CollectionStore,
+    /// The directory of the chain's log.
+    root: Path,
     directory: Path,
     member: u16,
     database: RelationId,
     /// If set, listings ignore all other timelines.
     timeline: Option<u32>,
+    /// Whether listings include the database's [quiet segment](quiet).
+    has_quiet: bool,
 }
 
 impl CollectionStore {
@@ -93,13 +113,31 @@ impl CollectionStore {
         member: u16,
         database: RelationId,
     ) -> Result<DatabaseLog, Fault> {
-        Ok(DatabaseLog {
-            store: self.of_member(layer, member).await?,
-            directory: directory(&layer.full).join(format!("{member}-{}", database.0)),
+        let store = self.of_member(layer, member).await?;
+        Ok(store.open_log(&layer.full, member, database))
+    }
+
+    fn open_log(&self, full: &str, member: u16, database: RelationId) -> DatabaseLog {
+        let root = directory(full);
+        DatabaseLog {
+            store: self.clone(),
+            directory: database_directory(&root, member, database),
+            root,
             member,
             database,
             timeline: None,
-        })
+            has_quiet: true,
+        }
+    }
+
+    /// Opens a log in this handle's store by the name of its directory, if that is a database's.
+    pub(crate) fn open_named_log(&self, full: &str, name: &str) -> Option<DatabaseLog> {
+        let (member, database) = name.split_once('-')?;
+        Some(self.open_log(
+            full,
+            member.parse().ok()?,
+            RelationId(database.parse().ok()?),
+        ))
     }
 
     /// Returns the latest time that any log of a chain reaches. It needs no key and no manifest.
@@ -111,14 +149,18 @@ impl CollectionStore {
         let mut until = None;
         for number in 0..self.stores() {
             let store = self.numbered(number)?;
-            for database in store.directories_in(&root).await? {
-                let directory = root.clone().join(database);
-                let mut hours = store.list_hours(&directory).await?;
+            let mut members = BTreeSet::new();
+            for name in store.directories_in(&root).await? {
+                let Some(log) = store.open_named_log(full, &name) else {
+                    continue;
+                };
+                if members.insert(log.member) {
+                    let quiet = log.quiet_log().read_newest().await?;
+                    until = until.max(quiet.iter().map(|it| it.id.until).max());
+                }
                 // The newest directory may have only unfinished uploads.
-                while let Some(hour) = hours.pop() {
-                    let hour = directory.clone().join(hour);
-                    let segments = store.list_objects::<SegmentId>(&hour).await?;
-                    if let Some(last) = segments.iter().map(|(id, _)| id.until).max() {
+                for hour in log.hours().await?.iter().rev() {
+                    if let Some(last) = log.list_hour(hour).await?.until() {
                         until = until.max(Some(last));
                         break;
                     }
@@ -159,18 +201,31 @@ impl DatabaseLog {
         }
     }
 
-    fn segment_key(&self, id: &SegmentId) -> Path {
+    /// Limits listings to the segments that stay. A writer must continue one of those.
+    #[must_use]
+    pub fn without_quiet(self) -> Self {
+        Self {
+            has_quiet: false,
+            ..self
+        }
+    }
+
+    pub(crate) fn segment_key(&self, id: &SegmentId) -> Path {
         segment_key(&self.directory, id)
     }
 
-    fn data_key(&self, name: &str) -> Path {
+    pub(crate) fn data_key(&self, name: &str) -> Path {
         self.directory.clone().join(DATA).join(name)
     }
 
     /// Compresses and seals an object.
-    async fn pack(&self, at: Path, content: Bytes) -> Result<(ObjectRef, PackedObject), Fault> {
-        let packing = move || CatalogFile::encode(&content, Some(LEVEL));
-        let file = self.store.env().blocking(packing).await?;
+    async fn prepare(
+        &self,
+        at: Path,
+        content: Bytes,
+    ) -> Result<(ObjectRef, PreparedObject), Fault> {
+        let encoding = move || CatalogFile::encode(&content, Some(LEVEL));
+        let file = self.store.env().blocking(encoding).await?;
         let object = file.object_ref(at.filename().unwrap_or_default());
         let sealed = self.store.seal(&at, vec![file.bytes], file.digest).await?;
         let length = sealed.length;
@@ -193,21 +248,22 @@ impl DatabaseLog {
     ///
     /// # Errors
     /// `Internal` if it cannot be compressed or encrypted.
-    pub async fn pack_data(
+    pub async fn prepare_data(
         &self,
         name: DataName,
         content: Bytes,
-    ) -> Result<(ObjectRef, PackedObject), Fault> {
-        self.pack(self.data_key(&name.to_string()), content).await
+    ) -> Result<(ObjectRef, PreparedObject), Fault> {
+        self.prepare(self.data_key(&name.to_string()), content)
+            .await
     }
 
     /// Prepares a segment, without contacting the store.
     ///
     /// # Errors
-    /// As [`Self::pack_data`].
-    pub async fn pack_segment(&self, segment: &Segment) -> Result<PackedObject, Fault> {
+    /// As [`Self::prepare_data`].
+    pub async fn prepare_segment(&self, segment: &Segment) -> Result<PreparedObject, Fault> {
         let at = self.segment_key(&segment.id);
-        Ok(self.pack(at, segment.encode()?).await?.1)
+        Ok(self.prepare(at, segment.encode()?).await?.1)
     }
 
     /// Prepares and uploads a description or a part.
@@ -215,7 +271,7 @@ impl DatabaseLog {
     /// # Errors
     /// The store's error.
     pub async fn put_data(&self, name: DataName, content: Bytes) -> Result<ObjectRef, Fault> {
-        let (object, (upload, bytes)) = self.pack_data(name, content).await?;
+        let (object, (upload, bytes)) = self.prepare_data(name, content).await?;
         upload.put(bytes).await.map(|()| object)
     }
 
@@ -224,7 +280,7 @@ impl DatabaseLog {
     /// # Errors
     /// The store's error.
     pub async fn put_segment(&self, segment: &Segment) -> Result<ByteCount, Fault> {
-        let (upload, bytes) = self.pack_segment(segment).await?;
+        let (upload, bytes) = self.prepare_segment(segment).await?;
         upload.put(bytes).await.map(|()| upload.length())
     }
 
@@ -233,17 +289,55 @@ impl DatabaseLog {
     /// # Errors
     /// `NotFound` or `Corrupted`, naming the object. Otherwise the store's error.
     pub async fn segment(&self, id: &SegmentId) -> Result<Segment, Fault> {
+        self.read_segment(id, |stored| self.decode_segment(id, stored))
+            .await
+    }
+
+    /// Parses a segment's stored bytes, from its own object or else from a pack.
+    pub(crate) async fn read_segment<T>(
+        &self,
+        id: &SegmentId,
+        parse: impl Fn(Bytes) -> Result<T, Fault>,
+    ) -> Result<T, Fault> {
         let at = self.segment_key(id);
-        let parse = |stored: Bytes| {
-            let file = self.store.envelope().open(at.as_ref(), stored)?;
-            Segment::decode(&CatalogFile::decode(&file)?)
+        let damage = match self.store.get_small(&at, &parse).await {
+            Err(fault) if is_damage(&fault) => fault,
+            read => return read,
         };
-        let segment = self.store.get_small(&at, parse).await?;
+        let mut stored = Box::pin(self.find_packed(id)).await?;
+        if stored.is_none() {
+            stored = Box::pin(self.quiet_log().find(self.database, id)).await?;
+        }
+        parse(stored.ok_or(damage)?).map_err(|fault| fault.context(&at))
+    }
+
+    /// Decodes a segment's stored bytes, and checks that it is the one that its name promises.
+    pub(crate) fn decode_segment(&self, id: &SegmentId, stored: Bytes) -> Result<Segment, Fault> {
+        let at = self.segment_key(id);
+        let file = self.store.envelope().open(at.as_ref(), stored)?;
+        let segment = Segment::decode(&CatalogFile::decode(&file)?)?;
         if (segment.member, segment.database, segment.id) == (self.member, self.database, *id) {
             Ok(segment)
         } else {
             Err(damaged(&at, "it is another segment than its name says"))
         }
+    }
+
+    fn quiet_log(&self) -> QuietLog {
+        QuietLog {
+            store: self.store.clone(),
+            root: self.root.clone(),
+            member: self.member,
+        }
+    }
+
+    /// Returns the database's quiet segment, if it has one. It must be read before its hours are listed.
+    pub(crate) async fn read_quiet(&self) -> Result<Option<StoredSegment>, Fault> {
+        if !self.has_quiet {
+            return Ok(None);
+        }
+        let mut all = Box::pin(self.quiet_log().read_newest()).await?.into_iter();
+        Ok(all.find(|it| it.database == self.database && self.is_on_timeline(&it.id)))
     }
 
     /// Reads a description or a part, and checks its length and digest.
@@ -297,10 +391,13 @@ impl DatabaseLog {
         start: u64,
         until: Option<Timestamp>,
     ) -> Result<Vec<SegmentId>, Fault> {
+        let mut quiet = self.read_quiet().await?.map(|segment| segment.id);
         let mut hours = self.hours().await?;
         let last = until.map(|until| until.format(HOUR));
         if let Some(last) = &last {
-            hours.truncate(hours.partition_point(|hour| hour <= last) + 1);
+            let needed = hours.partition_point(|hour| hour <= last) + 1;
+            quiet.take_if(|_| needed < hours.len());
+            hours.truncate(needed);
         }
         let mut found: Vec<SegmentId> = Vec::new();
         let mut had_start = false;
@@ -318,6 +415,7 @@ impl DatabaseLog {
             }
             had_start = true;
         }
+        found.extend(quiet.filter(|id| !found.contains(id)));
         Ok(found)
     }
 
@@ -326,11 +424,14 @@ impl DatabaseLog {
     /// # Errors
     /// The store's error.
     pub async fn all_segments(&self) -> Result<Vec<SegmentId>, Fault> {
+        let quiet = self.read_quiet().await?;
         let hours = self.hours().await?;
         let listings: Vec<_> = hours.iter().map(|hour| self.segments_of(hour)).collect();
         let listings = stream::iter(listings).buffered(HOURS_AT_ONCE);
         let mut all: Vec<SegmentId> = listings.try_concat().await?;
+        all.extend(quiet.map(|segment| segment.id));
         all.sort_unstable();
+        all.dedup();
         Ok(all)
     }
 
@@ -343,18 +444,19 @@ impl DatabaseLog {
     }
 
     async fn segments_of(&self, hour: &str) -> Result<Vec<SegmentId>, Fault> {
-        let segments = self.sized_segments_of(hour).await?.into_iter();
-        let is_wanted = |id: &SegmentId| self.timeline.is_none_or(|it| it == id.timeline);
-        Ok(segments.map(|(id, _)| id).filter(is_wanted).collect())
+        let objects = self.list_hour(hour).await?;
+        let segments = self.list_contents(&objects).await?.into_keys();
+        Ok(segments.filter(|id| self.is_on_timeline(id)).collect())
     }
 
-    /// Lists an hour's segments of all timelines, with their stored lengths.
-    async fn sized_segments_of(&self, hour: &str) -> Result<Vec<(SegmentId, u64)>, Fault> {
-        let directory = self.directory.clone().join(hour);
-        let listed = self.store.list_objects::<SegmentId>(&directory).await?;
-        // Tools that copy trees leave empty placeholders behind.
-        let is_segment = |(id, size): &(SegmentId, u64)| *size > 0 && id.until.format(HOUR) == hour;
-        Ok(listed.into_iter().filter(is_segment).collect())
+    /// Returns whether a segment's own object or its pack exists.
+    pub(crate) async fn has_segment(&self, id: &SegmentId) -> Result<bool, Fault> {
+        let objects = self.list_hour(&id.until.format(HOUR)).await?;
+        Ok(objects.segments.contains_key(id) || objects.find_pack(id).is_some())
+    }
+
+    fn is_on_timeline(&self, id: &SegmentId) -> bool {
+        self.timeline.is_none_or(|it| it == id.timeline)
     }
 }
 

@@ -83,12 +83,14 @@ impl CollectionStore {
         let mut segments = Vec::from_iter(records.keys().filter_map(read_lacking_segment));
         segments.sort_by_key(|(_, id)| id.until);
         'segments: while let Some((name, id)) = segments.pop() {
-            let at = log::segment_key(&log::directory(full).join(name), &id);
             for number in 0..self.stores() {
-                if self.numbered(number)?.head(&at).await?.is_some() {
+                if let Some(log) = self.numbered(number)?.open_named_log(full, name)
+                    && log.has_segment(&id).await?
+                {
                     continue 'segments;
                 }
             }
+            let at = log::segment_key(&log::directory(full).join(name), &id);
             let message = format!(
                 "a part of the collected log up to {} is missing: object {at} could not be copied",
                 id.until

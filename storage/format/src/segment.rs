@@ -16,7 +16,7 @@ const WITHOUT_POINTS: u16 = 1;
 const VERSION: u16 = 2;
 
 /// The maximum length of an object's name, in bytes.
-const MAX_NAME: usize = 255;
+pub(crate) const MAX_NAME: usize = 255;
 
 /// The changes of one database between two positions, and its definitions afterwards.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,8 +1,9 @@
 //! A server with the database `shop`, and a directory in which a user types commands.
 
+use holdfast_format::{StoredSegment, decode_pack};
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::{Output, Process, Shape, TestDirectory, eventually, type_line};
-use holdfast_types::{SegmentId, Timestamp};
+use holdfast_types::{RelationId, SegmentId, Timestamp};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -52,26 +53,29 @@ impl Scene {
 
     /// Protects `shop` continuously in the collection `c`.
     pub(crate) async fn follow(&self) -> Process {
+        let follower = self.start_follower(&self.directory.path("c"));
+        self.wait_for_log().await;
+        follower
+    }
+
+    pub(crate) fn start_follower(&self, into: &str) -> Process {
         let server = self.server.dsn("shop");
-        let into = self.directory.path("c");
         let state = self.directory.path("follower");
         let words = [
             "backup",
             &server,
             "INTO",
-            &into,
+            into,
             "--recovery-point",
             "1s",
             "--state-dir",
             &state,
         ];
-        let follower = Process::start(
+        Process::start(
             "follower",
             self.directory.root(),
             words.map(String::from).to_vec(),
-        );
-        self.wait_for_log().await;
-        follower
+        )
     }
 
     /// Waits until the collected log reaches the present.
@@ -83,15 +87,30 @@ impl Scene {
     pub(crate) async fn wait_for_logs(&self, databases: usize) {
         let now = self.now();
         let reach = || {
-            let segments = self.segments();
-            let later = segments.iter().filter(|(id, _)| id.until > now);
-            // A log has a directory for each hour.
-            BTreeSet::from_iter(later.map(|(_, path)| path.ancestors().nth(2))).len() >= databases
+            let own = self.segments().into_iter().filter_map(|(id, path)| {
+                // A log has a directory for each hour.
+                let (_, database) = path.ancestors().nth(2)?.to_str()?.rsplit_once('-')?;
+                Some((RelationId(database.parse().ok()?), id))
+            });
+            let packed = self
+                .packed_segments()
+                .into_iter()
+                .map(|it| (it.database, it.id));
+            let later = own.chain(packed).filter(|(_, id)| id.until > now);
+            BTreeSet::from_iter(later.map(|(database, _)| database)).len() >= databases
         };
         eventually("the log reaches the present", || async {
             reach().then_some(())
         })
         .await;
+    }
+
+    fn packed_segments(&self) -> Vec<StoredSegment> {
+        let packs = self.files("c", ".pack").into_iter().flat_map(std::fs::read);
+        packs
+            .flat_map(|it| decode_pack(&it.into()))
+            .flatten()
+            .collect()
     }
 
     /// Returns the segments of the collection `c`, in order.

@@ -1,7 +1,10 @@
 //! Holdfast gives way to the application and its server.
 
 use holdfast_postgres_testing::Options;
+use holdfast_store_testing::{Act, Faults, Proxy, Seaweed};
 use holdfast_tests::eventually;
+use http::Method;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::scene::Scene;
@@ -109,6 +112,28 @@ async fn a_followed_database_can_be_dropped_in_the_middle_of_a_round() {
     let scene = interrupt_round("DROP DATABASE shop").await;
     let slots = "SELECT count(*) FROM pg_replication_slots";
     assert_eq!(scene.server.psql("postgres", slots), "0");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn a_followed_database_can_be_renamed_while_the_store_hangs() {
+    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let weed = Seaweed::shared();
+    let faults = Arc::<Faults>::default();
+    let proxy = Proxy::start(weed.port(), faults.clone()).await;
+    let into = weed.uri_at(&proxy.endpoint(), &weed.bucket(), "");
+    let _follower = scene.start_follower(&into);
+    let naming = format!("holdfast point add before '{into}'");
+    eventually("the follower has a point", || async {
+        (scene.types(&naming).code == 0).then_some(())
+    })
+    .await;
+    faults.expect(Method::PUT, [Act::Hang; 100]);
+    scene.server.psql(
+        "postgres",
+        "SELECT pg_sleep(0.5); SET statement_timeout = '4s'; ALTER DATABASE shop RENAME TO store",
+    );
+    assert!(faults.left() < 100);
 }
 
 #[tokio::test]

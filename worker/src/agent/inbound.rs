@@ -4,7 +4,7 @@ use actix::{AsyncContext, Context, Handler};
 use holdfast_proto::v1::leader_message::Body;
 use holdfast_proto::v1::worker_message::Body as Up;
 use holdfast_proto::{Grant, Lease, LeaseReportBody, cluster_from_wire, v1, wire_to_fault};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, info, warn};
@@ -184,7 +184,9 @@ impl Agent {
             self.drop_lease(lease, Some(final_report));
             return;
         }
-        let _ = pending.ack.send(Ack::Accepted);
+        let micros = Some(ack.newest_layer_micros).filter(|it| *it > 0);
+        let newest_layer = micros.map(Timestamp::from_micros);
+        let _ = pending.ack.send(Ack::Accepted { newest_layer });
         self.shared.stats.update().reports += 1;
         if is_final {
             if let Some(held) = self.held.remove(&lease) {

@@ -2,7 +2,7 @@
 
 use actix::Message;
 use holdfast_proto::{CheckAnswer, HoldAnswer, Lease, LeaseReport, v1};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Timestamp};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -62,7 +62,10 @@ pub(crate) struct SubmitReport {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Ack {
     /// The report was accepted.
-    Accepted,
+    Accepted {
+        /// For a follower, the end of its chain's newest layer. Older leaders do not say.
+        newest_layer: Option<Timestamp>,
+    },
     /// The report was refused, and the task has lost its lease.
     Refused(Fault),
 }

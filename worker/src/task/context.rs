@@ -187,12 +187,21 @@ impl TaskContext {
         reporter: &StageHandle<Reporter>,
         body: LeaseReportBody,
     ) -> Result<(), Halt> {
-        self.activity
-            .doing("waiting for a checkpoint to be committed");
-        match reporter.process(body).await? {
-            Ack::Accepted => Ok(()),
+        match self.submit(reporter, body).await? {
+            Ack::Accepted { .. } => Ok(()),
             Ack::Refused(_) => Err(Halt::Dropped),
         }
+    }
+
+    /// Like [`Self::report`], and returns the acknowledgement.
+    pub(crate) async fn submit(
+        &self,
+        reporter: &StageHandle<Reporter>,
+        body: LeaseReportBody,
+    ) -> Result<Ack, Halt> {
+        self.activity
+            .doing("waiting for a checkpoint to be committed");
+        Ok(reporter.process(body).await?)
     }
 
     /// Reports the end of a restore on a member: with the sum of the restored rows, or with `None`

@@ -2,7 +2,7 @@
 //!
 //! # Concurrency
 //! Each database has its own loop, so a huge transaction or an error in one does not delay the
-//! others. The loops share the task's reporter. The task watches the collection for new layers,
+//! others. The loops share the task's reporter. The leader tells it of new layers,
 //! which decide the databases to follow. It also marks the chain as followed, and fails if the chain
 //! is gone.
 
@@ -10,22 +10,26 @@ mod chain_guard;
 mod data_writer;
 mod database;
 mod gap_times;
+mod pack_builder;
 mod point_budget;
 mod points;
-
+mod quiet_packs;
+mod quiet_streak;
 mod segment_writer;
+mod ticks;
 mod upload_queue;
 mod uploader;
 mod versions;
 
-use futures::StreamExt;
+use futures::future::{FusedFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use holdfast_collection::CollectionStore;
 use holdfast_proto::LeaseReportBody;
 use holdfast_source::{LoggedSource, Source};
 use holdfast_types::{
-    BackupSpec, DEFAULT_POINT_BUDGET, DatabaseName, Fault, Hlc, HoldId, HoldUse, LayerPath,
-    LogReport, MemberName, Millis, Relation, RelationId, Timestamp,
+    BackupSpec, DEFAULT_POINT_BUDGET, DatabaseName, Fault, FollowCadence, Hlc, HoldId, HoldUse,
+    LayerPath, LogReport, MemberName, Millis, Relation, RelationId, Timestamp,
 };
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,20 +41,15 @@ use tokio::sync::watch;
 
 use self::chain_guard::ChainGuard;
 use self::point_budget::PointBudget;
+use self::quiet_packs::QuietPacks;
 use super::context::TaskContext;
 use super::halt::Halt;
 use super::layers::JobLayers;
 use super::logged::layer_reader::JobLayerReader;
 use super::reporter::Reporter;
 use super::stage::StageHandle;
+use crate::agent::Ack;
 use crate::bounds::MANIFEST_DEADLINE;
-
-/// A longer recovery point is treated like this one. An incremental waits for the follower while
-/// it holds its snapshot, and the member expects a reply now and then.
-const LONGEST_PERIOD: Millis = Millis(60_000);
-
-/// The longest time between two looks for a request for a complete point.
-const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The chain's newest layer, as far as it concerns one member.
 struct BaseLayer {
@@ -82,12 +81,13 @@ struct MemberFollower<'a> {
     source: FollowedSource,
     store: CollectionStore,
     recovery_point: Millis,
-    /// The recovery point, at most [`LONGEST_PERIOD`].
-    period: Duration,
+    cadence: FollowCadence,
     budget: Mutex<PointBudget>,
     /// The number of the last request for a complete point.
     requests: watch::Sender<u64>,
-
+    /// The end of the chain's newest layer, if the leader has said it.
+    newest_layer: watch::Sender<Option<Timestamp>>,
+    quiet: QuietPacks,
     /// A task has only one report in flight.
     reporter: tokio::sync::Mutex<StageHandle<Reporter>>,
     /// The number of the lease's next object.
@@ -125,10 +125,11 @@ pub(in crate::task) async fn run(
         },
         store: context.collection_for(member).await?,
         recovery_point: period,
-        period: period.min(LONGEST_PERIOD).into(),
+        cadence: FollowCadence::of(period),
         budget: Mutex::new(PointBudget::new(percent)),
         requests: watch::Sender::new(0),
-
+        newest_layer: watch::Sender::default(),
+        quiet: QuietPacks::default(),
         reporter: tokio::sync::Mutex::new(context.reporter()),
         sequence: Arc::default(),
         failing: Mutex::default(),
@@ -142,9 +143,15 @@ pub(in crate::task) async fn run(
     let Some(first) = follower.layer_after(name, None).await? else {
         return Err(follower.store.chain_gone_error(full).into());
     };
+    let opening = async {
+        let log = follower.store.quiet_log(&first.path, first.member).await?;
+        log.unpack_newest().await.map(|()| log)
+    };
+    let quiet_log = context.write("following the log", MANIFEST_DEADLINE, Box::pin(opening));
+    let mut sharing = Box::pin(follower.quiet.run(&follower, quiet_log.await?).fuse());
     let (sender, mut layers) = watch::channel(Arc::new(first));
     let guard = ChainGuard::new(&follower, member);
-    guard.renew_mark().await?;
+    guard.renew_mark(1).await?;
     let mut guarding = Box::pin(guard.run(layers.clone()));
     let mut watching = pin!(follower.watch_layers(name, sender));
     let mut loops = FuturesUnordered::new();
@@ -163,13 +170,15 @@ pub(in crate::task) async fn run(
                 Err(halt) => break halt,
             },
             halt = &mut watching => break halt,
+            Err(halt) = &mut sharing => break halt,
             halt = &mut guarding => break halt,
             changed = layers.changed() => changed.is_ok(),
         };
     };
     // No write may be in flight when a stopped task releases its lease.
-    while context.stop.is_cancelled() && loops.next().await.is_some() {}
     if context.stop.is_cancelled() {
+        let sharing = OptionFuture::from((!sharing.is_terminated()).then_some(sharing));
+        let _ = futures::future::join(loops.count(), sharing).await;
         guard.remove_mark().await;
     }
     Err(halt)
@@ -178,10 +187,30 @@ pub(in crate::task) async fn run(
 impl MemberFollower<'_> {
     /// Passes each new layer and request for a point to the loops. Returns only when the task must end.
     async fn watch_layers(&self, name: &MemberName, sender: watch::Sender<Arc<BaseLayer>>) -> Halt {
+        let clock = &self.context.shared.env.clock;
+        let mut announced = self.newest_layer.subscribe();
+        let mut next_listing = Duration::ZERO;
         loop {
             let known = sender.borrow().end;
             let looking = async {
-                self.watch_requests(self.period / 2).await?;
+                tokio::select! {
+                    biased;
+                    paused = self.pause(self.cadence.between_requests()) => paused?,
+                    _ = announced.changed() => {}
+                }
+                let is_due = clock.monotonic() >= next_listing;
+                self.look_for_request(is_due).await?;
+                if is_due {
+                    next_listing = clock.monotonic() + FollowCadence::LISTING_INTERVAL;
+                }
+                // A database that fails reports rarely, and may wait for just that layer.
+                let is_current = announced
+                    .borrow_and_update()
+                    .is_some_and(|it| it <= known.wall)
+                    && self.failing.lock().is_empty();
+                if is_current && !is_due {
+                    return Ok(None);
+                }
                 self.layer_after(name, Some(known)).await
             };
             match looking.await {
@@ -196,23 +225,22 @@ impl MemberFollower<'_> {
         }
     }
 
-    /// Pauses, and looks for requests meanwhile if any database makes points.
-    async fn watch_requests(&self, mut left: Duration) -> Result<(), Halt> {
-        while !self.requests.is_closed() && !left.is_zero() {
-            let pause = left.min(REQUEST_INTERVAL);
-            self.pause(pause).await?;
-            self.look_for_request().await?;
-            left -= pause;
+    /// Looks for requests for a complete point. Only a listing notices that earlier ones were removed.
+    async fn look_for_request(&self, lists: bool) -> Result<(), Halt> {
+        if !self.spec.kind.is_logged() {
+            return Ok(());
         }
-        self.pause(left).await
-    }
-
-    async fn look_for_request(&self) -> Result<(), Halt> {
-        let listing = self.store.last_point_request(&self.spec.path.full);
-        let last = (self
-            .context
-            .read("following the log", MANIFEST_DEADLINE, listing))
-        .await?;
+        let full = &self.spec.path.full;
+        let known = *self.requests.borrow();
+        let looking = async {
+            if lists {
+                self.store.last_point_request(full).await
+            } else {
+                self.store.last_point_request_after(full, known).await
+            }
+        };
+        let doing = "following the log";
+        let last = self.context.read(doing, MANIFEST_DEADLINE, looking).await?;
         (self.requests).send_if_modified(|known| std::mem::replace(known, last) != last);
         Ok(())
     }
@@ -277,7 +305,12 @@ impl MemberFollower<'_> {
     async fn report(&self, report: LogReport) -> Result<(), Halt> {
         let body = LeaseReportBody::Collected(Box::new(report.bounded()));
         let reporter = self.reporter.lock().await;
-        self.context.report(&reporter, body).await
+        let Ack::Accepted { newest_layer } = self.context.submit(&reporter, body).await? else {
+            return Err(Halt::Dropped);
+        };
+        (self.newest_layer)
+            .send_if_modified(|it| std::mem::replace(it, newest_layer) != newest_layer);
+        Ok(())
     }
 
     /// Returns whether an error of the store ends the task. Waiting cannot cure a permanent one,

@@ -1,4 +1,5 @@
-//! Has a worker copy the new segments of a schedule's chains, once per recovery point.
+//! Has a worker copy the new segments of a schedule's chains, once per recovery point. While the followers
+//! store only quiet segments, it does so less often.
 
 use holdfast_ledger::Ledger;
 use holdfast_proto::{LogCopyOrder, WorkerRequest};
@@ -16,6 +17,9 @@ use crate::worker_requests::ask_until_answered;
 
 /// The interval if the schedule has no recovery point. A backup beside it may have one.
 const USUAL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The number of intervals after which quiet segments are copied. They have only a later time.
+const QUIET_INTERVALS: u32 = 6;
 
 struct LogCopies<'a> {
     core: &'a Core,
@@ -50,13 +54,26 @@ pub(super) async fn keep_current(
     // Nothing tells how far an earlier leader had got.
     let mut current = core.env.clock.now();
     let mut error = None;
+    let mut known = None;
+    let mut quiet_intervals = 0_u32;
     loop {
         let began = core.env.clock.now();
         let open = core.replica.read(|ledger| copies.unsettled(ledger));
+        let written = core
+            .replica
+            .read(|ledger| schedule.count_followed_bytes(ledger));
+        let progress = Some((open.clone(), written));
+        let is_quiet = error.is_none() && progress == known;
+        quiet_intervals = if is_quiet {
+            quiet_intervals.wrapping_add(1)
+        } else {
+            0
+        };
+        known = progress;
         if open.is_empty() {
             (current, error) = (began, None);
             report(CopyStatus::default());
-        } else {
+        } else if !is_quiet || quiet_intervals % QUIET_INTERVALS == 1 {
             report(CopyStatus {
                 behind_since: Some(current),
                 error: error.clone(),

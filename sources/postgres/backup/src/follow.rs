@@ -7,10 +7,12 @@
 mod alerts;
 mod feed;
 pub(crate) mod followed_server;
+pub(crate) mod idle;
 mod kept_tables;
 mod last_changes;
 mod observer;
 mod partition_watch;
+mod resting;
 pub(crate) mod seats;
 mod stream_guard;
 pub(crate) mod summaries;
@@ -20,6 +22,7 @@ pub(crate) mod waiting_backup;
 mod window_writer;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, split_relation_id, to_json};
 use holdfast_postgres_layer::description::Description;
 use holdfast_postgres_layer::gaps::{BaseState, GapReport};
@@ -42,6 +45,7 @@ use feed::Feed;
 use followed_server::FollowedServer;
 use kept_tables::KeptTables;
 use observer::Observer;
+use resting::{IdleRound, StillRounds};
 use seats::Seat;
 use summaries::Summaries;
 use unreadable_tables::UnreadableTables;
@@ -51,9 +55,6 @@ use window_writer::RoundSummary;
 /// The number of times that one round reads the log at most. It reads again after it finds a table
 /// gone, because that table's last changes may follow the end that it chose before.
 const MAX_READS: u32 = 3;
-
-/// How often a seated follower looks whether a shutdown waits for it, and renews its lock.
-const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The tables of [`Description::unusable`], which a follower shares with its maker of points.
 pub(crate) type UnusableTables = Arc<Mutex<BTreeMap<Oid, WalPosition>>>;
@@ -67,8 +68,12 @@ struct Follower {
     seated: Option<Seated>,
     /// When a round last had something to store.
     busy_at: Duration,
-    /// When a seated follower last looked for a shutdown.
-    probed_at: Duration,
+    /// When a seated follower last renewed its lock on the database.
+    locked_at: Duration,
+    /// The time of the first of the last quiet rounds.
+    quiet_since: Option<Timestamp>,
+    still: Option<StillRounds>,
+    idle: Option<IdleRound>,
     /// How far a visitor may advance the slot in its next round.
     confirmed: Option<WalPosition>,
     feed: Feed,
@@ -137,7 +142,10 @@ pub(crate) async fn start(
         base,
         seated: seat.map(|seat| Seated { session, seat }),
         busy_at: member.env.clock.monotonic(),
-        probed_at: member.env.clock.monotonic(),
+        locked_at: member.env.clock.monotonic(),
+        quiet_since: None,
+        still: None,
+        idle: None,
         confirmed: None,
         feed,
         writers: OpenWriters::default(),
@@ -328,13 +336,17 @@ impl Follower {
             && observation.is_unchanged
             && summary.stand_ins.is_empty()
             && details.rollup.is_none()
+            && !read_end.is_behind
             && !waiting_backup::is_awaited(session).await?;
+        self.quiet_since = is_quiet.then(|| self.quiet_since.unwrap_or(until));
+        details.quiet_since = self.quiet_since;
         details.summary = Some(summary);
         let round = LogRound {
             end: self.position.0,
             until,
             is_behind: read_end.is_behind,
             is_quiet,
+            is_idle: false,
             is_costly: !self.server.is_seated(),
             description: observation.description,
             details: to_json(&details)?,
@@ -372,20 +384,27 @@ impl Follower {
         seated: Seated,
         sink: &mut dyn LogSink,
     ) -> Result<LogRound, Fault> {
-        let round = Box::pin(self.run_round(&seated.session, sink)).await?;
+        if let Some(round) = Box::pin(self.repeat_round(&seated.session)).await? {
+            self.seated = Some(seated);
+            return Ok(round);
+        }
+        let mut round = Box::pin(self.run_round(&seated.session, sink)).await?;
         let member = &self.server.member;
         let now = member.env.clock.monotonic();
         if self.is_busy(&round) {
             self.busy_at = now;
         }
-        if member
-            .seats
-            .must_leave(Connections::read(&seated.session).await?, self.busy_at, now)
+        if !self.server.is_seated()
+            || member
+                .seats
+                .must_leave(Connections::read(&seated.session).await?, self.busy_at, now)
         {
             self.server.set_seated(false);
             self.reopen_feed(&seated.session).await?;
+            self.still = None;
             drop(seated.seat);
         } else {
+            Box::pin(self.become_idle(&seated.session, &mut round)).await?;
             self.seated = Some(seated);
         }
         Ok(round)
@@ -439,7 +458,8 @@ impl LogFollower for Follower {
         }
         let has_lag = (base.catalog.relations.iter()).any(|entry| entry.standing.lag.is_some());
         self.base = base;
-        if let Some(seated) = self.seated.take_if(|_| has_lag) {
+        self.still = None;
+        if let Some(seated) = self.seated.take_if(|_| has_lag && self.idle.is_none()) {
             // A new WAL sender has no old names in its caches.
             self.reopen_feed(&seated.session).await?;
             self.seated = Some(seated);
@@ -469,18 +489,19 @@ impl LogFollower for Follower {
         }
     }
 
-    async fn rest(&mut self, duration: Duration) -> Result<(), Fault> {
-        let Some(seated) = &self.seated else {
-            return Ok(());
-        };
-        let now = self.server.member.env.clock.monotonic();
-        if now >= self.probed_at + PROBE_INTERVAL {
-            self.probed_at = now;
-            let probing = Box::pin(self.server.check_running());
-            self.feed.keep_alive_during(probing).await??;
-            self.feed.renew_lock(&seated.session).await?;
+    fn is_still_at(&self, point: &CompletePoint) -> bool {
+        self.idle.as_ref().is_some_and(|it| it.has_state_of(point))
+    }
+
+    async fn rest(&mut self, pause: BoxFuture<'_, ()>) -> Result<(), Fault> {
+        match self.seated.take() {
+            Some(seated) => {
+                Box::pin(self.rest_seated(&seated.session, pause)).await?;
+                self.seated = Some(seated);
+            }
+            None => pause.await,
         }
-        self.feed.rest(&seated.session, duration).await
+        Ok(())
     }
 
     async fn confirm(&mut self, end: u64) -> Result<(), Fault> {

@@ -8,6 +8,7 @@ use holdfast_postgres_server::session::Session;
 use holdfast_source::HoldStatus;
 use holdfast_types::{ErrorCode, Fault, HoldId};
 
+use crate::follow::idle::is_slot_followed;
 use crate::{PostgresMember, any_database, wal_budget};
 
 /// See [`holdfast_source::LoggedSource::look_after_hold`].
@@ -107,6 +108,7 @@ async fn status_of(
         WalStatus::Unreserved => "unreserved",
         WalStatus::Lost => "lost",
     };
+    let active = state.active_pid.is_some() || is_slot_followed(session, &name).await?;
     Ok(HoldStatus {
         name,
         database: state.database.unwrap_or_default(),
@@ -117,6 +119,6 @@ async fn status_of(
             None => status.to_owned(),
         },
         xmin_age: state.catalog_age,
-        active: state.active_pid.is_some(),
+        active,
     })
 }

@@ -11,9 +11,8 @@ use holdfast_types::{ErrorCode, Fault, HoldId, Position};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 
+use crate::follow::idle::is_slot_followed;
 use crate::{PostgresMember, any_database};
-
-const IS_WAL_SENDER: &str = "SELECT FROM pg_catalog.pg_stat_replication WHERE pid = $1";
 
 /// The number of databases that are processed concurrently.
 const CONCURRENT_RELEASES: usize = 3;
@@ -58,12 +57,8 @@ pub(crate) async fn advance(
     for database in databases(&session).await? {
         let names = member.hold_names(hold, database.oid)?;
         // A slot is visible from every database, but can only be advanced from its own.
-        let Some(slot) = hold::state(&session, &names.slot).await? else {
-            continue;
-        };
-        // A follower that streams from the slot advances it itself, and nobody else can.
-        if let Some(pid) = slot.active_pid
-            && !session.query(IS_WAL_SENDER, &[&pid]).await?.is_empty()
+        if hold::state(&session, &names.slot).await?.is_none()
+            || is_slot_followed(&session, &names.slot).await?
         {
             continue;
         }

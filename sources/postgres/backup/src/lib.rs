@@ -60,6 +60,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
+use follow::idle::ActivityWatch;
 use follow::seats::Seats;
 pub use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holds::UnplacedHolds;
@@ -130,6 +131,9 @@ pub struct PostgresMember {
     unplaced: Arc<UnplacedHolds>,
     lookouts: Arc<Lookouts>,
     seats: Arc<Seats>,
+    activity: Arc<ActivityWatch>,
+    /// When a follower next looks whether the server shuts down.
+    next_probe: Arc<Mutex<Duration>>,
     /// Held while a follower connects to its slot.
     connecting: Arc<tokio::sync::Mutex<()>>,
     /// Held while the schema of a complete point is dumped.
@@ -192,6 +196,8 @@ impl PostgresMember {
             dumping: Arc::default(),
             lookouts: Arc::default(),
             seats: Arc::default(),
+            activity: Arc::default(),
+            next_probe: Arc::default(),
             tool: Arc::default(),
             restorer: Arc::new(restorer),
             env,

@@ -17,13 +17,17 @@ mod large_objects;
 mod meter;
 mod sample;
 mod scan;
+mod stored_contents;
 mod table_reads;
 mod unlogged_changes;
+mod work;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_postgres_layer::catalog::{from_json, to_json};
-use holdfast_postgres_layer::point::{PG_LARGEOBJECT, PointContents, PointDetails, VERSION};
+use holdfast_postgres_layer::point::{
+    PG_LARGEOBJECT, PointContents, PointDetails, WITHOUT_SEQUENCES,
+};
 use holdfast_postgres_log::snapshot::{clock, import, log_end};
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::globals::Globals;
@@ -35,7 +39,7 @@ use holdfast_postgres_server::throttle::check_spare_connections;
 use holdfast_source::{
     LayerReader, LoggedFollow, POINT_LAYER, PointAttempt, PointMaker, PointSink,
 };
-use holdfast_types::{CompletePoint, Fault, Globals as Scope, Target};
+use holdfast_types::{CompletePoint, Fault, Globals as Scope, Target, Timestamp};
 use std::collections::BTreeMap;
 
 use self::base::PointBase;
@@ -44,6 +48,7 @@ use self::large_objects::LargeObjectList;
 use self::meter::{Meter, SharedObject};
 use self::sample::Sampler;
 use self::scan::Scanner;
+use self::stored_contents::StoredContents;
 use self::unlogged_changes::UnloggedChanges;
 use crate::follow::UnusableTables;
 use crate::follow::followed_server::FollowedServer;
@@ -76,7 +81,7 @@ pub(crate) struct DatabasePoints {
     sampler: Sampler,
     globals: SharedObject,
     catalog: SharedObject,
-    contents: SharedObject,
+    contents: StoredContents,
     /// The previous point, if the last attempt made it.
     previous: Option<(PointDetails, PointContents)>,
     unlogged: UnloggedChanges,
@@ -113,7 +118,7 @@ impl DatabasePoints {
             sampler: Sampler::default(),
             globals: SharedObject::default(),
             catalog: SharedObject::default(),
-            contents: SharedObject::default(),
+            contents: StoredContents::default(),
             previous: None,
             unlogged: UnloggedChanges::default(),
             changes,
@@ -200,13 +205,21 @@ impl DatabasePoints {
             self.update_definitions(control, &snapshot, meter).await?;
         }
         let definitions = self.definitions.as_ref().ok_or_else(out_of_order)?;
+        meter.add_work(work::estimate_point(
+            definitions.count_objects(),
+            definitions.sequences.len(),
+        ));
         let values = sequences::read_briefly(control, &definitions.sequences, UNLOCK).await?;
         let (mut details, mut contents) = match same {
             Some(same) => control.execute("COMMIT").await.map(|()| same)?,
             None => Box::pin(self.store_changes(control, snapshot, &exported, meter)).await?,
         };
         contents.sequences = values;
-        details.contents = self.contents.store(to_json(&contents)?, meter).await?;
+        self.contents
+            .store(&mut details, &mut contents, meter)
+            .await?;
+        let recovery_point = self.request.job_options.recovery_point;
+        self.contents.date(&mut details, time, recovery_point);
         let point = CompletePoint {
             time,
             end: end.0,
@@ -237,6 +250,7 @@ impl DatabasePoints {
             let definitions = Box::pin(reading).await?;
             control.execute(UNLOCK).await?;
             self.server.check_names(control).await?;
+            meter.add_work(work::estimate_schema(definitions.count_objects()));
             self.definitions = Some(definitions);
         }
         meter.note(began, "the schema", "it is large, or changes often");
@@ -258,8 +272,12 @@ impl DatabasePoints {
             ..PointContents::default()
         };
         if !matches!(self.request.target, Target::Tables(_)) {
+            let began = meter.cost();
             let listing = self.large_objects.store(control, definitions, meter);
             contents.large_objects = listing.await?;
+            if contents.large_objects.count > 0 {
+                meter.add_time(began);
+            }
         }
 
         let data = self.switch_to_data_session(control, exported).await?;
@@ -274,13 +292,15 @@ impl DatabasePoints {
 
         self.scanner.store(&mut contents, meter).await?;
         let details = PointDetails {
-            version: VERSION,
+            version: WITHOUT_SEQUENCES,
             snapshot,
             base_end: definitions.catalog.start,
             catalog,
             contents: String::new(),
             sums,
             doubted: self.base.as_ref().ok_or_else(out_of_order)?.doubted.clone(),
+            sequences: BTreeMap::new(),
+            same_since: None,
         };
         Ok((details, contents))
     }
@@ -411,7 +431,12 @@ impl PointMaker for DatabasePoints {
         if !self.server.is_seated() {
             self.disconnect();
         }
-        meter.finish(point)
+        meter.finish(point, self.contents.is_unchanged())
+    }
+
+    fn extend_last(&mut self, until: Timestamp) {
+        self.contents.extend_last(until);
+        self.unlogged.extend_last(until);
     }
 
     fn disconnect(&mut self) {

@@ -114,6 +114,10 @@ pub(crate) async fn add(
             count_of(databases, "replication slot"),
             count_slots(databases)
         ));
+        let usable = capacity.max_connections - capacity.reserved;
+        check
+            .costs
+            .push(seats::describe_standing(usable, databases));
     }
     lacks.extend(check_connections(
         &capacity,

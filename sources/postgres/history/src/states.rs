@@ -5,6 +5,7 @@ use holdfast_postgres_layer::point::PointDetails;
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_state::moment::{Moment, TableStates, TableTest, find_in_point};
+use holdfast_postgres_state::quiet_period::QuietPeriod;
 use holdfast_postgres_state::segment::SegmentState;
 use holdfast_postgres_state::{DatabaseState, SelectedRelation, TableReader};
 use holdfast_types::changes::TransactionSummary;
@@ -174,6 +175,24 @@ impl DatabaseHistory<'_> {
             early.into_iter().max_by_key(|it| it.time),
             late.into_iter().min_by_key(|it| it.time),
         ])
+    }
+
+    /// Returns `time` if the database was quiet between it and a whole state, and else that state's time.
+    pub(crate) async fn date_state(
+        &self,
+        state: &WholeState,
+        time: Timestamp,
+    ) -> Result<Timestamp, Fault> {
+        let mut segments = self
+            .windows
+            .iter()
+            .flat_map(|it| it.segments.iter().flatten());
+        let Some(segment) = segments.find(|id| id.until >= time) else {
+            return Ok(state.time);
+        };
+        let period = QuietPeriod::read(self.chain.log, self.id, *segment).await?;
+        let is_same = period.is_some_and(|it| it.joins(state.time, time));
+        Ok(if is_same { time } else { state.time })
     }
 
     pub(crate) fn end_of(&self, place: usize) -> WholeState {

@@ -1,7 +1,7 @@
 //! Passes a database's transactions to a visitor, from the newest backwards. Rows are only read where
 //! a summary does not satisfy it.
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::TryStreamExt;
 use holdfast_postgres_layer::catalog::{CommitTimes, from_json};
 use holdfast_postgres_layer::description::Details;
 use holdfast_postgres_layer::lineage::LayerCatalog;
@@ -19,7 +19,7 @@ use std::ops::Range;
 use crate::windows::{CLOCK_SLACK, DatabaseHistory, HistoryWindow};
 
 /// The number of segments that are read at once.
-const AT_ONCE: usize = 16;
+const AT_ONCE: usize = 32;
 
 /// A part of the history.
 #[derive(Debug, Clone)]
@@ -194,11 +194,8 @@ impl DatabaseHistory<'_> {
     }
 
     async fn read_details(&self, segments: Vec<SegmentId>) -> Result<Vec<Details>, Fault> {
-        let log = self.chain.log;
-        let database = self.id;
-        let reading = stream::iter(segments)
-            .map(|id| async move { from_json(&log.details(database, id).await?) });
-        reading.buffered(AT_ONCE).try_collect().await
+        let stored = self.chain.log.details(self.id, &segments).await?;
+        stored.iter().map(|details| from_json(details)).collect()
     }
 
     async fn count_segment(

@@ -87,6 +87,9 @@ pub struct Details {
     pub summary: Option<Summary>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollup: Option<Rollup>,
+    /// From this time on, the log had no changes, and each round found the same description and sequences.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quiet_since: Option<Timestamp>,
 }
 
 /// Whether any table gained or lost a partition since the previous round.

@@ -4,15 +4,22 @@
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::sequences::SequenceValue;
 use holdfast_postgres_server::layout::{FileNode, Oid, WalPosition};
-use holdfast_types::{Fault, RowSum};
+use holdfast_types::{Fault, RowSum, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::catalog::{LargeObjectParts, RelationStamp, from_json};
+use crate::description::SequenceState;
 
 /// The newest version of a point.
-pub const VERSION: u32 = 1;
+const VERSION: u32 = 2;
+
+/// The version without [`PointDetails::sequences`], which release 0.3.0 also reads.
+pub const WITHOUT_SEQUENCES: u32 = 1;
+
+/// If more sequences have moved, the contents are stored again.
+const MAX_MOVED_SEQUENCES: usize = 256;
 
 /// The system catalog with the pages of large objects. It is scanned like a table.
 pub const PG_LARGEOBJECT: Oid = Oid(2613);
@@ -34,6 +41,13 @@ pub struct PointDetails {
     /// confirms that.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub doubted: BTreeSet<Oid>,
+    /// The sequences whose values differ from those in the contents.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sequences: BTreeMap<Oid, SequenceState>,
+    /// All points from this time on had the same catalog, contents and sequences. They were at most the
+    /// recovery point apart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub same_since: Option<Timestamp>,
 }
 
 /// The data that the log lacks.
@@ -91,6 +105,35 @@ impl TableCopy {
 }
 
 impl PointDetails {
+    /// Records the present values of the `stored` sequences. Returns `false` instead if they differ too much.
+    pub fn move_sequences(&mut self, stored: &[SequenceValue], present: &[SequenceValue]) -> bool {
+        let moved = stored.iter().zip(present).filter(|(old, new)| old != new);
+        self.sequences = moved
+            .map(|(_, it)| (it.oid, (it.last_value, it.is_called)))
+            .collect();
+        let mut result = stored.to_vec();
+        self.update_sequences(&mut result);
+        let fits = result == present && self.sequences.len() <= MAX_MOVED_SEQUENCES;
+        if !fits {
+            self.sequences.clear();
+        }
+        self.version = if self.sequences.is_empty() {
+            WITHOUT_SEQUENCES
+        } else {
+            VERSION
+        };
+        fits
+    }
+
+    /// Gives the sequences of the contents their values at this point.
+    pub fn update_sequences(&self, sequences: &mut [SequenceValue]) {
+        for sequence in sequences {
+            if let Some(value) = self.sequences.get(&sequence.oid) {
+                (sequence.last_value, sequence.is_called) = *value;
+            }
+        }
+    }
+
     /// Decodes the details of any version.
     ///
     /// # Errors
@@ -132,8 +175,25 @@ mod tests {
     }
 
     #[test]
+    fn version_2_has_the_sequences_that_moved() {
+        let kept = include_str!("../../../../tests/compat/postgres-point-v2.json");
+        let (mut details, contents): (PointDetails, PointContents) =
+            from_json(VERSION_1.as_bytes()).expect("a point");
+        let later = PointDetails::decode(kept.as_bytes()).expect("details");
+        let mut present = contents.sequences.clone();
+        later.update_sequences(&mut present);
+        assert_eq!(present[0].last_value, 99);
+        assert!(details.move_sequences(&contents.sequences, &present));
+        details.same_since = Some(Timestamp::from_micros(1_700_000_000_000_000));
+        assert_eq!(details, later);
+        present[0].increment += 1;
+        assert!(!details.move_sequences(&contents.sequences, &present));
+        assert_eq!(details.version, WITHOUT_SEQUENCES);
+    }
+
+    #[test]
     fn a_newer_version_is_rejected() {
-        let fault = PointDetails::decode(br#"{"version":2}"#).expect_err("newer");
+        let fault = PointDetails::decode(br#"{"version":3}"#).expect_err("newer");
         assert_eq!(fault.code, ErrorCode::Unsupported);
     }
 }

@@ -156,18 +156,22 @@ pub struct Connections {
 }
 
 impl Connections {
-    pub async fn read(session: &Session) -> Result<Self, Fault> {
-        let sql = format!(
-            "SELECT pg_catalog.current_setting('max_connections')::pg_catalog.int8
-                  - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int8
-                  - coalesce(pg_catalog.current_setting('reserved_connections', true)::pg_catalog.int8, 0), {CLIENTS}"
-        );
-        let row = session.query_one(&sql, &[]).await?;
-        let (usable, clients): (i64, i64) = (row.get(0), row.get(1));
-        Ok(Self {
+    /// An expression for the number of connections that are not reserved.
+    pub const USABLE: &str = "pg_catalog.current_setting('max_connections')::pg_catalog.int8
+        - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int8
+        - coalesce(pg_catalog.current_setting('reserved_connections', true)::pg_catalog.int8, 0)";
+
+    pub fn of(usable: i64, clients: i64) -> Self {
+        Self {
             usable,
             available: usable - clients - SPARE_CONNECTIONS,
-        })
+        }
+    }
+
+    pub async fn read(session: &Session) -> Result<Self, Fault> {
+        let sql = format!("SELECT {}, {CLIENTS}", Self::USABLE);
+        let row = session.query_one(&sql, &[]).await?;
+        Ok(Self::of(row.get(0), row.get(1)))
     }
 
     /// Checks that `more` connections can be opened, and the application keeps its spare ones.

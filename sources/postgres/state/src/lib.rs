@@ -10,6 +10,7 @@ pub mod instant;
 pub mod logged_state;
 pub mod moment;
 pub mod point;
+pub mod quiet_period;
 mod relation_changes;
 pub mod segment;
 mod stored_changes;

@@ -108,7 +108,8 @@ impl DatabaseState {
             .layer_reader
             .blob(POINT_LAYER, &details.contents)
             .await?;
-        let contents: PointContents = from_json(&contents)?;
+        let mut contents: PointContents = from_json(&contents)?;
+        details.update_sequences(&mut contents.sequences);
         self.layers.truncate(point.layers);
         let base = self.newest()?;
         if !reads_rows {

@@ -1,17 +1,15 @@
 //! Copies a chain's collected log.
 
-use bytes::Bytes;
 use futures::{StreamExt, stream};
-use holdfast_format::{CatalogFile, Segment};
 use holdfast_types::{ByteCount, Fault, LayerPath, SegmentId};
 use object_store::path::Path;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::segments::{MissingObject, SegmentCopier};
 use super::{ChainCopier, FirstDamage, ObjectToCopy};
 use crate::error::is_damage;
 use crate::layout;
-use crate::log::{DATA, PointMark, directory, is_log_object, marks_directory, segment_key};
+use crate::log::{DATA, PackName, PointMark, directory, is_log_object, marks_directory};
 use crate::lost_layers::is_lack_record;
 use crate::names::DataName;
 use crate::store::CONCURRENCY;
@@ -22,8 +20,8 @@ const MAX_IN_ORDER: usize = 64;
 /// The log of one database in the collection that is read.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogToCopy {
-    name: String,
-    store: usize,
+    pub(super) name: String,
+    pub(super) store: usize,
 }
 
 impl LogToCopy {
@@ -60,7 +58,7 @@ impl ChainCopier {
                 .into_iter();
             logs.extend(
                 names
-                    .filter(|it| it.contains('-'))
+                    .filter(|it| self.from.open_named_log(&self.full, it).is_some())
                     .map(|name| LogToCopy { name, store }),
             );
         }
@@ -71,49 +69,16 @@ impl ChainCopier {
         Ok(logs)
     }
 
-    /// Returns the segments that the target lacks, by hour and in order.
-    async fn missing_segments(
-        &self,
-        log: &LogToCopy,
-        scan: LogScan,
-    ) -> Result<Vec<Vec<ObjectToCopy>>, Fault> {
-        let ((from, to), root) = (
-            self.stores(log.store)?,
-            directory(&self.full).join(log.name.as_str()),
-        );
-        let copied = to.list_hours(&root).await?;
-        let mut missing = Vec::new();
-        let first = copied.last().filter(|_| scan == LogScan::Tail);
-        for hour in from
-            .list_hours(&root)
-            .await?
-            .into_iter()
-            .filter(|it| Some(it) >= first)
-        {
-            let at = root.clone().join(hour.as_str());
-            let mut segments = from.list_objects::<SegmentId>(&at).await?;
-            if copied.contains(&hour) {
-                let present = BTreeSet::from_iter(to.list_objects::<SegmentId>(&at).await?);
-                segments.retain(|segment| !present.contains(segment));
-            }
-            segments.sort_unstable();
-            let segments = segments.into_iter().filter(|(_, length)| *length > 0);
-            missing.push(Vec::from_iter(segments.map(|(id, length)| {
-                ObjectToCopy::listed(log.store, at.clone().join(id.to_string()), length)
-            })));
-        }
-        missing.retain(|hour| !hour.is_empty());
-        Ok(missing)
-    }
-
     /// Returns the bytes of the segments that the target lacks, without the objects that they name.
     ///
     /// # Errors
     /// A store's error.
     pub async fn weigh_log(&self, log: &LogToCopy) -> Result<ByteCount, Fault> {
-        let missing = self.missing_segments(log, LogScan::Whole).await?;
+        let missing = SegmentCopier::open(self, log)?
+            .list_missing(LogScan::Whole)
+            .await?;
         Ok(ByteCount(
-            missing.iter().flatten().map(|it| it.length.0).sum(),
+            missing.iter().flatten().map(|it| it.length()).sum(),
         ))
     }
 
@@ -128,7 +93,8 @@ impl ChainCopier {
         scan: LogScan,
         progress: &(dyn Fn(ByteCount) + Sync),
     ) -> Result<(), Fault> {
-        let hours = self.missing_segments(log, scan).await?;
+        let copier = SegmentCopier::open(self, log)?;
+        let hours = copier.list_missing(scan).await?;
         let data = directory(&self.full).join(log.name.as_str()).join(DATA);
         let mut damage = FirstDamage::default();
         if !self.is_readable && !hours.is_empty() {
@@ -136,15 +102,20 @@ impl ChainCopier {
             damage.note(self.copy_log_data(log, &data, progress).await)?;
         }
         for segments in hours {
-            let copied = Mutex::default();
-            let at_once = if segments.len() > MAX_IN_ORDER {
+            copier.forget_data();
+            let at_once = if segments
+                .iter()
+                .map(MissingObject::count_segments)
+                .sum::<usize>()
+                > MAX_IN_ORDER
+            {
                 CONCURRENCY
             } else {
                 1
             };
             let copies = segments
                 .iter()
-                .map(|segment| Box::pin(self.copy_segment(log, segment, &data, &copied)));
+                .map(|segment| Box::pin(copier.copy(segment)));
             let mut copies = stream::iter(Vec::from_iter(copies)).buffered(at_once);
             while let Some(outcome) = copies.next().await {
                 progress(damage.note(outcome)?.unwrap_or_default());
@@ -180,68 +151,6 @@ impl ChainCopier {
             );
         }
         damage.into_result()
-    }
-
-    /// Copies a segment after the objects that it names, and returns the bytes of all.
-    async fn copy_segment(
-        &self,
-        log: &LogToCopy,
-        segment: &ObjectToCopy,
-        data: &Path,
-        copied: &Mutex<BTreeSet<String>>,
-    ) -> Result<ByteCount, Fault> {
-        if !self.is_readable {
-            return self.copy_object(segment).await;
-        }
-        let (_, to) = self.stores(log.store)?;
-        let at = &segment.at;
-        let (bytes, named) = match self.prepare_segment(segment, data, copied).await {
-            Err(fault) if is_damage(&fault) => {
-                let name = at.filename().unwrap_or_default();
-                self.to
-                    .record_lacking_segment(&self.full, &log.name, name)
-                    .await?;
-                return Err(fault);
-            }
-            prepared => prepared?,
-        };
-        to.put_or_replace(at, bytes).await?;
-        Ok(ByteCount(segment.length.0 + named.0))
-    }
-
-    /// Reads a segment, and copies the objects that it names. Also returns their bytes.
-    async fn prepare_segment(
-        &self,
-        segment: &ObjectToCopy,
-        data: &Path,
-        copied: &Mutex<BTreeSet<String>>,
-    ) -> Result<(Bytes, ByteCount), Fault> {
-        let from = self.from.numbered(segment.store)?;
-        let read = |stored: Bytes| {
-            if !self.is_readable {
-                return Ok((stored, Vec::new()));
-            }
-            let file = from.envelope().open(segment.key(), stored.clone())?;
-            Ok((
-                stored,
-                Vec::from_iter(
-                    Segment::decode(&CatalogFile::decode(&file)?)?
-                        .objects()
-                        .cloned(),
-                ),
-            ))
-        };
-        let (stored, mut named) = from.get_small(&segment.at, read).await?;
-        named.retain(|it| it.name.parse::<DataName>().is_ok() && !copied.lock().contains(&it.name));
-        let objects = named.iter().map(|it| ObjectToCopy {
-            store: segment.store,
-            at: data.clone().join(it.name.as_str()),
-            length: it.length,
-            digest: Some(it.digest),
-        });
-        let bytes = self.copy_objects(&Vec::from_iter(objects)).await?;
-        copied.lock().extend(named.into_iter().map(|it| it.name));
-        Ok((stored, bytes))
     }
 
     /// Brings all the chain's logs and the names of its points up to date, if the target has its full.
@@ -287,12 +196,15 @@ impl ChainCopier {
             let (from, to) = self.stores(log.store)?;
             let root = directory(&self.full).join(log.name.as_str());
             let present = to.list_below(&root).await?;
+            let packs = present.keys().filter_map(|at| at.filename()?.parse().ok());
+            let packs = BTreeSet::<PackName>::from_iter(packs);
+            let is_packed =
+                |at: &Path| read_segment_id(at).is_some_and(|id| PackName::is_in_any(&packs, id));
             let (copied, missing): (Vec<_>, Vec<_>) = (from.list_below(&root).await?.into_values())
                 .filter(|meta| is_log_object(&meta.location))
-                .partition(|meta| {
-                    present
-                        .get(&meta.location)
-                        .is_some_and(|it| it.size >= meta.size)
+                .partition(|meta| match present.get(&meta.location) {
+                    Some(copy) => copy.size >= meta.size,
+                    None => is_packed(&meta.location),
                 });
             let segments = copied
                 .iter()
@@ -319,14 +231,12 @@ impl ChainCopier {
         // The segments that continue no other, by their start. Each must continue a layer.
         let mut loose = BTreeMap::new();
         for log in self.logs().await? {
-            let (_, to) = self.stores(log.store)?;
-            let root = directory(&self.full).join(log.name.as_str());
-            let keys = to.list_below(&root).await?.into_keys();
-            let mut segments = Vec::from_iter(keys.filter_map(|at| read_segment_id(&at)));
+            let copy = SegmentCopier::open(self, &log)?.to;
+            let mut segments = copy.all_segments().await?;
             segments.retain(|id| id.start < id.end);
             let ends = BTreeSet::from_iter(segments.iter().map(|id| (id.timeline, id.end)));
             segments.retain(|id| !ends.contains(&(id.timeline, id.start)));
-            loose.extend(segments.iter().map(|id| (id.start, segment_key(&root, id))));
+            loose.extend(segments.iter().map(|id| (id.start, copy.segment_key(id))));
         }
         for path in self.list_layers().await? {
             if loose.is_empty() {

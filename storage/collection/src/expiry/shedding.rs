@@ -64,7 +64,8 @@ impl CollectionStore {
             .collect::<Result<Vec<_>, _>>()?;
         let root = log::directory(full);
         for store in &stores {
-            for database in store.directories_in(&root).await? {
+            // A member's quiet segments are its newest, and their directory comes last.
+            for database in store.directories_in(&root).await?.into_iter().rev() {
                 let directory = root.clone().join(database);
                 for hour in store.list_hours(&directory).await?.into_iter().rev() {
                     store

@@ -1,12 +1,13 @@
 //! Verifies the collected log, and checks that it is in the right stores.
 
+use bytes::Bytes;
 use futures::TryStreamExt;
-use holdfast_format::{Chain, Manifest};
+use holdfast_format::{Chain, Manifest, Segment};
 use holdfast_types::{ByteCount, ErrorCode, Fault, SegmentId};
 use object_store::path::Path;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{DatabaseLog, directory, has_member_data};
+use super::{DatabaseLog, HOUR, HourObjects, PackName, directory, has_member_data};
 use crate::deadline::within;
 use crate::residency::{Amount, ResidencyReport};
 use crate::store::{CollectionStore, LIST_DEADLINE};
@@ -21,6 +22,9 @@ pub struct HourCheck {
     depth: Depth,
     /// The hour's segments with their stored lengths, in the order of their names.
     segments: Vec<(SegmentId, u64)>,
+    objects: HourObjects,
+    /// The pack that was read last, and its segments unless it is damaged.
+    pack: Option<(PackName, BTreeMap<SegmentId, Bytes>)>,
     /// The positions, by timeline, at which a segment with changes ends in this hour.
     ends: BTreeSet<(u32, u64)>,
     /// The names of the descriptions and parts that were checked.
@@ -38,7 +42,8 @@ impl DatabaseLog {
         hour: &str,
         depth: Depth,
     ) -> Result<HourCheck, Fault> {
-        let mut segments = self.sized_segments_of(hour).await?;
+        let objects = self.list_hour(hour).await?;
+        let mut segments = Vec::from_iter(self.list_contents(&objects).await?);
         segments.sort_by_cached_key(|(id, _)| id.to_string());
         Ok(HourCheck {
             log: self.clone(),
@@ -47,8 +52,29 @@ impl DatabaseLog {
             depth,
             ends: ends_of(segments.iter().map(|(id, _)| *id)).collect(),
             segments,
+            objects,
+            pack: None,
             checked: BTreeSet::new(),
         })
+    }
+
+    /// Verifies the member's newest pack of quiet segments, and that this database's continues its log.
+    ///
+    /// # Errors
+    /// A store error other than damage or absence.
+    pub async fn verify_quiet(&self, full: &str, report: &mut VerifyReport) -> Result<(), Fault> {
+        let quiet = self.quiet_log();
+        let Some(at) = quiet.list_newest().await?.into_iter().next() else {
+            return Ok(());
+        };
+        let segments = count(report, &at, quiet.read_pack(&at).await)?;
+        let mut segments = segments.into_iter().flatten();
+        let Some(own) = segments.find(|it| it.database == self.database) else {
+            return Ok(());
+        };
+        let hour = own.id.until.format(HOUR);
+        let check = self.check_hour(full, &hour, Depth::Length).await?;
+        check.check_predecessor(own.id, &at, report).await
     }
 }
 
@@ -93,20 +119,13 @@ impl HourCheck {
         report: &mut VerifyReport,
     ) -> Result<(), Fault> {
         let at = self.log.segment_key(&id);
-        if !self.has_predecessor(id).await? {
-            let message = format!("the segment before {at} is missing");
-            report.add(Damage {
-                object: at.to_string(),
-                fault: Fault::not_found(message),
-            });
-        }
+        self.check_predecessor(id, &at, report).await?;
         if self.depth == Depth::Length {
             report.objects += 1;
             return Ok(());
         }
         report.bytes += ByteCount(length);
-        let read = self.log.segment(&id).await;
-        let Some(segment) = count(report, &at, read)? else {
+        let Some(segment) = self.read_copies(id, report).await? else {
             return Ok(());
         };
         for object in segment.objects() {
@@ -115,6 +134,47 @@ impl HourCheck {
                 count(report, &self.log.data_key(&object.name), read)?;
                 report.bytes += object.length;
             }
+        }
+        Ok(())
+    }
+
+    /// Reads a segment from its pack and from its own object, as far as those exist.
+    async fn read_copies(
+        &mut self,
+        id: SegmentId,
+        report: &mut VerifyReport,
+    ) -> Result<Option<Segment>, Fault> {
+        let log = &self.log;
+        if let Some(name) = self.objects.find_pack(&id)
+            && self.pack.as_ref().is_none_or(|(known, _)| *known != name)
+        {
+            let read = count(report, &log.pack_key(&name), log.read_pack(&name).await)?;
+            let segments = read.into_iter().flat_map(|(_, segments)| segments);
+            self.pack = Some((name, segments.map(|it| (it.id, it.bytes)).collect()));
+        }
+        let at = log.segment_key(&id);
+        let decode = |stored| log.decode_segment(&id, stored);
+        if self.objects.segments.contains_key(&id) {
+            return count(report, &at, log.store.get_small(&at, decode).await);
+        }
+        match self.pack.as_ref().and_then(|(_, packed)| packed.get(&id)) {
+            Some(stored) => count(report, &at, decode(stored.clone())),
+            None => Ok(None),
+        }
+    }
+
+    /// Reports a hole before the segment in the object `at`.
+    async fn check_predecessor(
+        &self,
+        id: SegmentId,
+        at: &Path,
+        report: &mut VerifyReport,
+    ) -> Result<(), Fault> {
+        if !self.has_predecessor(id).await? {
+            report.add(Damage {
+                object: at.to_string(),
+                fault: Fault::not_found(format!("the segment before {at} is missing")),
+            });
         }
         Ok(())
     }

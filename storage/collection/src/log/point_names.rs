@@ -86,6 +86,23 @@ impl CollectionStore {
         Ok(numbers.max().unwrap_or(0))
     }
 
+    /// Like [`Self::last_point_request`], given an earlier result. It lists nothing, because stores
+    /// charge far more for that.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn last_point_request_after(&self, full: &str, mut last: u64) -> Result<u64, Fault> {
+        let store = self.default_store();
+        while let Some(next) = last.checked_add(1) {
+            let at = marks_directory(full).join(PointMark::Request(next).to_string());
+            if store.head(&at).await?.is_none() {
+                break;
+            }
+            last = next;
+        }
+        Ok(last)
+    }
+
     /// Asks a chain's followers for a complete point, and returns the request's number. Requests
     /// that share a number were all made before the first of them was stored.
     ///

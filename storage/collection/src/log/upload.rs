@@ -10,7 +10,7 @@ use crate::store::{CollectionStore, ObjectPurpose, StoredObject};
 
 /// An upload and its bytes, exactly as they will be stored: compressed, and encrypted if the chain
 /// is.
-pub type PackedObject = (LogUpload, Bytes);
+pub type PreparedObject = (LogUpload, Bytes);
 
 /// The destination, length and digest of an object. The caller keeps its bytes.
 #[derive(Debug)]
@@ -18,6 +18,18 @@ pub struct LogUpload {
     pub(super) store: CollectionStore,
     pub(super) at: Path,
     pub(super) stored: StoredObject,
+}
+
+impl CollectionStore {
+    /// Prepares bytes that are stored as they are.
+    pub(super) async fn prepare_upload(&self, at: Path, bytes: Bytes) -> PreparedObject {
+        let upload = LogUpload {
+            store: self.clone(),
+            at,
+            stored: self.digested(std::slice::from_ref(&bytes)).await,
+        };
+        (upload, bytes)
+    }
 }
 
 impl LogUpload {

@@ -100,6 +100,7 @@ impl<'a> Cluster<'a> {
                 .iter()
                 .map(|it| ("HOLDFAST_SMALL_TABLE_BYTES", it)),
         );
+        start.env("HOLDFAST_FOLLOWER_DELAY_SECONDS", "2");
         start.arg("--external-io-allow-dir").arg(self.directory);
         let process = Invocation::start(&mut start, "")?;
         fs::write(self.directory.join(PID_FILE), process.pid().to_string())?;

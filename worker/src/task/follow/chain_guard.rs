@@ -1,7 +1,7 @@
 //! Marks a chain as followed, so that no cluster removes it, and notices if it is gone all the same.
 
 use holdfast_collection::FollowerMark;
-use holdfast_types::{ErrorCode, Fault, Millis};
+use holdfast_types::{ErrorCode, Fault, FollowCadence, Millis};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +11,9 @@ use super::{BaseLayer, MemberFollower};
 use crate::bounds::STORE_DEADLINE;
 use crate::task::halt::Halt;
 
-/// The interval between two marks, in recovery points. A mark lasts for two intervals.
-const PERIODS_PER_MARK: u32 = 3;
-
-/// The shortest such interval.
-const MIN_INTERVAL: Duration = Duration::from_secs(5);
+/// A mark is renewed after this share of the checks so far. So a follower that has run only briefly is
+/// soon known to be gone.
+const AGE_PER_MARK: u32 = 8;
 
 /// How long a stopped follower tries to remove its mark, which also lapses by itself.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,15 +32,18 @@ impl<'a> ChainGuard<'a> {
         Self {
             follower,
             member,
-            interval: (follower.period * PERIODS_PER_MARK).max(MIN_INTERVAL),
+            interval: follower.cadence.between_checks(),
             mark: Mutex::default(),
         }
     }
 
-    /// Checks the chain and renews the mark at each interval. Returns only when the task must end.
+    /// Checks the chain at each interval, and renews the mark. Returns only when the task must end.
     pub(super) async fn run(&self, layers: watch::Receiver<Arc<BaseLayer>>) -> Halt {
         let follower = self.follower;
+        let mut checks: u32 = 0;
+        let mut renewal = 0;
         loop {
+            checks = checks.saturating_add(1);
             let guarding = async {
                 follower.pause(self.interval).await?;
                 let base = Arc::clone(&layers.borrow());
@@ -51,7 +52,11 @@ impl<'a> ChainGuard<'a> {
                     .context
                     .read("following the log", STORE_DEADLINE, checking))
                 .await?;
-                self.renew_mark().await
+                let intervals = (checks / AGE_PER_MARK).clamp(1, FollowCadence::CHECKS_PER_MARK);
+                if checks >= renewal && self.renew_mark(intervals).await? {
+                    renewal = checks.saturating_add(intervals);
+                }
+                Ok(())
             };
             match guarding.await {
                 Ok(()) => {}
@@ -64,23 +69,25 @@ impl<'a> ChainGuard<'a> {
         }
     }
 
-    /// Writes a new mark, and removes the earlier ones. An error of the store does not end the task.
-    pub(super) async fn renew_mark(&self) -> Result<(), Halt> {
+    /// Writes a mark that lasts twice this many intervals, and removes the earlier ones. Returns whether
+    /// it was written. An error of the store does not end the task.
+    pub(super) async fn renew_mark(&self, intervals: u32) -> Result<bool, Halt> {
         let context = self.follower.context;
-        let renewing = Box::pin(self.replace_marks());
+        let earlier = self.mark.lock().clone();
+        let renewing = Box::pin(self.replace_marks(self.interval * intervals * 2));
         match context
             .write("following the log", STORE_DEADLINE, renewing)
             .await
         {
             Err(Halt::Failed(fault)) => {
                 tracing::debug!(%fault, "cannot renew the mark of a follower");
-                Ok(())
             }
-            other => other,
+            other => other?,
         }
+        Ok(*self.mark.lock() != earlier)
     }
 
-    async fn replace_marks(&self) -> Result<(), Fault> {
+    async fn replace_marks(&self, lifetime: Duration) -> Result<(), Fault> {
         let MemberFollower {
             context,
             store,
@@ -88,7 +95,7 @@ impl<'a> ChainGuard<'a> {
             ..
         } = self.follower;
         let now = context.shared.env.clock.now();
-        let lifetime = u64::try_from(self.interval.as_millis() * 2).unwrap_or(u64::MAX);
+        let lifetime = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
         let mark = FollowerMark {
             full: spec.path.full.clone(),
             until: now.plus(Millis(lifetime)),

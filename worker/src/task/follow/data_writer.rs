@@ -20,20 +20,20 @@ pub(super) struct DataWriter<'a> {
     pub(super) sequence: Arc<AtomicU32>,
 }
 
-impl DataWriter<'_> {
-    /// Numbers the lease's next object. When the numbers run out, a new lease starts them again.
-    pub(super) fn next_sequence(&self) -> Result<u32, Halt> {
-        let order = Ordering::Relaxed;
-        let next = |number: u32| number.checked_add(1);
-        let number = self.sequence.fetch_update(order, order, next);
-        number.map_err(|_| Halt::Stopped)
-    }
+/// Numbers a lease's next object. When the numbers run out, a new lease starts them again.
+pub(super) fn next_sequence(sequence: &AtomicU32) -> Result<u32, Halt> {
+    let order = Ordering::Relaxed;
+    let next = |number: u32| number.checked_add(1);
+    let number = sequence.fetch_update(order, order, next);
+    number.map_err(|_| Halt::Stopped)
+}
 
+impl DataWriter<'_> {
     pub(super) async fn put(&self, content: Bytes) -> Result<ObjectRef, Halt> {
         let lease = self.context.lease();
-        let name = DataName::catalog(lease.task, lease.epoch, self.next_sequence()?);
-        let (object, packed) = self.log.pack_data(name, content).await?;
-        self.queue.push(packed, None).await?;
+        let name = DataName::catalog(lease.task, lease.epoch, next_sequence(&self.sequence)?);
+        let (object, prepared) = self.log.prepare_data(name, content).await?;
+        self.queue.push(prepared, None).await?;
         Ok(object)
     }
 

@@ -7,19 +7,20 @@
 //! # Concurrency
 //! The reader in this file queues the segments, and an uploader stores and reports them. The reader
 //! waits for each one, unless the store is unreachable. It then goes on into the spool. Complete
-//! points are made beside it, and end with its connection.
-
+//! points are made beside it, and end with its connection. The segments of a quiet database
+//! go to the member's [packs](super::quiet_packs) instead.
 //!
 //! # Crash consistency
 //! A follower starts where the collection's segments end. A segment that a stale worker wrote, or
 //! that no coordinator heard of, is as true as any other, and the next report covers it.
 
-use holdfast_collection::DatabaseLog;
-use holdfast_format::{SegmentGaps, SegmentPoints};
+use futures::future::BoxFuture;
+use holdfast_collection::{DatabaseLog, PreparedObject};
+use holdfast_format::{SegmentGaps, SegmentPoints, StoredSegment};
 use holdfast_source::{LogFollower, LogRound, LoggedFollow};
 use holdfast_types::{
     ByteCount, DatabaseName, ErrorCode, Fault, LargeChange, LogReport, Millis, Party, RelationId,
-    SegmentId, fail_point,
+    SegmentId, Timestamp, fail_point,
 };
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,30 +29,24 @@ use tokio::sync::watch;
 
 use super::data_writer::DataWriter;
 use super::gap_times::GapTimes;
-use super::points::{PointWriter, Points};
+use super::points::{PointUpdate, PointWriter, Points};
+use super::quiet_streak::QuietStreak;
 use super::segment_writer::SegmentWriter;
+use super::ticks::next_tick;
 use super::upload_queue::UploadQueue;
 use super::versions::VersionFollower;
 use super::{BaseLayer, FollowedSource, MemberFollower, uploader};
 use crate::bounds::{LOGGED_DEADLINE, MANIFEST_DEADLINE, SOURCE_SCAN_DEADLINE};
 use crate::task::halt::Halt;
 
-/// The number of rounds per recovery point. The rest of the time is for reading and uploading.
-const ROUNDS: u32 = 5;
-
-/// The number of segments per recovery point while nothing changes in the database. They keep
-/// later times restorable, and move the hold past the log of other databases.
-const QUIET_SEGMENTS: u32 = 2;
-
-/// The number of rounds per recovery point while the store is unreachable. Fewer segments need less
-/// of the spool, and are uploaded sooner afterwards.
-const SPOOLED_ROUNDS: u32 = 2;
-
 /// The number of gaps that a segment names.
 const STORED_GAPS: usize = 100;
 
 /// How long reports repeat a large change, because one may be replaced by the next before it is sent.
 const REPEAT_LARGE_CHANGES: Millis = Millis(10 * 60_000);
+
+/// How long a follower waits for the store before it looks after its connection.
+const MAX_UNATTENDED: Duration = Duration::from_millis(500);
 
 /// The first wait after an error. It doubles up to [`MAX_BACKOFF`].
 const FIRST_BACKOFF: Duration = Duration::from_millis(500);
@@ -71,6 +66,18 @@ struct DatabaseFollower<'a> {
     has_compared: bool,
     gap_times: GapTimes,
     backoff: Duration,
+    /// The time of the last segment with changes or a new description.
+    changed_at: Timestamp,
+    streak: QuietStreak,
+    /// The last segment, if only the member's packs have it.
+    quiet: Option<BuiltSegment>,
+}
+
+/// A segment that is ready to be stored.
+struct BuiltSegment {
+    id: SegmentId,
+    object: PreparedObject,
+    report: LogReport,
 }
 
 /// A reader of the log, from where the collection's segments end.
@@ -105,6 +112,11 @@ pub(super) async fn follow<'a>(
         hindrance: None,
         large_changes: Vec::new(),
     };
+    let opening = member.store.log(&base.path, base.member, id);
+    let log = member
+        .context
+        .read(&doing, MANIFEST_DEADLINE, opening)
+        .await?;
     let queue = UploadQueue::new(member.context, report.clone());
     let mut own = DatabaseFollower {
         member,
@@ -114,11 +126,14 @@ pub(super) async fn follow<'a>(
         doing,
         report,
         gap_times: GapTimes::new(base.until),
+        changed_at: base.until,
         base,
         has_compared: false,
         backoff: FIRST_BACKOFF,
+        streak: QuietStreak::default(),
+        quiet: None,
     };
-    let mut uploading = Box::pin(uploader::run(member, &queue));
+    let mut uploading = Box::pin(uploader::run(member, &queue, id, log));
     let ended = tokio::select! {
         biased;
         uploaded = &mut uploading => {
@@ -140,7 +155,11 @@ impl<'a> DatabaseFollower<'a> {
     async fn run(&mut self) -> Result<(), Halt> {
         let member = self.member;
         loop {
-            let fault = match Box::pin(self.attempt()).await {
+            let ended = Box::pin(self.attempt()).await;
+            if matches!(ended, Ok(()) | Err(Halt::Failed(_))) {
+                self.end_streak().await?;
+            }
+            let fault = match ended {
                 Ok(()) => return self.queue.wait_until_empty().await,
                 Err(Halt::Failed(fault)) => fault,
                 Err(halt) => return Err(halt),
@@ -228,7 +247,7 @@ impl<'a> DatabaseFollower<'a> {
         let context = self.member.context;
 
         let clock = &context.shared.env.clock;
-        let mut written_at: Option<Duration> = None;
+        let mut next_quiet_segment = Duration::ZERO;
         loop {
             if self.update_base() {
                 if !self.is_in_base() {
@@ -238,42 +257,73 @@ impl<'a> DatabaseFollower<'a> {
                 (context.read(&self.doing, MANIFEST_DEADLINE, rebasing)).await?;
             }
             let began = clock.monotonic();
+            points.inspect(|points| points.begin_round());
             let collecting = follower.collect(&mut writer);
             let round = (context.read(&self.doing, LOGGED_DEADLINE, collecting)).await?;
-            let is_recent = |at| began.saturating_sub(at) < member.period / QUIET_SEGMENTS;
-            let has_point = points.is_some_and(|points| points.adopt(&round));
-            let may_wait = round.is_quiet
-                && !round.is_costly
-                && !round.is_behind
-                && !has_point
-                && self.has_compared;
-            if !(may_wait && written_at.is_some_and(is_recent)) {
+            let adopt = |points: &Points| points.adopt(&round, |it| follower.is_still_at(it));
+            let update = points.map_or(PointUpdate::None, adopt);
+            let may_wait = self.is_quiet(&round) && !round.is_costly && update == PointUpdate::None;
+            if !may_wait || began >= next_quiet_segment {
                 if fail_point::is_active("releases-log-early") {
                     follower.confirm(round.end).await?;
                 }
-                self.queue_segment(&round, &mut writer, points).await?;
-                written_at = Some(began);
+                Box::pin(self.store_round(&round, &mut writer, points, update)).await?;
+                next_quiet_segment = next_tick(began, member.cadence.between_points());
             }
-            let is_stalled = self.queue.wait_for_store().await?;
+            let is_stalled = self.wait_for_store(&mut *follower).await?;
             if let Some(end) = self.queue.take_releasable() {
                 (context.read(&self.doing, LOGGED_DEADLINE, follower.confirm(end))).await?;
                 self.backoff = FIRST_BACKOFF;
             }
             if !round.is_behind {
-                let rounds = match (is_stalled, round.is_costly && round.is_quiet) {
-                    (true, _) => SPOOLED_ROUNDS,
-                    (false, true) => QUIET_SEGMENTS,
-                    (false, false) => ROUNDS,
-                };
-                let left = || (began + member.period / rounds).saturating_sub(clock.monotonic());
-                let rested = context
-                    .stop
-                    .run_until_cancelled(follower.rest(left()))
-                    .await;
-                rested.ok_or(Halt::Stopped)?.map_err(Halt::Failed)?;
-                member.pause(left()).await?;
+                let next = self.time_next_round(began, &round, is_stalled);
+                let left = next.saturating_sub(clock.monotonic());
+                let pause = Box::pin(wait_for_round(left, points));
+                self.rest(&mut *follower, pause).await?;
             }
         }
+    }
+
+    /// Waits until the queue is empty or the store is stalled, and returns whether it is stalled. A slow store
+    /// must not keep the follower from giving way.
+    async fn wait_for_store(&self, follower: &mut dyn LogFollower) -> Result<bool, Halt> {
+        loop {
+            let waiting = tokio::time::timeout(MAX_UNATTENDED, self.queue.wait_for_store());
+            if let Ok(is_stalled) = waiting.await {
+                return is_stalled;
+            }
+            self.rest(follower, Box::pin(async {})).await?;
+        }
+    }
+
+    async fn rest(
+        &self,
+        follower: &mut dyn LogFollower,
+        pause: BoxFuture<'_, ()>,
+    ) -> Result<(), Halt> {
+        let stop = &self.member.context.stop;
+        let rested = stop.run_until_cancelled(follower.rest(pause)).await;
+        rested.ok_or(Halt::Stopped)?.map_err(Halt::Failed)
+    }
+
+    /// Returns whether a round only moves the position and the time of the previous segment.
+    fn is_quiet(&self, round: &LogRound) -> bool {
+        round.is_quiet && !round.is_behind && self.has_compared
+    }
+
+    /// Returns when the next round begins, unless a point calls for it sooner.
+    fn time_next_round(&self, began: Duration, last: &LogRound, is_stalled: bool) -> Duration {
+        let cadence = self.member.cadence;
+        if last.is_idle {
+            return next_tick(began, cadence.between_idle_rounds());
+        }
+        // Fewer segments need less of the spool, and are uploaded sooner afterwards.
+        let interval = if is_stalled || last.is_costly && last.is_quiet {
+            cadence.between_points()
+        } else {
+            cadence.between_rounds()
+        };
+        next_tick(began, interval) + cadence.grace()
     }
 
     /// Finds the end of the collected log, and starts reading there.
@@ -287,7 +337,7 @@ impl<'a> DatabaseFollower<'a> {
                 FollowedSource::Versions(_) => 0,
             };
             let log = member.store.log(&base.path, base.member, self.id).await?;
-            let log = log.on_timeline(timeline);
+            let log = log.on_timeline(timeline).without_quiet();
             let last = log.run_from(base.start, None).await?.pop();
             let points = match last.filter(|_| member.spec.kind.is_logged()) {
                 Some(last) => read_points(&log, last).await?,
@@ -308,6 +358,7 @@ impl<'a> DatabaseFollower<'a> {
                     job_options: member.spec.job_options.clone(),
                     database: self.id,
                     start,
+                    idle_after: context.shared.config.idle_after,
                 };
                 let connecting = source.follow(&request, &base.reader);
                 (context.read(&self.doing, SOURCE_SCAN_DEADLINE, connecting)).await?
@@ -339,13 +390,73 @@ impl<'a> DatabaseFollower<'a> {
         })
     }
 
-    /// Queues the segment that ends with a round.
-    async fn queue_segment(
+    /// Queues the segment that ends with a round, or offers it for the member's next pack.
+    async fn store_round(
         &mut self,
         round: &LogRound,
         writer: &mut SegmentWriter<'_>,
         points: Option<&Points>,
+        update: PointUpdate,
     ) -> Result<(), Halt> {
+        let member = self.member;
+        let has_same_log = writer.is_unchanged(round);
+        if !has_same_log {
+            self.changed_at = round.until;
+        }
+        let is_unchanged = has_same_log
+            && self.is_quiet(round)
+            && update != PointUpdate::Changed
+            && points.is_some_and(|points| !points.has_objects());
+        if !is_unchanged {
+            self.end_streak().await?;
+        }
+        if let Some(last) = &self.quiet {
+            writer.replace(last.id);
+        }
+        let has_new_point = update == PointUpdate::Later;
+        let quiet_for = Duration::from(round.until.since(self.changed_at));
+        let may_share = quiet_for >= member.context.shared.config.idle_after
+            && self.streak.may_share(round, has_new_point, member.cadence);
+        let point = points.and_then(Points::newest).map(|point| point.time);
+        let segment = self.build_segment(round, writer, points).await?;
+        if may_share && self.queue.is_empty() && member.quiet.is_ready_for(self.id) {
+            let stored = StoredSegment {
+                database: self.id,
+                id: segment.id,
+                bytes: segment.object.1.clone(),
+            };
+            member.quiet.offer(stored, segment.report.clone());
+            self.quiet = Some(segment);
+            return Ok(());
+        }
+        if is_unchanged {
+            self.streak.add_own(round, point);
+        }
+        self.quiet = None;
+        self.queue_segment(segment).await
+    }
+
+    /// Makes the last quiet segment the database's own, because no longer one will replace it.
+    async fn end_streak(&mut self) -> Result<(), Halt> {
+        self.streak = QuietStreak::default();
+        match self.quiet.take() {
+            Some(last) => self.queue_segment(last).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn queue_segment(&self, segment: BuiltSegment) -> Result<(), Halt> {
+        self.member.quiet.withdraw(self.id);
+        let BuiltSegment { id, object, report } = segment;
+        self.queue.push(object, Some((id, report))).await
+    }
+
+    async fn build_segment(
+        &mut self,
+        round: &LogRound,
+        writer: &mut SegmentWriter<'_>,
+        points: Option<&Points>,
+    ) -> Result<BuiltSegment, Halt> {
         self.member.note_attempt(self.id, false, &self.base);
         let gaps = self.gap_times.gaps(round);
         let stored = SegmentGaps {
@@ -354,7 +465,7 @@ impl<'a> DatabaseFollower<'a> {
             total: gaps.len() as u64,
         };
         let of_points = points.map(Points::take_for_segment);
-        let (segment, packed) = writer.finish(round, stored, of_points).await?;
+        let (segment, object) = writer.finish(round, stored, of_points).await?;
         let points = points.filter(|_| !round.lacks_database);
         let hindrance = points.and_then(|points| points.hindrance(self.base.until, segment.until));
 
@@ -375,7 +486,11 @@ impl<'a> DatabaseFollower<'a> {
             ..self.report.clone()
         };
         self.has_compared = true;
-        self.queue.push(packed, Some(self.report.clone())).await
+        Ok(BuiltSegment {
+            id: segment,
+            object,
+            report: self.report.clone(),
+        })
     }
 }
 
@@ -385,5 +500,13 @@ async fn read_points(log: &DatabaseLog, id: SegmentId) -> Result<Option<SegmentP
         Ok(segment) => Ok(segment.points),
         Err(fault) if fault.is_retryable() => Err(fault),
         Err(_) => Ok(None),
+    }
+}
+
+/// Waits for some time, or for a new point.
+async fn wait_for_round(time: Duration, points: Option<&Points>) {
+    match points {
+        Some(points) => drop(tokio::time::timeout(time, points.wait_for_new()).await),
+        None => tokio::time::sleep(time).await,
     }
 }

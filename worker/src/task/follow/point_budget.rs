@@ -26,7 +26,10 @@ impl PointBudget {
     }
 
     /// Records the cost of a point, and returns how long its database must wait for the next one.
-    /// It need not wait if its own share pays for the point within `interval`.
+    /// It need not wait if its own share pays for the point within `interval`, and never longer than
+    /// that share takes.
+    ///
+    /// One slow point can use up the credit, but leaves no debt if half of that was there.
     pub(super) fn spend(
         &mut self,
         now: Duration,
@@ -35,11 +38,17 @@ impl PointBudget {
         databases: usize,
     ) -> Duration {
         let earning = self.time_to_earn(cost);
+        let credit_end = now + self.time_to_earn(MAX_CREDIT);
+        let had_credit = self.full_at + self.time_to_earn(MAX_CREDIT / 2) <= credit_end;
         self.full_at = self.full_at.max(now).saturating_add(earning);
-        if earning.saturating_mul(u32::try_from(databases).unwrap_or(u32::MAX)) <= interval {
+        if had_credit {
+            self.full_at = self.full_at.min(credit_end);
+        }
+        let own_wait = earning.saturating_mul(u32::try_from(databases).unwrap_or(u32::MAX));
+        if own_wait <= interval {
             return Duration::ZERO;
         }
-        (self.full_at).saturating_sub(now + self.time_to_earn(MAX_CREDIT))
+        self.full_at.saturating_sub(credit_end).min(own_wait)
     }
 }
 
@@ -66,9 +75,19 @@ mod tests {
     }
 
     #[test]
+    fn one_slow_point_delays_no_other_but_the_next_slow_one_does() {
+        let mut budget = PointBudget::new(5);
+        let mut spend = |second, cost| budget.spend(second * SECOND, cost, INTERVAL, 6);
+        assert_eq!(spend(75_u32, 75 * SECOND), Duration::ZERO);
+        assert_eq!(spend(80, SECOND / 5), Duration::ZERO);
+        assert_eq!(spend(160, 75 * SECOND), 1419 * SECOND);
+    }
+
+    #[test]
     fn a_cheap_database_does_not_wait_for_a_costly_one() {
         let mut budget = PointBudget::new(5);
-        let wait = budget.spend(SECOND, 40 * SECOND, INTERVAL, 2);
+        budget.spend(SECOND, 20 * SECOND, INTERVAL, 2);
+        let wait = budget.spend(SECOND, 20 * SECOND, INTERVAL, 2);
         assert_eq!(wait, 200 * SECOND);
         let wait = budget.spend(SECOND, SECOND / 10, INTERVAL, 2);
         assert_eq!(wait, Duration::ZERO);

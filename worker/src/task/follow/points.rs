@@ -15,11 +15,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::data_writer::DataWriter;
+use super::ticks::next_tick;
 use super::{BaseLayer, MemberFollower};
 use crate::task::logged::point_objects::encode_name;
-
-/// The number of points per recovery point.
-const POINTS: u32 = 2;
 
 /// The number of attempts per recovery point after one has failed.
 const RETRIES: u32 = 5;
@@ -27,11 +25,33 @@ const RETRIES: u32 = 5;
 /// The bytes that points may add to the spool in one outage. The rest of it is for the log.
 const SPOOLED_BYTES: u64 = 256 << 20;
 
+/// A point that waits for its log.
+struct WaitingPoint {
+    point: CompletePoint,
+    /// The request that it fulfils.
+    request: u64,
+    is_unchanged: bool,
+}
+
+/// What a round has done to the newest point.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PointUpdate {
+    None,
+    /// It is later, and may replace the one before.
+    Later,
+    /// It differs from the one before, or somebody has asked for it.
+    Changed,
+}
+
 struct PointState {
     /// What the next segment records.
     stored: SegmentPoints,
-    /// A point that waits for its log, and the request that it fulfils.
-    waiting: Option<(CompletePoint, u64)>,
+    waiting: Option<WaitingPoint>,
+    is_making: bool,
+    /// Whether a point was made since the last round began.
+    needs_round: bool,
+    /// The time to which rounds have extended the maker's last point.
+    extended_until: Option<Timestamp>,
     /// Why the last attempt failed, or the next one has to wait.
     hindrance: Option<String>,
     /// Whether points are made without a request.
@@ -55,6 +75,9 @@ impl Points {
         let state = watch::Sender::new(PointState {
             stored,
             waiting: None,
+            is_making: false,
+            needs_round: false,
+            extended_until: None,
             hindrance: None,
             is_wanted: false,
         });
@@ -65,27 +88,63 @@ impl Points {
         self.state.borrow().stored.newest.clone()
     }
 
-    /// Makes the waiting point the newest one, if a round has reached it. Returns whether it has.
-    pub(super) fn adopt(&self, round: &LogRound) -> bool {
-        let is_wanted = !round.is_costly || !round.gaps.is_empty();
-        self.state.send_if_modified(|state| {
-            std::mem::replace(&mut state.is_wanted, is_wanted) != is_wanted
+    pub(super) fn begin_round(&self) {
+        self.state.send_modify(|state| state.needs_round = false);
+    }
+
+    /// Waits for a point that is later than the start of the last round.
+    pub(super) async fn wait_for_new(&self) {
+        // The sender lives as long as this call.
+        let _ = self
+            .state
+            .subscribe()
+            .wait_for(|state| state.needs_round)
+            .await;
+    }
+
+    /// Makes the waiting point the newest one, if a round has reached it. If the database `is_still_at`
+    /// the newest one, that gets the round's time, and no other is needed.
+    pub(super) fn adopt(
+        &self,
+        round: &LogRound,
+        is_still_at: impl Fn(&CompletePoint) -> bool,
+    ) -> PointUpdate {
+        let mut update = PointUpdate::None;
+        self.state.send_modify(|state| {
+            state.is_wanted = !round.is_costly || !round.gaps.is_empty();
+            state
+                .waiting
+                .take_if(|it| Some(it.point.time) <= round.spoilt_until);
+            let is_reached =
+                |it: &mut WaitingPoint| it.point.end <= round.end && it.point.time <= round.until;
+            let stored = &mut state.stored;
+            if let Some(reached) = state.waiting.take_if(is_reached) {
+                update = if reached.is_unchanged && reached.request <= stored.request {
+                    PointUpdate::Later
+                } else {
+                    PointUpdate::Changed
+                };
+                state.is_wanted &= !is_still_at(&reached.point);
+                stored.newest = Some(reached.point);
+                stored.request = stored.request.max(reached.request);
+            } else if state.waiting.is_none()
+                && let Some(newest) = stored.newest.as_mut().filter(|it| is_still_at(it))
+            {
+                state.is_wanted = false;
+                // A point that is being made may have an earlier time, and times must not go back.
+                if !state.is_making {
+                    update = PointUpdate::Later;
+                    newest.time = newest.time.max(round.until);
+                    state.extended_until = Some(newest.time);
+                }
+            }
         });
-        let is_spoilt =
-            |(point, _): &mut (CompletePoint, u64)| Some(point.time) <= round.spoilt_until;
-        self.state
-            .send_if_modified(|state| state.waiting.take_if(is_spoilt).is_some());
-        self.state.send_if_modified(|state| {
-            let is_reached = |(point, _): &mut (CompletePoint, u64)| {
-                point.end <= round.end && point.time <= round.until
-            };
-            let Some((point, request)) = state.waiting.take_if(is_reached) else {
-                return false;
-            };
-            state.stored.newest = Some(point);
-            state.stored.request = state.stored.request.max(request);
-            true
-        })
+        update
+    }
+
+    /// Returns whether the next segment must name objects of points.
+    pub(super) fn has_objects(&self) -> bool {
+        !self.state.borrow().stored.objects.is_empty()
     }
 
     /// Returns what the next segment records.
@@ -141,8 +200,19 @@ impl Points {
             let began = clock.monotonic();
             let request = *requests.borrow_and_update();
             let base = Arc::clone(&layers.borrow());
+            let mut extended = None;
+            self.state.send_modify(|state| {
+                state.is_making = true;
+                extended = state.extended_until.take();
+            });
+            if let Some(until) = extended {
+                maker.extend_last(until);
+            }
             let attempt = maker.make(&base.reader, &mut sink).await;
-            let interval = member.period / attempt.point.as_ref().map_or(RETRIES, |_| POINTS);
+            let interval = match attempt.point {
+                Ok(_) => member.cadence.between_points(),
+                Err(_) => member.cadence.period() / RETRIES,
+            };
             let now = clock.monotonic();
             let databases = base.databases.len();
             let debt = (member.budget.lock()).spend(now, attempt.cost, interval, databases);
@@ -152,10 +222,16 @@ impl Points {
             };
             tracing::debug!(cost = ?attempt.cost, ?debt, hindrance, "tried a complete point");
             self.state.send_modify(|state| {
-                state.waiting = attempt.point.ok().map(|point| (point, request));
+                state.waiting = attempt.point.ok().map(|point| WaitingPoint {
+                    point,
+                    request,
+                    is_unchanged: attempt.is_unchanged,
+                });
+                state.needs_round = state.waiting.is_some();
+                state.is_making = false;
                 state.hindrance = hindrance;
             });
-            let next = (began + interval).max(now + debt);
+            let next = next_tick(began, interval).max(now + debt);
             // The sender lives as long as this loop.
             let _ = state.wait_for(|state| state.waiting.is_none()).await;
             let left: Duration = next.saturating_sub(clock.monotonic());
@@ -223,13 +299,19 @@ mod tests {
             end: 50,
             details: Bytes::new(),
         };
-        (points.state).send_modify(|state| state.waiting = Some((point.clone(), 3)));
+        let waiting = WaitingPoint {
+            point: point.clone(),
+            request: 3,
+            is_unchanged: true,
+        };
+        (points.state).send_modify(|state| state.waiting = Some(waiting));
         let adopt = |end, second| {
-            points.adopt(&LogRound {
+            let round = LogRound {
                 end,
                 until: at(second),
                 ..LogRound::default()
-            })
+            };
+            points.adopt(&round, |_| false) == PointUpdate::Changed
         };
         assert!(!adopt(49, 6) && !adopt(51, 4));
         assert_eq!(points.take_for_segment().newest, None);

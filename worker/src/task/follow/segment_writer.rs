@@ -6,12 +6,12 @@
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
-use holdfast_collection::PackedObject;
+use holdfast_collection::PreparedObject;
 use holdfast_format::{Segment, SegmentGaps, SegmentPoints};
 use holdfast_source::{LogRound, LogSink};
 use holdfast_types::{ByteCount, Fault, ObjectRef, RelationId, SegmentId, Timestamp};
 
-use super::data_writer::DataWriter;
+use super::data_writer::{DataWriter, next_sequence};
 use crate::task::backup::span::note;
 use crate::task::halt::Halt;
 use crate::task::logged::misused;
@@ -48,6 +48,19 @@ impl<'a> SegmentWriter<'a> {
         }
     }
 
+    /// Returns whether a round has neither changes nor a new description.
+    pub(super) fn is_unchanged(&self, round: &LogRound) -> bool {
+        let known = self.description.as_ref();
+        self.parts.is_empty()
+            && self.pending.is_empty()
+            && known.is_some_and(|(bytes, _)| *bytes == round.description)
+    }
+
+    /// Makes the next segment replace the last one, which must have no changes.
+    pub(super) fn replace(&mut self, last: SegmentId) {
+        self.previous.0 = last.start;
+    }
+
     /// Builds the segment that ends with a round, and queues the objects that it names. The caller
     /// must queue the segment itself.
     pub(super) async fn finish(
@@ -55,7 +68,7 @@ impl<'a> SegmentWriter<'a> {
         round: &LogRound,
         gaps: SegmentGaps,
         points: Option<SegmentPoints>,
-    ) -> Result<(SegmentId, PackedObject), Halt> {
+    ) -> Result<(SegmentId, PreparedObject), Halt> {
         let (start, until) = self.previous;
         if round.end < start {
             return Err(misused("moved backwards in its log").into());
@@ -78,7 +91,7 @@ impl<'a> SegmentWriter<'a> {
                 until: until.max(round.until),
                 job: lease.task.job,
                 epoch: lease.epoch,
-                sequence: self.data.next_sequence()?,
+                sequence: next_sequence(&self.data.sequence)?,
             },
             description,
             details: round.details.clone(),
@@ -87,9 +100,9 @@ impl<'a> SegmentWriter<'a> {
             tail: std::mem::take(&mut self.pending).freeze(),
             points,
         };
-        let packed = self.data.log.pack_segment(&segment).await?;
+        let prepared = self.data.log.prepare_segment(&segment).await?;
         self.previous = (segment.id.end, segment.id.until);
-        Ok((segment.id, packed))
+        Ok((segment.id, prepared))
     }
 }
 

@@ -6,8 +6,8 @@
 //! Once the store takes an object again, the reader waits until the whole queue is uploaded.
 
 use bytes::Bytes;
-use holdfast_collection::{LogUpload, PackedObject};
-use holdfast_types::{ByteCount, LogReport, Timestamp};
+use holdfast_collection::{LogUpload, PreparedObject};
+use holdfast_types::{ByteCount, LogReport, SegmentId, Timestamp};
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -59,7 +59,7 @@ pub(super) struct QueuedObject {
     pub(super) upload: LogUpload,
     pub(super) bytes: ObjectBytes,
     /// `None` for an object that a later segment names.
-    pub(super) reach: Option<SegmentReach>,
+    pub(super) segment: Option<(SegmentId, SegmentReach)>,
 }
 
 struct UploadQueueState {
@@ -136,8 +136,8 @@ impl<'a> UploadQueue<'a> {
     /// Adds an object, and waits while the spool has no space for it. A segment has a report.
     pub(super) async fn push(
         &self,
-        (upload, bytes): PackedObject,
-        report: Option<LogReport>,
+        (upload, bytes): PreparedObject,
+        segment: Option<(SegmentId, LogReport)>,
     ) -> Result<(), Halt> {
         let bytes = self.keep(bytes).await?;
         self.state.send_modify(|state| {
@@ -147,10 +147,12 @@ impl<'a> UploadQueue<'a> {
             state.objects.push_back(Arc::new(QueuedObject {
                 upload,
                 bytes,
-                reach: report.as_ref().map(SegmentReach::of),
+                segment: segment
+                    .as_ref()
+                    .map(|(id, report)| (*id, SegmentReach::of(report))),
             }));
             state.blocked_by = None;
-            if let Some(report) = report {
+            if let Some((_, report)) = segment {
                 state.newest = report;
             }
         });
@@ -210,7 +212,7 @@ impl<'a> UploadQueue<'a> {
     /// Removes the oldest object. It must be durable, and a segment must be committed.
     pub(super) fn pop(&self) {
         self.state.send_modify(|state| {
-            if let Some(reach) = state.objects.pop_front().and_then(|object| object.reach) {
+            if let Some((_, reach)) = state.objects.pop_front().and_then(|object| object.segment) {
                 state.committed = reach;
                 state.releasable = Some(reach.end);
             }

@@ -4,14 +4,16 @@
 //! log reaches the collection even if the member is lost meanwhile.
 
 use bytes::Bytes;
-use holdfast_collection::LogUpload;
-use holdfast_types::{ByteCount, Fault, Party};
+use holdfast_collection::{DatabaseLog, LogUpload};
+use holdfast_format::StoredSegment;
+use holdfast_types::{ByteCount, Fault, Party, RelationId};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::MemberFollower;
+use super::pack_builder::PackBuilder;
 use super::upload_queue::{ObjectBytes, QueuedObject, UploadQueue};
 use crate::bounds::STORE_DEADLINE;
 use crate::task::backup::span::note;
@@ -38,6 +40,8 @@ struct LogUploader<'a> {
 pub(super) async fn run<'a>(
     member: &'a MemberFollower<'a>,
     queue: &'a UploadQueue<'a>,
+    database: RelationId,
+    log: DatabaseLog,
 ) -> Result<Infallible, Halt> {
     let context = member.context;
     let mut uploader = LogUploader {
@@ -45,15 +49,29 @@ pub(super) async fn run<'a>(
         queue,
         patience: MIN_PATIENCE,
     };
+    let mut packs = PackBuilder::new(context.shared.config.pack_span);
     let mut written = ByteCount(0);
     loop {
         let object = queue.first().await?;
         let bytes = uploader.read(&object).await?;
+        let segment = object.segment.map(|(id, _)| StoredSegment {
+            database,
+            id,
+            bytes: bytes.clone(),
+        });
+        // It goes first, so that an hour is complete when the next begins.
+        if let Some(pack) = segment.and_then(|it| packs.add(it, member.quiet.has(database))) {
+            let (upload, bytes) = log.prepare_pack(pack).await?;
+            uploader.upload(&upload, bytes).await?;
+            note(context, 0, upload.length());
+            written += upload.length();
+        }
         uploader.upload(&object.upload, bytes).await?;
         queue.set_stalled(false);
         note(context, 0, object.upload.length());
         written += object.upload.length();
-        if let Some(reach) = object.reach {
+        if let Some((_, reach)) = object.segment {
+            member.quiet.remove(database);
             let report = queue.progress(reach, std::mem::take(&mut written));
             member.report(report).await?;
             context.activity.committed(0);
@@ -128,7 +146,7 @@ impl LogUploader<'_> {
             }
             let reason = format!("an upload has not finished in {} s", took().as_secs());
             self.stall(&reason).await?;
-            wait = self.member.period.min(MAX_BACKOFF);
+            wait = self.member.cadence.period().min(MAX_BACKOFF);
         }
     }
 

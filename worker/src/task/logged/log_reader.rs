@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_collection::{CollectionStore, DatabaseLog};
+use holdfast_format::Segment;
 use holdfast_source::LogReader;
 use holdfast_types::{CompletePoint, Fault, LayerPath, RelationId, SegmentId};
 use std::collections::BTreeMap;
@@ -13,9 +14,6 @@ use std::fmt;
 use super::point_objects::decode_name;
 use crate::agent::Gate;
 use crate::task::activity::Activity;
-
-/// The number of segments that are read at once. Most are small, so latency dominates.
-const SEGMENTS_AHEAD: usize = 8;
 
 /// The collected log of one member.
 #[derive(Clone)]
@@ -53,18 +51,31 @@ impl MemberLog {
         Ok(bytes)
     }
 
-    /// Reads a segment, and returns the stream of its changes.
-    async fn changes_of(self, database: RelationId, id: SegmentId) -> Result<Changes, Fault> {
+    async fn stream_changes(
+        self,
+        database: RelationId,
+        ids: Vec<SegmentId>,
+    ) -> Result<Changes, Fault> {
         let log = self.open(database).await?;
-        let segment = log.segment(&id).await?;
-        let parts = stream::iter(segment.parts).then(move |part| {
-            let log = log.clone();
-            async move { log.data(&part).await }
+        let Self { gate, activity, .. } = self;
+        let segments = log.segments(&ids).map(move |segment| {
+            gate.check()?;
+            segment.map(|segment| stream_parts(log.clone(), segment))
         });
-        let all = parts.chain(stream::iter([Ok(segment.tail)]));
-        let counted = all.inspect_ok(move |bytes| self.activity.read(bytes.len() as u64));
-        Ok(counted.boxed())
+        let all = segments.try_flatten();
+        Ok(all
+            .inspect_ok(move |bytes| activity.read(bytes.len() as u64))
+            .boxed())
     }
+}
+
+/// Streams the changes of one segment.
+fn stream_parts(log: DatabaseLog, segment: Segment) -> Changes {
+    let parts = stream::iter(segment.parts).then(move |part| {
+        let log = log.clone();
+        async move { log.data(&part).await }
+    });
+    parts.chain(stream::iter([Ok(segment.tail)])).boxed()
 }
 
 #[async_trait]
@@ -94,7 +105,15 @@ impl LogReader for MemberLog {
         last: SegmentId,
     ) -> Result<Vec<SegmentId>, Fault> {
         let log = self.open(database).await?.on_timeline(last.timeline);
-        let mut run = log.run_from(start, Some(last.until)).await?;
+        let mut listed = log.list_from(start, Some(last.until)).await?;
+        // A longer quiet segment may have replaced it.
+        let replaces = |id: &SegmentId| {
+            (id.job, id.epoch, id.start) == (last.job, last.epoch, last.start) && *id > last
+        };
+        if listed.iter().any(replaces) {
+            listed.push(last);
+        }
+        let mut run = SegmentId::run_from(start, listed);
         // Quiet segments share their end.
         let is_earlier = |id: &SegmentId| (id.end, id.until) < (last.end, last.until);
         run.truncate(run.partition_point(is_earlier) + 1);
@@ -135,18 +154,20 @@ impl LogReader for MemberLog {
         Ok((log.data(&segment.description).await?, segment.details))
     }
 
-    async fn details(&self, database: RelationId, segment: SegmentId) -> Result<Bytes, Fault> {
-        let details = self.open(database).await?.segment(&segment).await?.details;
+    async fn details(
+        &self,
+        database: RelationId,
+        segments: &[SegmentId],
+    ) -> Result<Vec<Bytes>, Fault> {
+        let segments = self.open(database).await?.segments(segments);
         // A slice would keep the segment's rows in memory.
-        Ok(Bytes::copy_from_slice(&details))
+        let details = segments.map_ok(|segment| Bytes::copy_from_slice(&segment.details));
+        details.try_collect().await
     }
 
     fn changes(&self, database: RelationId, mut segments: Vec<SegmentId>) -> Changes {
         segments.retain(|id| id.start < id.end);
-        let own = self.clone();
-        stream::iter(segments)
-            .map(move |id| own.clone().changes_of(database, id))
-            .buffered(SEGMENTS_AHEAD)
+        stream::once(self.clone().stream_changes(database, segments))
             .try_flatten()
             .boxed()
     }

@@ -125,6 +125,10 @@ pub(super) async fn check(
             context.activity.read(segment.1);
         }
     }
+    if range.end.is_empty() {
+        let verifying = Box::pin(log.verify_quiet(&owner.1.full, &mut report));
+        context.read(doing, MANIFEST_DEADLINE, verifying).await?;
+    }
     let checkpoint = frontier.checkpoint(None, progress(context, &mut report));
     context.report(&reporter, checkpoint).await
 }

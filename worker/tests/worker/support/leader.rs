@@ -204,6 +204,7 @@ impl Conversation {
             sequence: report.sequence,
             accepted: fault.is_none(),
             fault: fault.as_ref().map(fault_to_wire),
+            newest_layer_micros: 0,
         }))
         .await;
     }

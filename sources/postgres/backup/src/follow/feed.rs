@@ -250,18 +250,34 @@ impl Feed {
     /// # Errors
     /// `Unavailable` if the follower must disconnect. That includes a shutdown of the server, which
     /// waits for the WAL sender.
-    pub(super) async fn rest(
+    pub(super) async fn rest<T>(
         &mut self,
         control: &Session,
-        duration: Duration,
-    ) -> Result<(), Fault> {
-        let pause = tokio::time::sleep(duration);
+        pause: impl Future<Output = T>,
+    ) -> Result<T, Fault> {
         if let FeedConnection::Stream { guard, .. } = &mut self.transport {
             guard.check().await?;
             return self.keep_alive_during(pause).await;
         }
         control.check_database_unwanted().await?;
         control.unless_database_wanted(pause.map(Ok)).await
+    }
+
+    pub(super) fn slot(&self) -> &str {
+        &self.names.slot
+    }
+
+    /// Closes the connections. The slot can still be advanced.
+    pub(super) async fn close(
+        &mut self,
+        server: &FollowedServer,
+        control: &Session,
+    ) -> Result<(), Fault> {
+        let closing = async {
+            self.transport = FeedConnection::Visiting(Box::new(server.clone()));
+            wait_until_free(control, &self.names.slot).await
+        };
+        control.with_database_locked(closing).await
     }
 
     /// See [`StreamGuard::renew`].

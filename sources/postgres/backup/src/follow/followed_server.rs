@@ -1,6 +1,7 @@
 //! The server that a follower and its maker of points connect to.
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_server::database_lock::yield_database;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{Purpose, Session, sql_state};
@@ -10,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio_postgres::error::SqlState;
 
+use super::idle::ServerActivity;
 use crate::PostgresMember;
 use crate::late_ddl::check_names;
 
@@ -74,15 +76,39 @@ impl FollowedServer {
     }
 
     /// Fails if the server shuts down. A smart shutdown waits for all sessions to end, and tells
-    /// only new ones.
-    pub(super) async fn check_running(&self) -> Result<(), Fault> {
+    /// only new ones. One follower in each `interval` looks for all.
+    pub(super) async fn check_running(&self, interval: Duration) -> Result<(), Fault> {
+        let now = self.member.env.clock.monotonic();
+        {
+            let mut next = self.member.next_probe.lock();
+            if now < *next {
+                return Ok(());
+            }
+            *next = now + interval;
+        }
         let connecting = Session::connect(&self.member.env, &self.dsn, Purpose::Control);
         match tokio::time::timeout(PROBE_TIMEOUT, connecting).await {
             Ok(Err(fault)) if sql_state(&fault) == Some(SqlState::CANNOT_CONNECT_NOW.code()) => {
+                // The others must see it too.
+                *self.member.next_probe.lock() = now;
                 Err(fault)
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns a look at the server that is at most `max_age` old. Fails if a statement wants the database.
+    pub(super) async fn read_activity(
+        &self,
+        session: &Session,
+        max_age: Duration,
+    ) -> Result<ServerActivity, Fault> {
+        let member = &self.member;
+        let activity = member.activity.read(&member.env, session, max_age).await?;
+        if activity.wanted.contains(&self.database) {
+            return Err(yield_database());
+        }
+        Ok(activity)
     }
 
     /// Checks that no object was renamed since the snapshot of `then`.

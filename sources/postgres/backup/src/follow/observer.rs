@@ -15,7 +15,7 @@ use holdfast_postgres_schema::{MaterializedView, PG_CLASS, definition_marks, seq
 use holdfast_postgres_server::identifier::qualified;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::plugin::Plugin;
-use holdfast_postgres_server::session::{LOCK_TIMEOUT, Session};
+use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::{Fault, Globals as Scope, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -113,6 +113,17 @@ impl Observer {
         &self.description
     }
 
+    /// Returns the snapshot of the last description.
+    pub(super) fn snapshot(&self) -> &str {
+        &self.details.snapshot
+    }
+
+    /// Returns whether the sequences are as in the last round.
+    pub(super) async fn has_same_sequences(&self, session: &Session) -> Result<bool, Fault> {
+        let values = read_sequences(session, &self.sequences).await?;
+        Ok(values == self.description.sequences_with(&self.details))
+    }
+
     pub(super) fn closed_databases(&self) -> &BTreeMap<String, Closure> {
         &self.closed_databases
     }
@@ -200,6 +211,7 @@ impl Observer {
         let is_unchanged = !is_new
             && !has_restart
             && sequences == self.details.sequences
+            && partitions == self.details.partitions
             && partitions != PartitionState::Unsteady;
         self.details = Details {
             snapshot: std::mem::take(&mut self.details.snapshot),
@@ -210,6 +222,7 @@ impl Observer {
             partitions,
             summary: None,
             rollup: None,
+            quiet_since: None,
         };
         Ok(Observation {
             description: self.encoded.clone(),
@@ -360,10 +373,6 @@ async fn read_sequences(
     names: &[String],
 ) -> Result<BTreeMap<Oid, SequenceState>, Fault> {
     let mut values = BTreeMap::new();
-    if names.is_empty() {
-        return Ok(values);
-    }
-    session.execute("SET lock_timeout = '50ms'").await?;
     let mut failures = 0;
     for batch in names.chunks(SEQUENCE_BATCH) {
         if read_batch(session, batch, &mut values).await.is_ok() {
@@ -375,9 +384,10 @@ async fn read_sequences(
             }
         }
     }
-    // This also reports a lost connection.
-    let usual = format!("SET lock_timeout = '{}s'", LOCK_TIMEOUT.as_secs());
-    session.execute(&usual).await?;
+    if failures > 0 {
+        // This reports a lost connection.
+        session.execute("SELECT").await?;
+    }
     Ok(values)
 }
 
@@ -389,7 +399,10 @@ async fn read_batch(
     // A name may belong to another sequence by now, so each row identifies its own.
     let select = |name: &String| format!("SELECT tableoid, last_value, is_called FROM {name}");
     let selects: Vec<String> = names.iter().map(select).collect();
-    let sql = selects.join(" UNION ALL ");
+    let sql = format!(
+        "SET LOCAL lock_timeout = '50ms'; {}",
+        selects.join(" UNION ALL ")
+    );
     for row in query_rows(session, "cannot read sequences", &sql).await? {
         values.insert(row.oid(0)?, (row.number(1)?, row.flag(2)));
     }

@@ -4,7 +4,7 @@
 //! round. A busy database takes a free seat, and one that has long been quiet gives its seat to a busy one.
 
 use holdfast_postgres_server::throttle::Connections;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, count_of};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,17 @@ const QUIET_TIME: Duration = Duration::from_secs(60);
 
 fn count_seats(usable: i64) -> i64 {
     (usable / CONNECTIONS_PER_SEAT).max(MIN_SEATS)
+}
+
+/// Describes the connections that the followers of `databases` keep, of `usable` ones.
+pub(crate) fn describe_standing(usable: i64, databases: i64) -> String {
+    let seated = databases.min(count_seats(usable));
+    format!(
+        "it keeps {} and up to {} open, and only {} while the server is idle",
+        count_of(seated * SEAT_CONNECTIONS, "connection"),
+        count_of(seated, "WAL sender"),
+        count_of(seated, "connection")
+    )
 }
 
 /// Returns the most connections that the followers of `databases` use, of `usable` ones.

@@ -66,7 +66,13 @@ impl Summaries {
         }
     }
 
-    /// Adds a round, and returns the rollup that it completes. The round must then be stored.
+    /// Notes that the definitions were still the same at a time.
+    pub(super) fn skip_to(&mut self, time: Timestamp) {
+        self.described_at = time;
+    }
+
+    /// Adds a round, and returns the rollup that it completes, unless that is empty. The round
+    /// must then be stored.
     pub(super) fn roll_up(
         &mut self,
         summary: Summary,
@@ -85,5 +91,6 @@ impl Summaries {
         };
         (Rollup::period_of(until) > Rollup::period_of(previous))
             .then(|| std::mem::replace(&mut self.rollup, next))
+            .filter(|rollup| rollup.summary != Summary::default())
     }
 }

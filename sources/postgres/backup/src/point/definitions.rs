@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::base::PointBase;
 use super::meter::Meter;
 use super::table_reads::{TableToScan, read_traits};
-use super::{FollowedServer, large_objects, sample};
+use super::{FollowedServer, large_objects, sample, work};
 use crate::late_ddl::ColumnTypes;
 use crate::omissions::OmittedObjects;
 use crate::preflight::relation::explain_whole;
@@ -145,6 +145,10 @@ impl PointDefinitions {
             sequences,
             types: ColumnTypes::of(session, layouts).await?,
         })
+    }
+
+    pub(super) fn count_objects(&self) -> usize {
+        self.marks.objects.len()
     }
 
     /// Returns the stored form of the catalog, with the names of these objects.
@@ -303,6 +307,7 @@ impl DumpedSchema {
         let options = DumpOptions::of_database(info, exported, now.exclusions.clone());
         let archive = dump_yielding(&tool, &dsn, &options, control, LockBackoff::none()).await?;
         drop(turn);
+        meter.add_work(work::estimate_schema(now.count_objects()));
         server.check_names(control).await?;
         meter.note(began, "the schema", "it is large, or changes often");
         Ok(Self {

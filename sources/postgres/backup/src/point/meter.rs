@@ -6,12 +6,14 @@ use holdfast_source::{PointAttempt, PointSink};
 use holdfast_types::{CompletePoint, Digest, Fault};
 use std::time::Duration;
 
-/// One attempt's sink and stopwatch. All time counts that is not known to be spent elsewhere.
+/// One attempt's sink and stopwatch. A point costs its [estimated work](super::work), or its time if that
+/// is less. A failed attempt costs its time.
 pub(super) struct Meter<'a> {
     env: Env,
     sink: &'a mut dyn PointSink,
     began: Duration,
     refunded: Duration,
+    work: Duration,
     /// The longest step, and the advice about it.
     costliest: Option<(Duration, String)>,
 }
@@ -23,6 +25,7 @@ impl<'a> Meter<'a> {
             sink,
             began: env.clock.monotonic(),
             refunded: Duration::ZERO,
+            work: Duration::ZERO,
             costliest: None,
         }
     }
@@ -31,9 +34,18 @@ impl<'a> Meter<'a> {
         self.env.clock.monotonic()
     }
 
-    /// Returns the cost so far.
+    /// Returns the time so far that is not known to be spent elsewhere.
     pub(super) fn cost(&self) -> Duration {
         self.now().saturating_sub(self.began + self.refunded)
+    }
+
+    pub(super) fn add_work(&mut self, work: Duration) {
+        self.work = self.work.saturating_add(work);
+    }
+
+    /// Counts the whole time of a step that has no estimate, and that began when the cost was `began`.
+    pub(super) fn add_time(&mut self, began: Duration) {
+        self.add_work(self.cost().saturating_sub(began));
     }
 
     /// Takes back time in which the server did no work.
@@ -58,10 +70,19 @@ impl<'a> Meter<'a> {
         name
     }
 
-    pub(super) fn finish(self, point: Result<CompletePoint, Fault>) -> PointAttempt {
+    pub(super) fn finish(
+        self,
+        point: Result<CompletePoint, Fault>,
+        is_unchanged: bool,
+    ) -> PointAttempt {
+        let cost = match point {
+            Ok(_) => self.cost().min(self.work),
+            Err(_) => self.cost(),
+        };
         PointAttempt {
             point,
-            cost: self.cost(),
+            is_unchanged,
+            cost,
             advice: self.costliest.map(|(_, advice)| advice),
         }
     }
@@ -72,16 +93,22 @@ impl<'a> Meter<'a> {
 pub(super) struct SharedObject(Option<(Digest, String)>);
 
 impl SharedObject {
+    /// Returns the name of the last object, if it has this content.
+    pub(super) fn find(&self, bytes: &[u8]) -> Option<String> {
+        let (digest, name) = self.0.as_ref()?;
+        (*digest == Digest::of(bytes)).then(|| name.clone())
+    }
+
     /// Returns the name of an object with this content.
     pub(super) async fn store(
         &mut self,
         bytes: Bytes,
         meter: &mut Meter<'_>,
     ) -> Result<String, Fault> {
-        let digest = Digest::of(&bytes);
-        if let Some((_, name)) = self.0.as_ref().filter(|(known, _)| *known == digest) {
-            return Ok(name.clone());
+        if let Some(name) = self.find(&bytes) {
+            return Ok(name);
         }
+        let digest = Digest::of(&bytes);
         let name = meter.put(bytes).await?;
         self.0 = Some((digest, name.clone()));
         Ok(name)

@@ -19,6 +19,7 @@ use super::UNLOCK;
 use super::bundles::Bundles;
 use super::meter::Meter;
 use super::table_reads::{RangeDigests, TableRead, TableToScan};
+use super::work::{estimate_scan, estimate_sending};
 use crate::PostgresMember;
 
 /// The number of copies of one level that become one copy of the next.
@@ -132,7 +133,15 @@ impl Scanner {
         if known.is_none() {
             lock_within_limit(session, table).await?;
         }
+        let began = meter.cost();
         let digests = table.read_digests(session).await?;
+        let rows = digests.values().map(|(rows, _)| rows).sum();
+        if table.has_addresses() {
+            let last_range = digests.keys().next_back().copied();
+            meter.add_work(estimate_scan(last_range.unwrap_or(0), rows));
+        } else {
+            meter.add_time(began);
+        }
         let (next, mut copies) = match known {
             Some(known) if known.digests.as_ref() == Some(&digests) => {
                 // New enum labels are watched from now on.
@@ -188,7 +197,7 @@ impl Scanner {
             file_node: table.layout.file_node,
             stamp: table.stamp.clone(),
             has_addresses: table.has_addresses(),
-            rows: digests.values().map(|(rows, _)| rows).sum(),
+            rows,
             copies,
         };
         let digests = Some(digests);
@@ -291,9 +300,13 @@ struct ScanWriter<'a, 'b> {
 impl ScanWriter<'_, '_> {
     async fn write(&mut self, mut rows: TableRead<'_>) -> Result<(), Fault> {
         let mut encoder = CopyEncoder::default();
+        let mut count = 0;
         loop {
+            count += 1;
             let has_more = rows.encode_next(&mut encoder).await?;
             if encoder.bytes.len() >= BATCH_BYTES || !has_more {
+                let work = estimate_sending(std::mem::take(&mut count), encoder.bytes.len());
+                self.meter.add_work(work);
                 let began = self.meter.now();
                 self.member.throttle.pass(encoder.bytes.len() as u64).await;
                 self.meter.refund(self.meter.now().saturating_sub(began));

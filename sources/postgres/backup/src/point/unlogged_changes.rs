@@ -18,6 +18,11 @@ pub(super) struct UnloggedChanges {
 }
 
 impl UnloggedChanges {
+    /// Notes that the tables were still as at the previous point at a later time.
+    pub(super) fn extend_last(&mut self, until: Timestamp) {
+        self.time = until;
+    }
+
     /// Takes the next point. Returns a stand-in if one of those tables differs from the previous one's.
     pub(super) fn find(
         &mut self,

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use super::SettleContext;
 use super::changes::ChangeCollector;
+use crate::follow::idle::is_slot_followed;
 use crate::follow::waiting_backup::ask_for_segments;
 use crate::plan::LogPlan;
 
@@ -86,7 +87,9 @@ impl SettleContext<'_> {
                     format!("neither it nor the replication slot has the changes from {start}");
                 return Err(self.unusable_log(Fault::not_found(message)));
             };
-            if slot.active_pid.is_none() {
+            if slot.active_pid.is_none()
+                && !is_slot_followed(&self.session, &log.names.slot).await?
+            {
                 let request =
                     WindowRequest::of(&log.names, log.plugin(), next_read(start, upto, bytes));
                 let session = self.member.data(&self.plan.name).await?;

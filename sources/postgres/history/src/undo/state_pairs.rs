@@ -334,8 +334,10 @@ impl<'a> UndoneChanges<'a> {
             });
             return Ok(());
         };
-        self.around = Some([before.time, after.time]);
-        if since.since(before.time).max(after.time.since(until)) > MAX_WIDENING {
+        let start = histories[0].date_state(&before, since).await?;
+        let end = histories[1].date_state(&after, until).await?;
+        self.around = Some([start, end]);
+        if since.since(start).max(end.since(until)) > MAX_WIDENING {
             return Ok(());
         }
         self.around = None;
@@ -343,8 +345,8 @@ impl<'a> UndoneChanges<'a> {
         let widened = list(pairs.iter().map(|pair| pair.name.clone()));
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
-        if !widened.is_empty() && (before.time, after.time) != (since, until) {
-            self.notes.push(format!("the log lacks the rows of {widened}, so all their changes from {} to {} are undone", before.time, after.time));
+        if !widened.is_empty() && (start, end) != (since, until) {
+            self.notes.push(format!("the log lacks the rows of {widened}, so all their changes from {start} to {end} are undone"));
         }
         Ok(())
     }

@@ -5,12 +5,16 @@
 
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::logged_state::LogSelection;
+use holdfast_postgres_state::quiet_period::QuietPeriod;
 use holdfast_types::{AsOf, Fault, Millis, TimeRequest, Timestamp, write_time_note};
 
 use super::SelectedDatabase;
 use super::log::{LogAddition, LogRestore};
 use super::unknown_objects::UnknownObjects;
 use crate::Finding;
+
+/// The object of a finding about the state that is restored.
+const RESTORE_POINT: &str = "restore point";
 
 /// A whole state of a database.
 struct EarlierState {
@@ -98,6 +102,15 @@ impl LogRestore<'_> {
             return Ok(None);
         }
         let state = self.find_last_state(selected, covered).await?;
+        if let Some(time) = Box::pin(self.find_equal_time(selected, &state)).await? {
+            let why = format!(
+                "{}, after which no change was found until {time}",
+                state.describe()
+            );
+            selected.findings = vec![Finding::changed(RESTORE_POINT, why)];
+            self.restore.notes.add(write_time_note(time));
+            return Ok(Some(state.extension));
+        }
         let Some(finding) = self.judge(selected, &state, gaps).await? else {
             let is_end = matches!(state.extension, LogAddition::None);
             let named = self.layer_reader.named_end(newest.layer).filter(|_| is_end);
@@ -109,6 +122,30 @@ impl LogRestore<'_> {
         Ok(Some(state.extension))
     }
 
+    /// Returns the requested time if the database was quiet from an earlier state until then.
+    async fn find_equal_time(
+        &self,
+        selected: &SelectedDatabase,
+        state: &EarlierState,
+    ) -> Result<Option<Timestamp>, Fault> {
+        let catalog = match &state.extension {
+            LogAddition::Point(point) => &point.stored.layer.catalog,
+            LogAddition::None | LogAddition::Log(_) => &selected.newest()?.catalog,
+        };
+        let database = catalog.relation_id(Oid(0));
+        let time = self.requested_time().filter(|it| *it > state.time);
+        let Some((time, segment)) = time.zip(self.log.last_segment(database)) else {
+            return Ok(None);
+        };
+        let Some(period) = QuietPeriod::read(self.log, database, segment).await? else {
+            return Ok(None);
+        };
+        // Only the log shows a change that was gone again by the next point.
+        let is_in_log = !period.has_large_objects && catalog.unlogged_tables().next().is_none();
+        let is_enough = is_in_log || !self.restore.job_options.strict;
+        Ok((is_enough && period.joins(state.time, time)).then_some(time))
+    }
+
     /// Returns what the user is told if an earlier state may be restored.
     async fn judge(
         &self,
@@ -116,7 +153,6 @@ impl LogRestore<'_> {
         state: &EarlierState,
         gaps: &UnknownObjects,
     ) -> Result<Option<Finding>, Fault> {
-        const OBJECT: &str = "restore point";
         let options = &self.restore.job_options;
         let Some((fallback, requested)) = options.fallback.as_ref().zip(self.requested_time())
         else {
@@ -127,7 +163,7 @@ impl LogRestore<'_> {
             TimeRequest::Time | TimeRequest::Latest => requested,
         } <= state.time;
         if is_requested {
-            return Ok(Some(Finding::changed(OBJECT, state.describe())));
+            return Ok(Some(Finding::changed(RESTORE_POINT, state.describe())));
         }
         let lag = requested.since(state.time);
         let why = format!(
@@ -138,7 +174,7 @@ impl LogRestore<'_> {
         );
         Ok(match fallback.request {
             _ if options.strict => None,
-            _ if lag <= fallback.recovery_point => Some(Finding::changed(OBJECT, why)),
+            _ if lag <= fallback.recovery_point => Some(Finding::changed(RESTORE_POINT, why)),
             TimeRequest::Latest => {
                 let lost = format!("what was committed until {requested}");
                 let help = "tables that the log covers can be restored further, by their names";
