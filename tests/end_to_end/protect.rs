@@ -1,6 +1,7 @@
 //! The cluster of one process that `holdfast protect` starts.
 
 mod application;
+mod bill;
 mod life;
 
 use holdfast_postgres_testing::{Options, Server};

@@ -1,13 +1,16 @@
 //! Protecting a new source as a careful administrator would. The command line and the console share it.
 
 mod alarms;
+mod bill;
 mod existing;
 
 use holdfast_proto::{v1, wire_to_fault};
 use holdfast_types::check::{DatabaseSize, Lack, MemberCheck, Need};
-use holdfast_types::{ByteCount, DEFAULT_POINT_BUDGET, ErrorCode, Fault, count_of};
+use holdfast_types::{ByteCount, DEFAULT_POINT_BUDGET, ErrorCode, Fault, FollowCadence, count_of};
 
 pub use self::alarms::Alarms;
+use self::bill::ServerBill;
+pub use self::bill::StoreRequests;
 pub use self::existing::ExistingBackups;
 use crate::api::ControlApi;
 use crate::cron::Cron;
@@ -56,7 +59,7 @@ pub struct Review {
     pub missing: Vec<Lack>,
     /// The tables that the log cannot follow, the largest first.
     pub weak_tables: Vec<Lack>,
-    /// What it will cost the servers, in sentences.
+    /// What it will cost the servers and their store, in sentences.
     pub costs: Vec<String>,
     /// What it works without, but should have: rights for restores, and limits that guard the servers.
     pub advice: Vec<Lack>,
@@ -111,12 +114,12 @@ impl Protection {
     /// Returns the request for its schedule, without keys. Repeating it creates nothing.
     #[must_use]
     pub fn request(&self, into: &str) -> v1::CreateScheduleRequest {
-        let option = |value: &String| v1::JobOption {
-            name: "recovery_point".to_owned(),
-            values: vec![value.clone()],
+        let option = |name: &str, value: &str| v1::JobOption {
+            name: name.to_owned(),
+            values: vec![value.to_owned()],
         };
         let (recurring, full) = if self.recovery_point.is_some() {
-            ("@hourly", "@daily")
+            ("@hourly", "@weekly")
         } else {
             ("@daily", "ALWAYS")
         };
@@ -139,7 +142,7 @@ impl Protection {
             restore_test: self.restore_test.clone().unwrap_or_default(),
             restore_test_into: self.restore_test_into.clone().unwrap_or_default(),
             options: self.recovery_point.as_ref().map(|it| v1::JobOptions {
-                given: vec![option(it)],
+                given: vec![option("recovery_point", it), option("compact", "true")],
             }),
             ..v1::CreateScheduleRequest::default()
         }
@@ -150,7 +153,7 @@ impl Protection {
     pub fn describe(&self) -> [(&'static str, String); 4] {
         let (backups, at_risk) = match &self.recovery_point {
             Some(time) => (
-                "a full every day, and an incremental every hour",
+                "a full every week, and an incremental every hour",
                 format!("the last {time}"),
             ),
             None => ("a full every day", "up to a day".to_owned()),
@@ -191,17 +194,20 @@ impl Protection {
             }),
             ..v1::CheckSourceRequest::default()
         };
+        let options = self.request("").options.unwrap_or_default().read()?;
         let mut review = Review::default();
+        let mut bills = Vec::new();
         for member in api.check_source(request).await?.members {
-            let check = read_check(&member)?;
+            let mut check = read_check(&member)?;
             review.servers.push(check.server);
             review.costs.extend(check.costs);
-            review.databases.extend(
-                check
-                    .sizes
-                    .into_iter()
-                    .filter(|it| self.covers(&it.database)),
-            );
+            check.sizes.retain(|it| self.covers(&it.database));
+            bills.push(ServerBill {
+                cadence: options.recovery_point.map(FollowCadence::of),
+                databases: u32::try_from(check.sizes.len()).unwrap_or(u32::MAX),
+                size: ByteCount(check.sizes.iter().map(|it| it.bytes).sum()),
+            });
+            review.databases.extend(check.sizes);
             for lack in check
                 .lacks
                 .into_iter()
@@ -237,6 +243,9 @@ impl Protection {
         if self.tests_itself() {
             review.costs.push(format!("a restore test needs about {size} of its disk while it runs, and as much for WAL and indexes"));
         }
+        review
+            .costs
+            .extend(bills.into_iter().flat_map(ServerBill::describe));
         Ok(review)
     }
 

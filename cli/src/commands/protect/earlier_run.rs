@@ -215,7 +215,9 @@ pub(super) async fn change(
         let read = |options: &Option<v1::JobOptions>| options.clone().unwrap_or_default().read();
         if read(&wanted.options)?.recovery_point != read(&schedule.options)?.recovery_point {
             changes.push(format!("--recovery-point {time}"));
-            request.options = wanted.options;
+            let mut options = wanted.options.unwrap_or_default();
+            options.given.retain(|it| it.name == "recovery_point");
+            request.options = Some(options);
         }
     }
     if changes.is_empty() {

@@ -64,7 +64,7 @@ pub(super) fn report_plan(
 }
 
 fn describe_review(review: &Review) -> String {
-    let mut text = "\nWhat it costs the server:\n".to_owned();
+    let mut text = "\nWhat it costs the server and the store:\n".to_owned();
     text.extend(review.costs.iter().map(|cost| format!("  {cost}\n")));
     if !review.advice.is_empty() {
         text += "\nAdvice for an administrator of the server:\n";

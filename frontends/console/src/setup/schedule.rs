@@ -62,7 +62,7 @@ async fn render(cx: &Context, source: &str, error: Option<&Fault>) -> Reply {
                 ("At risk", sentence(&at_risk)),
                 ("Restore test", sentence(&test)),
                 ("Rights", sentence(review.describe_rights())),
-                ("Cost for the server", html! { @for cost in &review.costs { p { (sentence(cost)) "." } } }),
+                ("Cost for the server and the store", html! { @for cost in &review.costs { p { (sentence(cost)) "." } } }),
             ])))
             div.card.pad.stack {
                 h3 { "Who is told" }
