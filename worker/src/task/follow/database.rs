@@ -436,7 +436,7 @@ impl<'a> DatabaseFollower<'a> {
         self.queue_segment(segment).await
     }
 
-    /// Makes the last quiet segment the database's own, because no longer one will replace it.
+    /// Makes the last quiet segment the database's own, because no other will replace it.
     async fn end_streak(&mut self) -> Result<(), Halt> {
         self.streak = QuietStreak::default();
         match self.quiet.take() {
