@@ -1,8 +1,10 @@
 //! Follows the first backup of a new schedule, and has it tested.
 
-use holdfast_client::{ControlApi, Health, SourceState, find_schedules, parse_instant, v1};
+use holdfast_client::{
+    ControlApi, Event, Health, SourceState, SourceStatus, find_schedules, parse_instant, v1,
+};
 use holdfast_proto::wire_to_fault;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Timestamp};
 use std::time::Duration;
 
 use crate::context::Context;
@@ -26,8 +28,7 @@ pub(super) async fn check_health(
     let deadline = clock.monotonic() + RECOVERY_TIME;
     loop {
         let health = Health::ask(api, v1::ListJobsRequest::default()).await?;
-        let sources = health.by_source(clock.now()).sources;
-        let Some(source) = sources.into_iter().find(|source| source.name == name) else {
+        let Some(source) = judge_source(&health, name, clock.now()) else {
             return Ok(SourceState::NoBackup);
         };
         if source.state != SourceState::AtRisk || clock.monotonic() > deadline {
@@ -43,6 +44,18 @@ pub(super) async fn check_health(
         }
         tokio::time::sleep(HEALTH_INTERVAL).await;
     }
+}
+
+/// An object that nothing protects puts a source at risk, whether its follower or its newest backup
+/// says so. Just after a backup, only that does.
+fn judge_source(health: &Health, name: &str, now: Timestamp) -> Option<SourceStatus> {
+    let sources = health.by_source(now).sources;
+    let mut source = sources.into_iter().find(|source| source.name == name)?;
+    let mut alerts = health.alerts(now).into_iter();
+    if alerts.any(|it| it.event == Event::Unprotected && source.problems.contains(&it.problem)) {
+        source.state = SourceState::AtRisk;
+    }
+    Some(source)
 }
 
 /// Returns whether a schedule with this label is paused.
@@ -122,5 +135,33 @@ pub(super) async fn follow(
             () = &mut interrupted => return Ok(Exit::Interrupted),
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incomplete_backup_puts_only_its_own_source_at_risk() {
+        let now = "2026-12-23T12:00:00Z";
+        let mut health = Health::default();
+        health.status.cluster_id = "ab".to_owned();
+        health.status.leader = 1;
+        for (name, incomplete_job) in [("bank", 0), ("shop", 7)] {
+            health.sources.push(v1::Source {
+                name: name.to_owned(),
+                protection: vec![v1::Protection {
+                    until: now.to_owned(),
+                    incomplete_job,
+                    ..v1::Protection::default()
+                }],
+                ..v1::Source::default()
+            });
+        }
+        let now = now.parse().expect("a time");
+        let judge = |name| judge_source(&health, name, now).map(|it| it.state);
+        assert_eq!(judge("shop"), Some(SourceState::AtRisk));
+        assert_eq!(judge("bank"), Some(SourceState::Unscheduled));
     }
 }
