@@ -6,10 +6,14 @@ use holdfast_postgres_server::identifier::{literal, qualified, quote};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{query_rows, run};
 use holdfast_types::Fault;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use std::collections::BTreeSet;
 
 /// The prefix of the mark that holds a part's note.
 const NOTED: &str = "noted/";
+
+/// A note is stored in ASCII, because the database's encoding may lack its characters.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The location of one restored database's marks. They are stored in that database, and dropped
 /// when the restore ends.
@@ -118,7 +122,7 @@ impl Marks {
         let rows = query_rows(session, "cannot read the restore's progress records", &sql).await?;
         Ok(rows
             .into_iter()
-            .map(|row| (row.text(0), row.text(1)))
+            .map(|row| (row.text(0), read_note(&row.text(1))))
             .collect())
     }
 
@@ -134,7 +138,7 @@ impl Marks {
             "INSERT INTO {} VALUES ({}, {}) ON CONFLICT (mark) DO UPDATE SET note = excluded.note;",
             self.table(),
             literal(mark),
-            literal(note)
+            quote_note(note)
         )
     }
 
@@ -169,7 +173,7 @@ impl Marks {
             "INSERT INTO {} VALUES ({}, {});",
             self.table(),
             literal(mark),
-            note.map_or("NULL".to_owned(), literal)
+            note.map_or("NULL".to_owned(), quote_note)
         )
     }
 
@@ -208,6 +212,14 @@ impl Marks {
         );
         run(session, "cannot end a phase of the restore", &sql).await
     }
+}
+
+fn quote_note(note: &str) -> String {
+    literal(&utf8_percent_encode(note, ESCAPED).to_string())
+}
+
+fn read_note(stored: &str) -> String {
+    percent_decode_str(stored).decode_utf8_lossy().into_owned()
 }
 
 /// Lets a session commit without waiting for the disk, for a phase of many small steps. The phase
