@@ -325,6 +325,27 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
 }
 
 #[test]
+fn tables_whose_names_print_alike_are_told_apart() {
+    let accident = Accident::stage(
+        r#"CREATE SCHEMA a; CREATE SCHEMA "a.b";
+        CREATE TABLE a."b.c" (id int PRIMARY KEY); INSERT INTO a."b.c" VALUES (1);
+        CREATE TABLE "a.b".c (id int PRIMARY KEY); INSERT INTO "a.b".c VALUES (2);
+        CREATE UNLOGGED TABLE a."b.d" (id int); CREATE UNLOGGED TABLE "a.b".d (id int);
+        CREATE UNLOGGED TABLE a."b.e" (id int); CREATE UNLOGGED TABLE "a.b".e (id int)"#,
+        r#"DELETE FROM a."b.c"; DELETE FROM "a.b".c;
+        INSERT INTO a."b.d" VALUES (1); INSERT INTO "a.b".e VALUES (1)"#,
+    );
+    let read_twins = || [r#"a."b.c""#, r#""a.b".c"#].map(|it| accident.rows(it));
+    accident.undo(r#"--table '"a.b".c' --yes"#).assert_ok();
+    assert_eq!(read_twins(), ["", "(2)"]);
+
+    let rest = accident.undo(r#"-T '"a.b".c' -T '"a.b".d' --yes"#);
+    assert_ends(&rest, 8, "a.b.d is not undone");
+    assert_ends(&rest, 8, "a.b.e is not undone");
+    assert_eq!(read_twins(), ["(1)", "(2)"]);
+}
+
+#[test]
 fn no_cascade_removes_the_rows_that_come_back() {
     let accident = Accident::stage(
         "CREATE TABLE users (id int PRIMARY KEY, mail text UNIQUE); INSERT INTO users VALUES (1, 'a');

@@ -2,6 +2,7 @@
 
 use holdfast_postgres_layer::catalog::Partitions;
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::{Fault, NamePattern};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ pub(crate) struct TablePatterns {
     database: String,
     patterns: Vec<NamePattern>,
     /// The partitions of the tables that match, and perhaps their other names.
-    others: BTreeSet<String>,
+    others: BTreeSet<QualifiedName>,
 }
 
 impl TablePatterns {
@@ -29,11 +30,11 @@ impl TablePatterns {
         for catalog in catalogs.filter(|it| !patterns.is_empty() && !it.partitions.is_empty()) {
             let partitions = Partitions::new(catalog);
             for layout in catalog.relations.iter().map(|entry| &entry.layout) {
-                if own.has(&layout.display_name()) {
+                if own.has(&layout.qualified_name()) {
                     let names = partitions
                         .of(layout.oid)
                         .into_iter()
-                        .map(|it| it.layout.display_name());
+                        .map(|it| it.layout.qualified_name());
                     own.others.extend(names);
                 }
             }
@@ -43,10 +44,10 @@ impl TablePatterns {
 
     /// Also selects the other names of the tables that match, unless several tables had such a name.
     pub(crate) fn follow_renames(&mut self, history: &JoinedHistory<'_>) {
-        let mut owners: BTreeMap<String, BTreeSet<Oid>> = BTreeMap::new();
+        let mut owners: BTreeMap<QualifiedName, BTreeSet<Oid>> = BTreeMap::new();
         for layout in history.list_layouts().filter(|_| !self.patterns.is_empty()) {
             owners
-                .entry(layout.display_name())
+                .entry(layout.qualified_name())
                 .or_default()
                 .insert(layout.oid);
         }
@@ -58,18 +59,19 @@ impl TablePatterns {
         self.others.extend(others.map(|(name, _)| name));
     }
 
-    /// Whether a pattern matches a `schema.table`.
-    pub(crate) fn has(&self, table: &str) -> bool {
-        // Either name may contain a dot.
-        let mut splits = table
-            .match_indices('.')
-            .map(|(at, _)| [self.database.as_str(), &table[..at], &table[at + 1..]]);
-        self.others.contains(table)
-            || splits.any(|name| self.patterns.iter().any(|it| it.matches(&name)))
+    /// Whether a pattern matches a table.
+    pub(crate) fn has(&self, table: &QualifiedName) -> bool {
+        let parts = [self.database.as_str(), &table.schema, &table.name];
+        self.others.contains(table) || self.patterns.iter().any(|it| it.matches(&parts))
     }
 
     /// Like [`Self::has`], but no pattern at all selects every table.
-    pub(crate) fn selects(&self, table: &str) -> bool {
+    pub(crate) fn selects(&self, table: &QualifiedName) -> bool {
         self.patterns.is_empty() || self.has(table)
+    }
+
+    /// Whether it selects any table that a summary may mean by a name.
+    pub(crate) fn may_select(&self, printed: &str) -> bool {
+        self.patterns.is_empty() || QualifiedName::list_readings(printed).any(|it| self.has(&it))
     }
 }

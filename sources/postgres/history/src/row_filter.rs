@@ -96,7 +96,7 @@ pub(crate) async fn find_matches(
         names.extend(
             it.tables
                 .into_keys()
-                .filter(|name| test.tables.selects(name)),
+                .filter(|name| test.tables.may_select(name)),
         );
     };
     test.pass_all(history, &mut note).await?;

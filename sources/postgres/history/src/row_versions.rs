@@ -212,15 +212,15 @@ fn find_table<'a, 'b>(
     for history in databases {
         let patterns = TablePatterns::new(&JoinedHistory::of(history), &query.scope.tables)?;
         for layout in history.list_layouts().filter(|it| it.handling.has_rows()) {
-            if patterns.has(&layout.display_name()) {
-                found.insert(
-                    format!("{}.{}", history.name, layout.display_name()),
-                    (history, layout),
-                );
+            if patterns.has(&layout.qualified_name()) {
+                found.insert((&history.name, layout.qualified_name()), (history, layout));
             }
         }
     }
-    let names = Vec::from_iter(found.keys().take(10).cloned()).join(", ");
+    let names = found
+        .keys()
+        .map(|(database, table)| format!("{database}.{table}"));
+    let names = Vec::from_iter(names.take(10)).join(", ");
     match (found.pop_first(), found.is_empty()) {
         (None, _) => Err(Fault::not_found(format!(
             "the backup has no table {}",

@@ -75,7 +75,7 @@ impl<'a> TransactionTest<'a> {
         };
         let weights = tables
             .iter()
-            .filter(|(table, _)| self.tables.selects(table))
+            .filter(|(table, _)| self.tables.may_select(table))
             .filter_map(|(_, counts)| {
                 let weight = counts.zip(mask, u64::min).weight();
                 // A stand-in without a net change was an update, as far as anybody knows.
@@ -86,9 +86,9 @@ impl<'a> TransactionTest<'a> {
     }
 
     fn weigh_schema(&self, schema: &BTreeMap<String, SchemaChange>) -> Option<u64> {
-        let changes = schema
-            .iter()
-            .filter(|(object, _)| self.counts(ChangeKind::Schema) && self.tables.selects(object));
+        let changes = schema.iter().filter(|(object, _)| {
+            self.counts(ChangeKind::Schema) && self.tables.may_select(object)
+        });
         changes
             .map(|(_, change)| {
                 if *change == SchemaChange::DroppedTable {

@@ -30,6 +30,7 @@ mod rights;
 mod script;
 mod staging;
 mod state_pairs;
+mod table_names;
 mod transaction_set;
 mod undone_changes;
 mod writes;

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
+use crate::qualified_name::QualifiedName;
+
 /// A byte position in a server's write-ahead log. It prints as in PostgreSQL: `16/B374D848`.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
@@ -293,6 +295,11 @@ impl Layout {
     #[must_use]
     pub fn display_name(&self) -> String {
         format!("{}.{}", self.schema, self.name)
+    }
+
+    #[must_use]
+    pub fn qualified_name(&self) -> QualifiedName {
+        QualifiedName::new(&self.schema, &self.name)
     }
 
     /// Whether `other` has the same key, and the same columns by attnum, type and format. Names may

@@ -11,6 +11,7 @@ pub mod lock_capacity;
 pub mod pgoutput;
 pub mod plugin;
 pub mod provider;
+pub mod qualified_name;
 pub mod replication;
 pub mod search_path;
 pub mod session;

@@ -8,6 +8,7 @@ use holdfast_postgres_layer::gaps::{ALTERED, find_gaps};
 use holdfast_postgres_layer::lineage::{LayerCatalog, broken};
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_source::{LayerReader, LogReader};
 use holdfast_types::{Fault, Position, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +40,7 @@ pub struct TableStates {
     /// The wanted tables whose rows are known so far.
     tables: BTreeSet<Oid>,
     /// The names of the wanted tables whose rows are unknown, each with the reason.
-    pub gaps: BTreeMap<String, String>,
+    pub gaps: BTreeMap<QualifiedName, String>,
 }
 
 /// Where the rows come from.
@@ -93,7 +94,7 @@ impl TableStates {
                 return true;
             };
             self.gaps
-                .insert(entry.layout.display_name(), why.to_owned());
+                .insert(entry.layout.qualified_name(), why.to_owned());
             false
         });
         Ok(())

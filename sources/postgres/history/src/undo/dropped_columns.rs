@@ -7,6 +7,7 @@ use holdfast_postgres_layer::catalog::{RelationEntry, RelationStamp};
 use holdfast_postgres_log::visibility::low_bits;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within};
 use holdfast_postgres_state::segment::SegmentState;
@@ -27,7 +28,7 @@ const ROOT: &str = "SELECT coalesce(pg_partition_root($1::oid), $1::oid::regclas
 
 /// Columns of one table, and the last whole state that has them.
 pub(super) struct DroppedColumns<'a> {
-    pub(super) name: String,
+    pub(super) name: QualifiedName,
     pub(super) columns: Vec<Column>,
     pub(super) history: &'a DatabaseHistory<'a>,
     pub(super) base: WholeTable,
@@ -85,11 +86,11 @@ impl<'a> UndoneChanges<'a> {
             .history
             .list_layouts()
             .filter(|it| it.handling.has_rows());
-        let layouts = Vec::from_iter(layouts.filter(|it| self.included.has(&it.display_name())));
-        let chosen = self.choose(layouts.iter().map(|it| it.display_name()).collect());
+        let layouts = Vec::from_iter(layouts.filter(|it| self.included.has(&it.qualified_name())));
+        let chosen = self.choose(layouts.iter().map(|it| it.qualified_name()).collect());
         let layouts = layouts
             .into_iter()
-            .filter(|it| chosen.contains(&it.display_name()));
+            .filter(|it| chosen.contains(&it.qualified_name()));
         let mut oids = Vec::from_iter(layouts.map(|it| it.oid));
         oids.sort_unstable();
         oids.dedup();
@@ -201,7 +202,7 @@ impl<'a> UndoneChanges<'a> {
                 None => false,
             };
             let found = DroppedColumns {
-                name: base.entry.layout.display_name(),
+                name: base.entry.layout.qualified_name(),
                 history,
                 next: next.filter(|_| is_logged),
                 columns: vec![column],

@@ -1,5 +1,6 @@
 //! Names the tables that the changes may have reached, and that the undo does not cover.
 
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
 use holdfast_types::undo::{UndoPart, UndoPlan};
@@ -11,37 +12,49 @@ use super::{UndoTable, UndoWork};
 use crate::patterns::TablePatterns;
 
 /// Each of some tables, with itself and with all that it inherits from.
-const ANCESTORS: &str = "WITH RECURSIVE names(oid, name) AS NOT MATERIALIZED (
-    SELECT c.oid, n.nspname || '.' || c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-), up(name, oid) AS (
-    SELECT name, oid FROM names WHERE name = ANY ($1)
-    UNION SELECT name, inhparent FROM up JOIN pg_inherits ON inhrelid = oid
-) SELECT up.name, oid, names.name FROM up JOIN names USING (oid)";
-
-const LIVE_TABLES: &str = "SELECT n.nspname || '.' || c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-    WHERE c.relkind IN ('r', 'p')";
+const ANCESTORS: &str = "WITH RECURSIVE names(oid, schema, name) AS NOT MATERIALIZED (
+    SELECT c.oid, n.nspname::text, c.relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+), up(schema, name, oid) AS (
+    SELECT schema, name, oid FROM names WHERE (schema, name) IN (SELECT * FROM unnest($1::text[], $2::text[]))
+    UNION SELECT schema, name, inhparent FROM up JOIN pg_inherits ON inhrelid = oid
+) SELECT up.schema, up.name, names.schema, names.name, oid FROM up JOIN names USING (oid)";
 
 /// The tables with rows that inherit from another.
-const HEIRS: &str = "SELECT n.nspname || '.' || c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+const HEIRS: &str = "SELECT n.nspname::text, c.relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE c.relkind = 'r' AND c.oid IN (SELECT inhrelid FROM pg_inherits)";
 
-/// Refuses a pattern that matches no table, because it is probably mistyped.
-pub(super) async fn check_patterns(
+/// A row of [`ANCESTORS`].
+struct Descent {
+    table: QualifiedName,
+    ancestor: QualifiedName,
+    ancestor_oid: u32,
+}
+
+async fn read_ancestors(
     session: &Session,
+    tables: &[QualifiedName],
+) -> Result<Vec<Descent>, Fault> {
+    let schemas = Vec::from_iter(tables.iter().map(|it| &it.schema));
+    let names = Vec::from_iter(tables.iter().map(|it| &it.name));
+    let rows = session.query(ANCESTORS, &[&schemas, &names]).await?;
+    let descents = rows.iter().map(|row| Descent {
+        table: QualifiedName::new(row.get(0), row.get(1)),
+        ancestor: QualifiedName::new(row.get(2), row.get(3)),
+        ancestor_oid: row.get(4),
+    });
+    Ok(descents.collect())
+}
+
+/// Refuses a pattern that matches no table, because it is probably mistyped.
+pub(super) fn check_patterns<'a>(
     changes: &UndoneChanges<'_>,
-    patterns: impl Iterator<Item = &String>,
+    patterns: impl Iterator<Item = &'a String>,
 ) -> Result<(), Fault> {
     let history = &changes.history;
     for text in patterns {
         let pattern = TablePatterns::new(history, std::slice::from_ref(text))?;
-        let mut stored = history.list_layouts();
-        if stored.any(|it| pattern.has(&it.display_name()))
-            || changes.changed.iter().any(|it| pattern.has(it))
-        {
-            continue;
-        }
-        let live = session.query(LIVE_TABLES, &[]).await?;
-        if !live.iter().any(|row| pattern.has(row.get(0))) {
+        let mut known = changes.names.iter().chain(&changes.changed);
+        if !known.any(|it| pattern.has(it)) {
             let message = format!(
                 "no table of database {} matches {text}",
                 history.last().name
@@ -79,24 +92,27 @@ pub(super) async fn describe(
     work: &UndoWork,
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
-    let names = Vec::from_iter(changes.left_out.iter().chain(&changes.unlogged));
+    let names = Vec::from_iter(changes.left_out.iter().chain(&changes.unlogged).cloned());
     if names.is_empty() {
         return Ok(());
     }
-    let mut reached: BTreeMap<String, String> = BTreeMap::new();
-    for row in session.query(ANCESTORS, &[&names]).await? {
-        let table: String = row.get(0);
-        let ancestor: &str = row.get(2);
+    let mut reached: BTreeMap<QualifiedName, String> = BTreeMap::new();
+    for Descent {
+        table,
+        ancestor,
+        ancestor_oid,
+    } in read_ancestors(session, &names).await?
+    {
         let mut keys = work
             .foreign_keys
             .iter()
-            .filter(|key| key.child.oid == row.get::<_, u32>(1));
+            .filter(|key| key.child.oid == ancestor_oid);
         if let Some(key) = keys.find(|key| work.tables.iter().any(|it| it.cascades_through(key))) {
             reached.insert(
                 table,
                 format!("a cascade from {} may have changed it", key.parent.name),
             );
-        } else if ancestor != table && changes.included.has(ancestor) {
+        } else if ancestor != table && changes.included.has(&ancestor) {
             reached.insert(table, format!("it inherits from {ancestor}"));
         }
     }
@@ -123,8 +139,7 @@ pub(super) async fn describe(
         changes
             .left_out
             .iter()
-            .filter(|it| !reached.contains_key(*it))
-            .cloned(),
+            .filter(|it| !reached.contains_key(*it)),
     );
     let has_triggers = work.tables.iter().any(|table| table.live.has_triggers);
     if !others.is_empty() && (has_triggers || !reached.is_empty() || changes.chosen.is_some()) {
@@ -143,7 +158,7 @@ pub(super) async fn describe_unread_heirs(
     part: &UndoPart,
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
-    let is_unread = |name: &String| match part {
+    let is_unread = |name: &QualifiedName| match part {
         UndoPart::Whole => false,
         UndoPart::Transactions(choice) => {
             choice.commits.is_empty()
@@ -156,13 +171,12 @@ pub(super) async fn describe_unread_heirs(
         .query(HEIRS, &[])
         .await?
         .into_iter()
-        .map(|row| row.get(0));
-    let heirs =
-        Vec::from_iter(heirs.filter(|it: &String| is_unread(it) && !changes.excluded.has(it)));
-    let mut parents: BTreeMap<String, String> = BTreeMap::new();
-    for row in session.query(ANCESTORS, &[&heirs]).await? {
-        if row.get::<_, &str>(0) != row.get::<_, &str>(2) && changes.included.has(row.get(2)) {
-            parents.insert(row.get(0), row.get(2));
+        .map(|row| QualifiedName::new(row.get(0), row.get(1)));
+    let heirs = Vec::from_iter(heirs.filter(|it| is_unread(it) && !changes.excluded.has(it)));
+    let mut parents = BTreeMap::new();
+    for descent in read_ancestors(session, &heirs).await? {
+        if descent.table != descent.ancestor && changes.included.has(&descent.ancestor) {
+            parents.insert(descent.table, descent.ancestor);
         }
     }
     plan.problems.extend(parents.into_iter().map(|(heir, parent)| {

@@ -2,6 +2,7 @@
 
 use holdfast_postgres_server::identifier::{literal, qualified};
 use holdfast_postgres_server::layout::{Column, FileNode, Layout, Oid};
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
 
@@ -75,8 +76,7 @@ pub(super) struct LiveTable {
     pub(super) oid: Oid,
     /// Whether it is the table of the backup itself, so that its columns have kept their numbers.
     pub(super) is_original: bool,
-    /// For messages.
-    pub(super) name: String,
+    pub(super) name: QualifiedName,
     /// For statements.
     pub(super) quoted: String,
     /// The table itself, and those that it is a partition of.
@@ -136,7 +136,7 @@ impl LiveTable {
         Ok(Some(Self {
             oid: Oid(oid),
             is_original: oid == original,
-            name: format!("{schema}.{name}"),
+            name: QualifiedName::new(schema, name),
             quoted: qualified(schema, name),
             columns: columns.collect(),
             file_node: FileNode(row.get(6)),

@@ -17,6 +17,7 @@ use super::later_rows::LaterRows;
 use super::live_constraints::read_foreign_keys;
 use super::moves::{Commits, RowMoves};
 use super::repairs::Repairs;
+use super::table_names::TableNames;
 use super::undone_changes::{TableChanges, UndoneChanges, choose_database};
 use super::{
     PreparedUndo, UndoTable, UndoWork, dropped_columns, left_out, report, rights, staging,
@@ -39,25 +40,22 @@ impl PreparedUndo {
         let history = choose_database(chains, undo)?;
         let newest = history.last();
         let name = &name_live_database(newest, undo)?;
-        let mut changes = Box::pin(UndoneChanges::find(
-            history,
-            undo,
-            LiveDatabase { server, name },
-        ))
-        .await?;
         let session = RestoreServer::new(env.clone(), server.clone())
             .session(name)
             .await?;
         if session.info().in_recovery {
             return Err(Fault::precondition("the server is a standby").hint("name its primary"));
         }
+        let names = TableNames::read(&history, &session).await?;
+        let live = LiveDatabase { server, name };
+        let mut changes = Box::pin(UndoneChanges::find(history, names, undo, live)).await?;
         let is_same = is_same_database(&session, newest.newest()).await?;
         let mut plan = begin_plan(name, &mut changes, undo);
         if is_same == Some(false) {
             describe_other_database(newest, undo, &mut plan);
         }
         let patterns = undo.scope.tables.iter().chain(&undo.exclude_tables);
-        left_out::check_patterns(&session, &changes, patterns).await?;
+        left_out::check_patterns(&changes, patterns)?;
         let history = &changes.history;
         let commits = &changes.commits;
         let moves = Box::pin(RowMoves::find(
@@ -206,7 +204,7 @@ async fn compare_all(
         let name = own.name();
         let is_one_of_several = matches!(own, TableChanges::Columns(_)) && changes.tables.len() > 1;
         steps.begin(
-            format!("comparing the rows of {}", name.escape_debug()),
+            format!("comparing the rows of {}", name.to_string().escape_debug()),
             0,
             0,
         );

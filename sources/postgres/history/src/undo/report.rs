@@ -131,7 +131,7 @@ pub(super) async fn count_rows(
                 truncations: 0,
             };
             tables.push(TableUndo {
-                table: table.live.name.clone(),
+                table: table.live.name.to_string(),
                 rows,
                 conflicts: row.number(3)?,
                 samples: Vec::new(),

@@ -72,7 +72,10 @@ async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Resul
         "after"
     };
     let mut script = vec![
-        format!("\n-- {} {when} the changes\n", printable(&table.live.name)),
+        format!(
+            "\n-- {} {when} the changes\n",
+            printable(&table.live.name.to_string())
+        ),
         table.create_staged(side),
     ];
     script.extend(
@@ -88,7 +91,7 @@ fn select_conflicts(work: &UndoWork) -> String {
     let select = |table: &UndoTable| {
         format!(
             "SELECT {} AS \"table\", {} AS \"row\", holdfast_conflict AS conflict, holdfast_applies AS overwritten\n  FROM {} t WHERE holdfast_conflict IS NOT NULL",
-            literal(&table.live.name),
+            literal(&table.live.name.to_string()),
             table.row_name(),
             table.target()
         )

@@ -7,6 +7,7 @@
 use holdfast_postgres_layer::lineage::broken;
 use holdfast_postgres_log::summary::OtherTransactions;
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_state::moment::TableStates;
 use holdfast_postgres_state::{DatabaseState, SelectedRelation};
 use holdfast_types::changes::{ChangeFilter, RowCounts, TransactionId, TransactionSummary};
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 use super::moves::Commits;
 use super::own_keys::OwnKeys;
+use super::table_names::SHARED_COUNTS;
 use super::transaction_set::TableSteps;
 use super::undone_changes::{TableChanges, UndoneChanges, list};
 use crate::listing;
@@ -39,7 +41,7 @@ pub(super) struct ChainState<'a> {
 
 /// A table, and the states to compare.
 pub(super) struct TablePair<'a> {
-    pub(super) name: String,
+    pub(super) name: QualifiedName,
     oid: Oid,
     pub(super) states: Arc<[ChainState<'a>; 2]>,
     /// The only rows to compare, if others were changed by other transactions.
@@ -96,17 +98,11 @@ impl<'a> UndoneChanges<'a> {
         &mut self,
         histories: [&'a DatabaseHistory<'a>; 2],
         [before, after]: [TableStates; 2],
-        names: &BTreeSet<String>,
+        names: &BTreeSet<QualifiedName>,
     ) -> Vec<TablePair<'a>> {
-        // A dot in a name can make two tables print alike.
         let find_oids = |states: &TableStates| {
-            let mut oids: BTreeMap<String, Vec<Oid>> = BTreeMap::new();
-            for layout in states.state.relations.iter().map(|it| &it.layout) {
-                oids.entry(layout.display_name())
-                    .or_default()
-                    .push(layout.oid);
-            }
-            oids
+            let layouts = states.state.relations.iter().map(|it| &it.layout);
+            BTreeMap::from_iter(layouts.map(|it| (it.qualified_name(), it.oid)))
         };
         let [earlier, later] = [&before, &after].map(find_oids);
         let mut gaps = after.gaps;
@@ -117,8 +113,8 @@ impl<'a> UndoneChanges<'a> {
         self.refused.clear();
         for name in names {
             let why = match (earlier.get(name), later.get(name)) {
-                (Some(oids), Some(same)) if oids == same && !gaps.contains_key(name) => {
-                    pairs.extend(oids.iter().map(|oid| TablePair {
+                (Some(oid), Some(same)) if oid == same && !gaps.contains_key(name) => {
+                    pairs.push(TablePair {
                         name: name.clone(),
                         oid: *oid,
                         states: Arc::clone(&states),
@@ -127,7 +123,7 @@ impl<'a> UndoneChanges<'a> {
                         only_deleted: false,
                         expected: None,
                         is_exact: false,
-                    }));
+                    });
                     continue;
                 }
                 (Some(_), Some(_)) => "another table has taken its name",
@@ -146,9 +142,9 @@ impl<'a> UndoneChanges<'a> {
         &mut self,
         histories: [&'a DatabaseHistory<'a>; 2],
         cuts: [Cut; 2],
-        names: &BTreeSet<String>,
+        names: &BTreeSet<QualifiedName>,
     ) -> Result<Vec<TablePair<'a>>, Fault> {
-        let is_wanted = |layout: &Layout| names.contains(&layout.display_name());
+        let is_wanted = |layout: &Layout| names.contains(&layout.qualified_name());
         let before = histories[0].select_at(cuts[0], &is_wanted).await?;
         let after = histories[1].select_at(cuts[1], &is_wanted).await?;
         let Some(states) = before.zip(after) else {
@@ -169,7 +165,7 @@ impl<'a> UndoneChanges<'a> {
         states: [&WholeState; 2],
     ) -> Result<Vec<TablePair<'a>>, Fault> {
         let names = BTreeSet::from_iter(self.refused.keys().cloned());
-        let is_wanted = |layout: &Layout| names.contains(&layout.display_name());
+        let is_wanted = |layout: &Layout| names.contains(&layout.qualified_name());
         let before = histories[0].select_whole(states[0], &is_wanted).await?;
         let after = histories[1].select_whole(states[1], &is_wanted).await?;
         Ok(self.pair_states(histories, [before, after], &names))
@@ -178,9 +174,9 @@ impl<'a> UndoneChanges<'a> {
     pub(super) async fn pair_transaction(&mut self, undo: &Undo, commit: u64) -> Result<(), Fault> {
         let history = self.history.first();
         let transaction = find_transaction(history, undo, commit).await?;
-        let names = self.choose(transaction.tables.keys().cloned().collect());
+        let names = self.choose(self.names.resolve_all(transaction.tables.keys()));
         if names.is_empty() {
-            let changed = list(transaction.tables.keys().cloned());
+            let changed = list(transaction.tables.keys());
             return Err(Fault::not_found(format!(
                 "the transaction changed none of the chosen tables, but only {changed}"
             )));
@@ -191,18 +187,16 @@ impl<'a> UndoneChanges<'a> {
         let mut pairs = self.pair_exactly([history; 2], cuts, &names).await?;
         // The layers of release 0.2.0 have no numbers, and count insertions as updates.
         if transaction.number.is_some() {
-            for pairs in pairs.chunk_by_mut(|one, next| one.name == next.name) {
-                if let [pair] = pairs {
-                    pair.expected = transaction.tables.get(&pair.name).copied();
-                    pair.is_exact = true;
-                }
+            for pair in &mut pairs {
+                pair.expected = self.names.find_counts(&transaction, &pair.name);
+                pair.is_exact = true;
             }
         }
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
         // After DDL, the changes of a table continue a complete point.
         for name in Vec::from_iter(self.refused.keys().cloned()) {
-            let finding = TableSteps::find(&self.history, &name, &self.commits.range);
+            let finding = TableSteps::find(self, &name, &self.commits.range);
             if let Ok(mut steps) = Box::pin(finding).await?
                 && steps.stretches.has(commit)
                 && steps.stretches.0[0].layout().is_tracked()
@@ -237,18 +231,18 @@ impl<'a> UndoneChanges<'a> {
             tables: self
                 .refused
                 .keys()
-                .map(|it| (it.clone(), [RowCounts::default(); 2]))
+                .map(|it| (it.to_string(), [RowCounts::default(); 2]))
                 .collect(),
         };
         let is_known = history.walk(&mut others).await?.is_empty()
             && history.describe_holes(before.time, after.time).is_empty();
         for mut pair in self.pair_whole([history; 2], [&before, &after]).await? {
-            let own = transaction
-                .tables
-                .get(&pair.name)
-                .copied()
-                .unwrap_or_default();
-            let [earlier, later] = others.tables.get(&pair.name).copied().unwrap_or_default();
+            let Some(own) = self.names.find_counts(transaction, &pair.name) else {
+                self.refused.insert(pair.name, SHARED_COUNTS.to_owned());
+                continue;
+            };
+            let around = others.tables.get(&pair.name.to_string());
+            let [earlier, later] = around.copied().unwrap_or_default();
             let all = earlier.zip(later, u64::saturating_add);
             pair.expected = Some(own);
             pair.is_emptied = own.truncations > 0 && own.inserted == 0 && earlier.weight() == 0;
@@ -296,7 +290,7 @@ impl<'a> UndoneChanges<'a> {
         };
         let is_known = self.history.walk(&mut changed).await?.is_empty()
             && self.history.describe_holes(since, until).is_empty();
-        let mut names = changed.names;
+        let mut names = self.names.resolve_all(&changed.names);
         for catalog in self
             .history
             .list_catalogs()
@@ -309,7 +303,7 @@ impl<'a> UndoneChanges<'a> {
                 .filter(|it| !is_known && it.handling.has_rows());
             names.extend(
                 all.chain(catalog.unlogged_tables())
-                    .map(Layout::display_name),
+                    .map(Layout::qualified_name),
             );
         }
         let names = self.choose(names);
@@ -342,7 +336,7 @@ impl<'a> UndoneChanges<'a> {
         }
         self.around = None;
         let pairs = self.pair_whole(histories, [&before, &after]).await?;
-        let widened = list(pairs.iter().map(|pair| pair.name.clone()));
+        let widened = list(pairs.iter().map(|pair| &pair.name));
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
         if !widened.is_empty() && (start, end) != (since, until) {
@@ -376,7 +370,7 @@ async fn find_transaction(
 struct OtherChanges<'a> {
     transaction: &'a TransactionSummary,
     states: [&'a WholeState; 2],
-    /// Before the transaction, and after it.
+    /// Before the transaction and after it, by the names in summaries.
     tables: BTreeMap<String, [RowCounts; 2]>,
 }
 
@@ -419,6 +413,7 @@ impl Visitor for OtherChanges<'_> {
 struct ChangedTables {
     since: Timestamp,
     until: Timestamp,
+    /// As summaries have them.
     names: BTreeSet<String>,
 }
 

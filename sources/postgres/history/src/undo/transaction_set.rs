@@ -1,6 +1,7 @@
 //! Chooses the transactions of an undo by a list or by filters.
 
 use holdfast_postgres_server::layout::WalPosition;
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::Fault;
 use holdfast_types::changes::{ChangeScope, RowCounts, TransactionSummary};
 use holdfast_types::undo::TransactionChoice;
@@ -9,8 +10,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::moves::Commits;
+use super::table_names::SHARED_COUNTS;
 use super::undone_changes::{TableChanges, UndoneChanges};
-use crate::chains::JoinedHistory;
 use crate::live_database::LiveDatabase;
 use crate::row_filter::find_matches;
 use crate::stretches::TableStretches;
@@ -21,7 +22,7 @@ const LISTED: usize = 3;
 
 /// A table whose changes are undone one by one.
 pub(super) struct TableSteps<'a> {
-    pub(super) name: String,
+    pub(super) name: QualifiedName,
     /// Never empty.
     pub(super) stretches: TableStretches<'a>,
     /// What the log has counted, if its counts can be compared.
@@ -31,10 +32,14 @@ pub(super) struct TableSteps<'a> {
 impl<'a> TableSteps<'a> {
     /// The inner error says why none of the table's changes are known.
     pub(super) async fn find(
-        history: &JoinedHistory<'a>,
-        name: &str,
+        changes: &UndoneChanges<'a>,
+        name: &QualifiedName,
         commits: &Range<WalPosition>,
     ) -> Result<Result<Self, &'static str>, Fault> {
+        if !changes.names.has_own_counts(name) {
+            return Ok(Err(SHARED_COUNTS));
+        }
+        let history = &changes.history;
         let windows = history.list_windows(commits);
         let catalogs = windows.iter().flat_map(|it| {
             let place = it.window.place;
@@ -48,20 +53,22 @@ impl<'a> TableSteps<'a> {
         let layouts = catalogs.flat_map(|it| &it.relations).map(|it| &it.layout);
         let oids = BTreeSet::from_iter(
             layouts
-                .filter(|it| it.display_name() == name)
+                .filter(|it| it.qualified_name() == *name)
                 .map(|it| it.oid),
         );
         let mut found = Vec::new();
         for oid in oids {
             let mut stretches = TableStretches::find(history, oid, commits).await?;
-            stretches.0.retain(|it| it.layout().display_name() == name);
+            stretches
+                .0
+                .retain(|it| it.layout().qualified_name() == *name);
             found.extend(Some(stretches).filter(|it| !it.0.is_empty()));
         }
         Ok(match (found.pop(), found.is_empty()) {
             (None, _) => Err("the log lacks its rows of that time"),
             (Some(_), false) => Err("several tables had its name"),
             (Some(stretches), true) => Ok(Self {
-                name: name.to_owned(),
+                name: name.clone(),
                 stretches,
                 expected: Some(RowCounts::default()),
             }),
@@ -75,7 +82,7 @@ impl<'a> TableSteps<'a> {
         if let Some((sum, own)) = self
             .expected
             .as_mut()
-            .zip(transaction.tables.get(&self.name))
+            .zip(transaction.tables.get(&self.name.to_string()))
         {
             sum.add(*own);
         }
@@ -175,8 +182,17 @@ impl UndoneChanges<'_> {
             );
         }
         let mut tables = Vec::new();
-        for name in self.choose(ranges.0.keys().cloned().collect()) {
-            match Box::pin(TableSteps::find(&history, &name, &ranges.0[&name])).await? {
+        let mut changed = BTreeMap::new();
+        for (printed, commits) in &ranges.0 {
+            changed.extend(
+                self.names
+                    .resolve(printed)
+                    .into_iter()
+                    .map(|it| (it, commits)),
+            );
+        }
+        for name in self.choose(changed.keys().cloned().collect()) {
+            match Box::pin(TableSteps::find(self, &name, changed[&name])).await? {
                 Ok(steps) => tables.push(steps),
                 Err(why) => drop(self.refused.insert(name, why.to_owned())),
             }
@@ -214,7 +230,7 @@ impl UndoneChanges<'_> {
         test: &TransactionTest<'_>,
         tables: &mut [TableSteps<'_>],
     ) -> Result<ChosenTransactions, Fault> {
-        let places = BTreeMap::from_iter(tables.iter().map(|it| it.name.clone()).zip(0..));
+        let places = BTreeMap::from_iter(tables.iter().map(|it| it.name.to_string()).zip(0..));
         let mut chosen = ChosenTransactions::default();
         let mut unknown: BTreeMap<usize, TransactionTally> = BTreeMap::new();
         let mut take = |transaction: TransactionSummary| {

@@ -3,6 +3,7 @@
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_server::layout::Layout;
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::value_shape::ValueShape;
 use holdfast_types::changes::TransactionSummary;
 use holdfast_types::undo::{Undo, UndoPart};
@@ -12,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::dropped_columns::DroppedColumns;
 use super::moves::Commits;
 use super::state_pairs::TablePair;
+use super::table_names::TableNames;
 use super::transaction_set::{ChosenTransactions, TableSteps};
 use crate::chains::JoinedHistory;
 use crate::live_database::LiveDatabase;
@@ -30,7 +32,7 @@ pub(super) enum TableChanges<'a> {
 }
 
 impl TableChanges<'_> {
-    pub(super) fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &QualifiedName {
         match self {
             Self::States(pair) => &pair.name,
             Self::Steps(steps) => &steps.name,
@@ -42,25 +44,26 @@ impl TableChanges<'_> {
 /// The changes to undo in one database.
 pub(super) struct UndoneChanges<'a> {
     pub(super) history: JoinedHistory<'a>,
+    pub(super) names: TableNames,
     pub(super) tables: Vec<TableChanges<'a>>,
     /// The transactions, as far as the log has them.
     pub(super) commits: Commits,
     /// What a list or filters have chosen.
     pub(super) chosen: Option<ChosenTransactions>,
     /// The tables that cannot be undone, each with the reason.
-    pub(super) refused: BTreeMap<String, String>,
+    pub(super) refused: BTreeMap<QualifiedName, String>,
     /// The changes that were meant too, or may have been, and are not undone.
     pub(super) lacks: Vec<String>,
     pub(super) notes: Vec<String>,
     pub(super) included: TablePatterns,
     pub(super) excluded: TablePatterns,
     /// All tables that were or may have been changed.
-    pub(super) changed: BTreeSet<String>,
+    pub(super) changed: BTreeSet<QualifiedName>,
     /// Those of them that the request neither chooses nor excludes.
-    pub(super) left_out: BTreeSet<String>,
+    pub(super) left_out: BTreeSet<QualifiedName>,
     /// For a transaction, the tables that the log cannot show and that it may have changed, unless they
     /// are excluded.
-    pub(super) unlogged: BTreeSet<String>,
+    pub(super) unlogged: BTreeSet<QualifiedName>,
     /// The times of the whole states around a transaction.
     pub(super) around: Option<[Timestamp; 2]>,
 }
@@ -69,6 +72,7 @@ impl<'a> UndoneChanges<'a> {
     /// `live` evaluates a condition.
     pub(super) async fn find(
         history: JoinedHistory<'a>,
+        names: TableNames,
         undo: &Undo,
         live: LiveDatabase<'_>,
     ) -> Result<Self, Fault> {
@@ -86,6 +90,7 @@ impl<'a> UndoneChanges<'a> {
             unlogged: BTreeSet::new(),
             around: None,
             history,
+            names,
         };
         let scope = &undo.scope;
         match (undo.commit, &undo.part) {
@@ -116,14 +121,17 @@ impl<'a> UndoneChanges<'a> {
     }
 
     /// Records the tables that were changed, and returns those to undo.
-    pub(super) fn choose(&mut self, mut changed: BTreeSet<String>) -> BTreeSet<String> {
+    pub(super) fn choose(
+        &mut self,
+        mut changed: BTreeSet<QualifiedName>,
+    ) -> BTreeSet<QualifiedName> {
         // The truncation of a partitioned table names it too, but only its partitions have rows.
         let layouts = self.history.list_layouts();
         let (stored, empty): (Vec<_>, Vec<_>) = layouts.partition(|it| it.handling.has_rows());
-        let stored = BTreeSet::from_iter(stored.into_iter().map(Layout::display_name));
+        let stored = BTreeSet::from_iter(stored.into_iter().map(Layout::qualified_name));
         for name in empty
             .into_iter()
-            .map(Layout::display_name)
+            .map(Layout::qualified_name)
             .filter(|it| !stored.contains(it))
         {
             changed.remove(&name);
@@ -136,7 +144,7 @@ impl<'a> UndoneChanges<'a> {
     }
 
     /// Fails with one error that names the tables that cannot be undone.
-    pub(super) fn refuse(&self, refused: &BTreeMap<String, String>) -> Result<(), Fault> {
+    pub(super) fn refuse(&self, refused: &BTreeMap<QualifiedName, String>) -> Result<(), Fault> {
         if refused.is_empty() {
             return Ok(());
         }
@@ -167,7 +175,7 @@ impl<'a> UndoneChanges<'a> {
         let catalogs = self.history.histories().iter().map(|it| it.newest());
         let unlogged = catalogs
             .flat_map(DatabaseCatalog::unlogged_tables)
-            .map(Layout::display_name);
+            .map(Layout::qualified_name);
         self.unlogged = unlogged.filter(|it| !self.excluded.has(it)).collect();
         if self.unlogged.is_empty() {
             return Ok(());
@@ -192,15 +200,15 @@ impl<'a> UndoneChanges<'a> {
         &self,
         history: &DatabaseHistory<'_>,
         whole: &WholeState,
-    ) -> Result<BTreeMap<String, RowSum>, Fault> {
-        let is_wanted = |layout: &Layout| self.unlogged.contains(&layout.display_name());
+    ) -> Result<BTreeMap<QualifiedName, RowSum>, Fault> {
+        let is_wanted = |layout: &Layout| self.unlogged.contains(&layout.qualified_name());
         let state = history.select_whole(whole, &is_wanted).await?.state;
         let mut sums = BTreeMap::new();
         for relation in &state.relations {
             let table = history.open_table(&state, relation).await?;
             let forms = RowForms::new(&relation.layout, |it| ValueShape::of_column(it, None));
             if let Ok(sum) = table.sum(forms, history.chain.layer_reader).await? {
-                sums.insert(relation.layout.display_name(), sum.stored);
+                sums.insert(relation.layout.qualified_name(), sum.stored);
             }
         }
         Ok(sums)
@@ -208,8 +216,8 @@ impl<'a> UndoneChanges<'a> {
 }
 
 /// Joins the first items, and counts the others.
-pub(super) fn list(items: impl Iterator<Item = String>) -> String {
-    let mut items = Vec::from_iter(items);
+pub(super) fn list(items: impl Iterator<Item = impl ToString>) -> String {
+    let mut items = Vec::from_iter(items.map(|it| it.to_string()));
     if let Some(more @ 1..) = items.len().checked_sub(MAX_NAMED) {
         items.splice(MAX_NAMED.., [format!("and {more} more")]);
     }
@@ -236,7 +244,8 @@ pub(super) fn choose_database<'a>(
     for history in chains.iter().flatten() {
         let patterns = TablePatterns::new(&JoinedHistory::of(history), &undo.scope.tables)?;
         let mut layouts = history.list_layouts();
-        if undo.scope.database.is_some() || layouts.any(|it| patterns.selects(&it.display_name())) {
+        if undo.scope.database.is_some() || layouts.any(|it| patterns.selects(&it.qualified_name()))
+        {
             matching.insert(history.name.clone(), history);
         }
     }

@@ -1,0 +1,76 @@
+//! Finds the tables that the log's summaries mean. Those have only printed names, and `"a.b".c`
+//! prints like `a."b.c"`.
+
+use holdfast_postgres_server::layout::Layout;
+use holdfast_postgres_server::qualified_name::QualifiedName;
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+use holdfast_types::changes::{RowCounts, TransactionSummary};
+use std::collections::BTreeSet;
+
+use crate::chains::JoinedHistory;
+
+const LIVE_TABLES: &str = "SELECT n.nspname::text, c.relname::text
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p')";
+
+/// Why a table is refused where only its counts could tell its changes from others.
+pub(super) const SHARED_COUNTS: &str =
+    "the log counts its changes together with those of a table whose name prints alike";
+
+/// The names of the tables in the layers, and in the live database.
+pub(super) struct TableNames(BTreeSet<QualifiedName>);
+
+impl TableNames {
+    pub(super) async fn read(
+        history: &JoinedHistory<'_>,
+        session: &Session,
+    ) -> Result<Self, Fault> {
+        let live = session.query(LIVE_TABLES, &[]).await?;
+        let live = live
+            .iter()
+            .map(|row| QualifiedName::new(row.get(0), row.get(1)));
+        let mut names = BTreeSet::from_iter(live);
+        names.extend(history.list_layouts().map(Layout::qualified_name));
+        Ok(Self(names))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &QualifiedName> {
+        self.0.iter()
+    }
+
+    /// Returns the tables that a summary may mean by a name. There is at least one.
+    pub(super) fn resolve(&self, printed: &str) -> Vec<QualifiedName> {
+        let known = QualifiedName::list_readings(printed).filter(|it| self.0.contains(it));
+        let mut tables = Vec::from_iter(known);
+        if tables.is_empty() {
+            let (schema, name) = printed.split_once('.').unwrap_or(("?", printed));
+            tables.push(QualifiedName::new(schema, name));
+        }
+        tables
+    }
+
+    pub(super) fn resolve_all<'a>(
+        &self,
+        printed: impl IntoIterator<Item = &'a String>,
+    ) -> BTreeSet<QualifiedName> {
+        printed
+            .into_iter()
+            .flat_map(|it| self.resolve(it))
+            .collect()
+    }
+
+    /// Whether no other table has a share in what summaries count for this one.
+    pub(super) fn has_own_counts(&self, table: &QualifiedName) -> bool {
+        self.resolve(&table.to_string()).len() == 1
+    }
+
+    /// Returns what a transaction did to a table, if its summary tells.
+    pub(super) fn find_counts(
+        &self,
+        transaction: &TransactionSummary,
+        table: &QualifiedName,
+    ) -> Option<RowCounts> {
+        let counts = transaction.tables.get(&table.to_string()).copied();
+        counts.filter(|_| self.has_own_counts(table))
+    }
+}
