@@ -9,6 +9,7 @@ mod google;
 mod impersonation;
 mod object_lock;
 mod s3;
+mod s3_store;
 
 use holdfast_env::{Clock, Env};
 use holdfast_http::{CONNECT_TIMEOUT, GuardedConnector, READ_TIMEOUT};

@@ -33,6 +33,8 @@ const HEAD: &str = "holdfast-expired 1";
 const REMOVED_HEAD: &str = "holdfast-removed 1";
 /// The number of objects that are listed before they are removed.
 const BATCH: usize = 1000;
+/// Fewer objects are removed one by one.
+const MIN_BULK: usize = 100;
 
 /// Records that a chain has expired, with the job, its cluster and the time. It is stored as a
 /// short text.
@@ -408,11 +410,27 @@ impl CollectionStore {
         }
     }
 
+    /// Removes objects with as few requests as the store allows. Returns whether all are gone.
+    async fn remove_in_bulk(&self, batch: &[ObjectMeta]) -> bool {
+        let keys = Vec::from_iter(batch.iter().map(|meta| Ok(meta.location.clone())));
+        let removals = self
+            .objects()
+            .delete_stream(futures::stream::iter(keys).boxed());
+        let removed = tokio::time::timeout(LIST_DEADLINE, removals.try_collect::<Vec<_>>());
+        matches!(removed.await, Ok(Ok(keys)) if keys.len() == batch.len())
+    }
+
     async fn remove_all(
         &self,
         batch: Vec<ObjectMeta>,
         report: &mut ExpiryReport,
     ) -> Result<(), Fault> {
+        if batch.len() >= MIN_BULK && self.remove_in_bulk(&batch).await {
+            report.objects += batch.len() as u64;
+            report.bytes += ByteCount(batch.iter().map(|meta| meta.size).sum());
+            return Ok(());
+        }
+        // This also tells which objects are refused, and why.
         let mut removals = futures::stream::iter(batch)
             .map(|meta| async move {
                 match self.remove(&meta.location).await {

@@ -3,13 +3,14 @@
 use holdfast_types::{AwsRole, Fault, aws_domain};
 use object_store::StaticCredentialProvider;
 use object_store::aws::{
-    AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider, Checksum,
+    AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider, Checksum,
 };
 use std::sync::Arc;
 use url::Url;
 
 use super::assume_role::{AssumedRole, Sts};
 use super::object_lock::{LockingConnector, ObjectLock};
+use super::s3_store::S3Store;
 use super::{ClientContext, check_host_part, is_implicit, is_plain, missing, refused, retry};
 use crate::uri::CollectionUri;
 use crate::uri::parameters::{Parameters, invalid, name};
@@ -176,7 +177,7 @@ fn lock(given: &Parameters) -> Result<Option<ObjectLock>, Fault> {
 }
 
 /// Creates a client for the bucket.
-pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<AmazonS3, Fault> {
+pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<S3Store, Fault> {
     let settings = S3Settings::read(uri)?;
     context.check_endpoint(settings.endpoint.or(settings.sts))?;
     check_host_part(name::REGION, settings.region)?;
@@ -192,9 +193,6 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Amazo
         .with_client_options(client)
         .with_http_connector(context.connector.clone())
         .with_retry(retry())
-        // Delete objects one at a time. Some services and proxies lack bulk deletes, and bulk
-        // errors are less informative.
-        .with_disable_bulk_delete(true)
         // Over TLS the body needs no signature, which would cost more than everything else
         // together. Stored data has its own checksum.
         .with_unsigned_payload(!is_plain_http)
@@ -226,7 +224,7 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<Amazo
         );
         builder = builder.with_http_connector(connector);
     }
-    builder.build().map_err(|error| refused(uri, &error))
+    S3Store::build(builder).map_err(|error| refused(uri, &error))
 }
 
 /// Returns the signing credentials: the given keys or those of the environment, or the last role of

@@ -38,7 +38,7 @@ impl Behaviour for LosesConditions {
     }
 }
 
-async fn open(uri: &str) -> CollectionStore {
+pub(crate) async fn open(uri: &str) -> CollectionStore {
     let env = Env::system();
     let provider: Arc<dyn StoreProvider> =
         Arc::new(SystemStores::with_options(&env, StoreOptions::default()));

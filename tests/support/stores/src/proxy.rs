@@ -16,6 +16,7 @@ use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 
@@ -26,6 +27,8 @@ type Body = BoxBody<Bytes, io::Error>;
 pub enum Act {
     /// Forwards the request unchanged.
     Pass,
+    /// Forwards it after this time.
+    Delay(Duration),
     /// Responds that the server is overloaded, without forwarding the request.
     SlowDown,
     /// Responds with an error of this status and code, without forwarding the request.
@@ -180,6 +183,7 @@ async fn pass(
     let (mut parts, body) = request.into_parts();
     let act = behaviour.request(&mut parts);
     match act {
+        Act::Delay(time) => tokio::time::sleep(time).await,
         Act::Hang => std::future::pending().await,
         Act::SlowDown => return error(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
         Act::Refuse(status, code) => return error(status, code),
