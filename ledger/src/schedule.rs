@@ -86,6 +86,17 @@ pub enum RunDecision {
 }
 
 impl ScheduleRecord {
+    /// Returns whether its fulls start no chain. Incrementals and a recovery point need one, whatever its
+    /// options say.
+    #[must_use]
+    pub fn keeps_no_hold(&self) -> bool {
+        let options = &self.template.job_options;
+        options.no_chain
+            && options.recovery_point.is_none()
+            && self.layer != ScheduledLayer::Incremental
+            && self.partner.is_none()
+    }
+
     /// Returns the due time of the next run, if it has been reached.
     #[must_use]
     pub fn due(&self, now: Timestamp) -> Option<Timestamp> {

@@ -79,6 +79,8 @@ pub struct JobOptions {
     /// For a schedule, whether its incrementals are compacted even if the cluster's setting is off. Its
     /// jobs do not have this option.
     pub compact: bool,
+    /// For a request or a schedule, whether a full keeps no hold. Jobs do not have this option.
+    pub no_chain: bool,
 }
 
 /// What a job that reads a state is for. All three are stored as restores, which released versions
@@ -155,6 +157,7 @@ pub(crate) enum StoredOption {
     LaterChains(Vec<LaterChain>),
     NeedsNewWorker,
     Compact,
+    NoChain,
 }
 
 impl StoredOption {
@@ -187,7 +190,8 @@ impl StoredOption {
             | Self::NextFull(_)
             | Self::LaterChains(_)
             | Self::NeedsNewWorker
-            | Self::Compact => 3,
+            | Self::Compact
+            | Self::NoChain => 3,
         }
     }
 }
@@ -233,6 +237,7 @@ impl From<JobOptions> for Vec<StoredOption> {
                 .needs_new_worker
                 .then_some(StoredOption::NeedsNewWorker),
             options.compact.then_some(StoredOption::Compact),
+            options.no_chain.then_some(StoredOption::NoChain),
         ];
         all.into_iter().flatten().collect()
     }
@@ -261,6 +266,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::Fallback(fallback) => options.fallback = Some(fallback),
                 StoredOption::Publication => options.publication = true,
                 StoredOption::Compact => options.compact = true,
+                StoredOption::NoChain => options.no_chain = true,
                 StoredOption::Compare => options.compare = true,
                 StoredOption::NextFull(full) => options.next_full = Some(full),
                 StoredOption::AlertRows(rule) => options.alert_rows = Some(rule),
@@ -465,6 +471,7 @@ mod tests {
             publication: true,
             compare: true,
             compact: true,
+            no_chain: true,
             next_full: Some(Box::new(NextFull {
                 path: crate::LayerPath::full("2026/01/02-030405.00"),
                 key: None,
@@ -497,7 +504,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, no_chain, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), new_name_if_exists"
         );
     }
 

@@ -173,6 +173,16 @@ impl JobOption {
             field: Field::Switch(|options| &mut options.compact),
         },
         Self {
+            name: "no_chain",
+            flag: "no-chain",
+            short: None,
+            jobs: &[Backup],
+            sources: |_| true,
+            is_recorded: false,
+            help: "PostgreSQL: no incremental will follow a full, so the servers need not retain their log",
+            field: Field::Switch(|options| &mut options.no_chain),
+        },
+        Self {
             name: "alert_rows",
             flag: "alert-rows",
             short: None,

@@ -93,7 +93,8 @@ pub struct BackupArgs {
         value_name = "SUBDIR",
         num_args = 0..=1,
         require_equals = true,
-        default_missing_value = "latest"
+        default_missing_value = "latest",
+        conflicts_with = "no_chain"
     )]
     pub append: Option<AppendTo>,
     #[command(flatten)]
@@ -129,10 +130,6 @@ pub struct BackupArgs {
     pub start_chain: bool,
     #[command(flatten)]
     pub one_shot: OneShotArgs,
-    /// Take a PostgreSQL full that no incremental will follow, so the servers need not retain their
-    /// log
-    #[arg(long, conflicts_with = "append", help_heading = CLUSTER)]
-    pub no_chain: bool,
     /// Use only workers in this locality
     #[arg(long, value_name = "LOCALITY", help_heading = CLUSTER)]
     pub execution_locality: Option<Locality>,
@@ -148,7 +145,7 @@ impl BackupArgs {
     /// Returns the first given option that requires a cluster.
     pub fn option_of_cluster(&self) -> Option<&'static str> {
         first_given([
-            ("--no-chain", self.no_chain),
+            ("--no-chain", self.options.parsed.no_chain),
             ("--execution-locality", self.execution_locality.is_some()),
             ("--request-key", self.request_key.is_some()),
             ("--detach", self.detach),

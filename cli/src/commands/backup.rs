@@ -111,7 +111,7 @@ fn reject_backups_subcommand(words: &[String]) -> Result<(), Fault> {
 
 async fn run_by_cluster(
     context: &Context,
-    arguments: BackupArgs,
+    mut arguments: BackupArgs,
     encryption: Option<v1::EncryptionKeys>,
     source: String,
     into: Vec<CollectionArg>,
@@ -130,7 +130,11 @@ async fn run_by_cluster(
     };
     let api = context.client().map_err(without_cluster)?;
     let detach = arguments.detach;
-    let start_chain = arguments.no_chain.then_some(false);
+    // Earlier releases know this option only as a field of the request.
+    let start_chain = arguments.options.parsed.no_chain.then_some(false);
+    if let Some(wire) = &mut arguments.options.wire {
+        wire.given.retain(|it| it.name != "no_chain");
+    }
     let request = v1::SubmitBackupRequest {
         encryption,
         ..request(arguments, source, into, start_chain)?

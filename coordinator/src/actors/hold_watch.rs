@@ -136,7 +136,8 @@ struct WatchedHold {
     was_there: bool,
 }
 
-/// Returns the holds of chains whose last incremental found that the chain cannot continue.
+/// Returns the holds of chains whose last incremental found that the chain cannot continue, and those
+/// that a full without a chain has replaced.
 fn useless_holds(ledger: &Ledger) -> Vec<HoldId> {
     let has_failed = |job: &Job| {
         let is_end = |fault| ends_chain(Some(job.id()), fault);
@@ -144,9 +145,43 @@ fn useless_holds(ledger: &Ledger) -> Vec<HoldId> {
     };
     let held = ledger.holds();
     let held = held.filter(|hold| hold.chain.is_some() && hold.releasing.is_none());
-    held.filter(|hold| ledger.job(hold.job).is_some_and(has_failed))
-        .map(|hold| hold.id)
-        .collect()
+    let unchained = ledger.schedules().filter(|it| it.keeps_no_hold());
+    let unchained = BTreeSet::from_iter(unchained.map(|it| &it.template.collection));
+    held.filter(|hold| {
+        ledger.job(hold.job).is_some_and(has_failed) || is_replaced(ledger, hold, &unchained)
+    })
+    .map(|hold| hold.id)
+    .collect()
+}
+
+/// Returns whether an unused hold's chain is in one of these collections, and ends before a newer full.
+fn is_replaced(ledger: &Ledger, hold: &HoldRecord, collections: &BTreeSet<&String>) -> bool {
+    let chain = hold.chain.as_ref();
+    let Some(chain) = chain.filter(|it| collections.contains(&it.collection)) else {
+        return false;
+    };
+    let catalogue = ledger.catalogue();
+    let Some(last) = catalogue.layer(&chain.collection, &chain.layer) else {
+        return false;
+    };
+    let mut schedules = ledger.schedules();
+    let is_used = ledger.follower(hold.id).is_some()
+        || ledger
+            .job(hold.job)
+            .is_some_and(|it| !it.state().is_terminal())
+        || schedules.any(|it| it.template.collection == chain.collection && !it.keeps_no_hold());
+    let mut layers = catalogue.of_collection(&chain.collection);
+    !is_used && layers.any(|it| it.source == hold.source && it.end > last.end)
+}
+
+/// Returns the sources that have schedules, none of which keeps a hold.
+fn list_unchained_sources(ledger: &Ledger) -> BTreeSet<&SourceName> {
+    let unchained = ledger.schedules().filter(|it| it.keeps_no_hold());
+    let mut sources = BTreeSet::from_iter(unchained.map(|it| &it.template.source));
+    for chained in ledger.schedules().filter(|it| !it.keeps_no_hold()) {
+        sources.remove(&chained.template.source);
+    }
+    sources
 }
 
 /// Returns whether a chain's hold was on a member when the newest layer ended. A member with none
@@ -174,10 +209,13 @@ async fn check_all_holds(core: &Core, term: &LeaderTerm) {
         .await;
 }
 
-/// Searches all members for slots that belong to no hold of this cluster.
+/// Searches all members for slots that belong to no hold of this cluster. A source whose schedules keep no
+/// hold is left to sleep.
 async fn find_foreign_slots(core: &Core, term: &LeaderTerm) {
     let members: Vec<(SourceName, SourceKind, MemberRecord)> = core.replica.read(|ledger| {
         let sources = ledger.sources().filter(|source| source.kind.is_logged());
+        let unchained = list_unchained_sources(ledger);
+        let sources = sources.filter(|source| !unchained.contains(&source.name));
         let members = sources.flat_map(|source| {
             let members = source.members.iter().cloned();
             members.map(move |member| (source.name.clone(), source.kind, member))

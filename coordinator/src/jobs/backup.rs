@@ -92,6 +92,21 @@ pub(crate) fn read(
     })
 }
 
+/// Applies or refuses the options that only schedules store.
+fn take_schedule_options(parsed: &mut BackupRequest) -> Result<(), Fault> {
+    if parsed.job_options.compact {
+        return Err(Fault::invalid("compact is an option of schedules")
+            .hint("merge a chain's incrementals with `holdfast backups compact`"));
+    }
+    let no_chain = std::mem::take(&mut parsed.job_options.no_chain);
+    if no_chain && parsed.start_chain.replace(false) == Some(true) {
+        return Err(
+            Fault::invalid("start_chain contradicts no_chain").hint("leave one of them out")
+        );
+    }
+    Ok(())
+}
+
 /// A backup that was accepted.
 pub(crate) struct AcceptedBackup {
     pub(crate) response: v1::SubmitJobResponse,
@@ -144,10 +159,7 @@ async fn submit_once(
         former: added.former,
         ..read(request, into)?
     };
-    if parsed.job_options.compact {
-        return Err(Fault::invalid("compact is an option of schedules")
-            .hint("merge a chain's incrementals with `holdfast backups compact`"));
-    }
+    take_schedule_options(&mut parsed)?;
     let (cluster, source) = core
         .replica
         .read(|ledger| identify(ledger, &parsed.source))?;

@@ -38,6 +38,48 @@ fn a_full_that_starts_no_chain_does_not_end_the_one_before() {
 }
 
 #[test]
+fn a_schedule_without_a_chain_keeps_no_hold_and_ends_an_earlier_one() {
+    play(async {
+        let (scene, _workers) = start(1).await;
+        run(&scene, full()).await;
+        let count_holds = || async {
+            scene
+                .api
+                .cluster_status()
+                .await
+                .expect("a status")
+                .holds
+                .len()
+        };
+        assert_eq!(count_holds().await, 1);
+        let no_chain = v1::JobOption {
+            name: "no_chain".into(),
+            values: vec!["true".into()],
+        };
+        let request = v1::CreateScheduleRequest {
+            source: full().source,
+            into: full().into,
+            recurring: "@daily".into(),
+            full_backup: "ALWAYS".into(),
+            first_run: "now".into(),
+            ignore_existing_backups: true,
+            options: Some(v1::JobOptions {
+                given: vec![no_chain],
+            }),
+            ..v1::CreateScheduleRequest::default()
+        };
+        scene.api.create_schedule(request).await.expect("made");
+        until("no hold is left", || async {
+            (count_holds().await == 0).then_some(())
+        })
+        .await;
+        let schedules = scene.api.list_schedules().await.expect("a list").schedules;
+        assert_ne!(schedules[0].newest_backup, "");
+        scene.handle.shutdown().await;
+    });
+}
+
+#[test]
 fn slots_that_belong_to_no_hold_are_told() {
     play(async {
         let (scene, workers) = start(1).await;

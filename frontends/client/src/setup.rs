@@ -123,6 +123,10 @@ impl Protection {
         } else {
             ("@daily", "ALWAYS")
         };
+        let given = match &self.recovery_point {
+            Some(time) => vec![option("recovery_point", time), option("compact", "true")],
+            None => vec![option("no_chain", "true")],
+        };
         v1::CreateScheduleRequest {
             label: self.source.clone(),
             if_not_exists: true,
@@ -141,9 +145,7 @@ impl Protection {
             take_up_backups: self.takes_up,
             restore_test: self.restore_test.clone().unwrap_or_default(),
             restore_test_into: self.restore_test_into.clone().unwrap_or_default(),
-            options: self.recovery_point.as_ref().map(|it| v1::JobOptions {
-                given: vec![option("recovery_point", it), option("compact", "true")],
-            }),
+            options: Some(v1::JobOptions { given }),
             ..v1::CreateScheduleRequest::default()
         }
     }

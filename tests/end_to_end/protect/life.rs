@@ -322,6 +322,9 @@ fn the_cluster_restores_the_dropped_database_that_its_address_names() {
     let machine = Machine::new(&home, &collection);
     let options = "--prove never --recovery-point none";
     machine.expect(&machine.protect(&server, options), 0, "shop is protected");
+    wait_until("no slot retains WAL", || {
+        server.psql("shop", LEFTOVERS).is_empty()
+    });
     wait_until("the database is dropped", || {
         server.try_psql("postgres", "DROP DATABASE shop").is_ok()
     });

@@ -20,7 +20,10 @@ use crate::syntax::options::Options;
 use crate::syntax::{Secrets, StatementDisplay};
 
 /// The backup options that a schedule cannot have.
-const REFUSED: [(&str, &str); 1] = [("start_chain", "scheduled fulls always start a chain")];
+const REFUSED: [(&str, &str); 1] = [(
+    "start_chain",
+    "scheduled fulls start a chain, unless the schedule has no_chain",
+)];
 
 /// Converts a cadence to the cluster's format.
 fn cadence(run: &Execution<'_>, full: &FullCadence) -> Result<String, SqlError> {
