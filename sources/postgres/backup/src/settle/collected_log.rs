@@ -22,8 +22,11 @@ use crate::follow::idle::is_slot_followed;
 use crate::follow::waiting_backup::ask_for_segments;
 use crate::plan::LogPlan;
 
-/// The interval between checks for new segments.
+/// The interval between two looks at the slot, which the follower advances once it has stored a segment.
 const POLL: Duration = Duration::from_millis(250);
+
+/// The interval between two listings of the store while the slot stands still.
+const LISTING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum wait for a follower that holds the slot and stores nothing. The server ends the
 /// connection of a silent follower sooner.
@@ -62,11 +65,19 @@ impl SettleContext<'_> {
             None => (self.plan.timeline, upto),
         };
         let mut waited = Duration::ZERO;
+        let mut confirmed = None;
+        let mut next_listing = Duration::ZERO;
         while gathered.upto() < upto {
             let start = gathered.upto();
             // Read the slot first. Whatever it has released was in the collection before.
             let slot = hold::state(&self.session, &log.names.slot).await?;
-            let segments = collected.segments(database, timeline, start.0).await?;
+            let before = std::mem::replace(&mut confirmed, slot.as_ref().map(|it| it.confirmed));
+            let may_wait = confirmed == before && confirmed.is_some_and(|it| it <= start);
+            let mut segments = Vec::new();
+            if !may_wait || waited >= next_listing {
+                segments = collected.segments(database, timeline, start.0).await?;
+                next_listing = waited + LISTING_INTERVAL;
+            }
             let end = segments.last().map_or(start, |last| WalPosition(last.end));
             let window = start..end.min(limit);
             if !window.is_empty() {
@@ -80,6 +91,7 @@ impl SettleContext<'_> {
                 let taking = gathered.take_window(env, &mut stream, window, layer_writer);
                 taking.await.map_err(|fault| self.unusable_log(fault))?;
                 waited = Duration::ZERO;
+                next_listing = LISTING_INTERVAL;
                 continue;
             }
             let Some(slot) = slot.filter(|slot| slot.confirmed <= start) else {
