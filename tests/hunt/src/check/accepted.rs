@@ -17,7 +17,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 7] = [
+const ACCEPTED: [Acceptance; 8] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -63,6 +63,15 @@ const ACCEPTED: [Acceptance; 7] = [
         applies: |it, _| it.reader == Reader::Undo,
     },
     Acceptance {
+        reason: "a constraint that was never validated keeps an older row from coming back",
+        texts: &[
+            "a later write: it would break",
+            "a later write: its parent in",
+            "may not be null: ",
+        ],
+        applies: |it, group| group.is_some_and(|own| it.unvalidated_groups.contains(&own)),
+    },
+    Acceptance {
         reason: "tables are named as in the last backup",
         texts: &["has no table \"", "is in the chain, but not as of"],
         applies: |it, group| it.reader == Reader::Tables && it.has_ddl(group),
@@ -84,6 +93,8 @@ pub(super) struct Circumstances {
     logged_groups: BTreeSet<Group>,
     /// The groups that have DDL between the backup before the moment, and the backup or point after it.
     changed_groups: BTreeSet<Group>,
+    /// The groups that have got a constraint as `NOT VALID`.
+    unvalidated_groups: BTreeSet<Group>,
     /// Whether something in that time concerns all groups: such DDL, or a server's or follower's end.
     has_general_change: bool,
 }
@@ -101,11 +112,17 @@ impl Circumstances {
         }
         let length = later.iter().position(|it| is_backup(it) || is_point(it));
         let end = length.map_or(script.steps.len(), |it| mark.step + it);
+        let is_unvalidated = |step: &&Step| {
+            step.statement()
+                .is_some_and(|it| it.sql.contains("NOT VALID"))
+        };
+        let unvalidated = earlier.iter().filter(is_unvalidated);
         let mut circumstances = Self {
             reader,
             needs_log: mark.needs_log(),
             logged_groups: mark.truths[0].logged_groups.clone(),
             changed_groups: BTreeSet::new(),
+            unvalidated_groups: unvalidated.filter_map(Step::group).collect(),
             has_general_change: false,
         };
         // A role can publish only the tables that it owns.

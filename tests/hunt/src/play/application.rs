@@ -65,6 +65,8 @@ pub(crate) struct Application {
     pub(crate) bug: Vec<BugTransaction>,
     /// The groups that have left the course of the rehearsal, so that their statements may fail.
     diverged_groups: BTreeSet<Group>,
+    /// The sessions whose transaction has committed before the script ends it.
+    ended_early: BTreeSet<usize>,
     max_wait: Duration,
 }
 
@@ -84,6 +86,7 @@ impl Application {
             last_transaction: None,
             bug: Vec::new(),
             diverged_groups: BTreeSet::new(),
+            ended_early: BTreeSet::new(),
             max_wait,
         })
     }
@@ -160,6 +163,12 @@ impl Application {
     fn track(&mut self, statement: &Statement, group: Option<Group>) -> BTreeSet<Group> {
         let session = statement.session;
         self.statements += 1;
+        if statement.begins_transaction() || statement.ends_transaction() {
+            self.ended_early.remove(&session);
+        } else if self.ended_early.contains(&session) {
+            // The script may roll it back, and now cannot.
+            self.diverged_groups.extend(group);
+        }
         // An open transaction sees the new name of a schema only when it next takes a lock.
         if statement.sql.starts_with("ALTER SCHEMA") {
             let mut others = self.open.iter().filter(|it| it.session != session);
@@ -209,7 +218,9 @@ impl Application {
             return Ok(false);
         };
         self.diverged_groups.extend(&oldest.groups);
-        self.run(&Statement::new(oldest.session, "COMMIT"))?;
+        let session = oldest.session;
+        self.run(&Statement::new(session, "COMMIT"))?;
+        self.ended_early.insert(session);
         Ok(true)
     }
 
