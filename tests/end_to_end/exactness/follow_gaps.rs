@@ -288,8 +288,29 @@ async fn a_quiet_database_gets_a_segment_in_every_round_while_an_incremental_wai
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promoted_server_that_has_the_slot_continues_the_chain() {
     let mut scene = Scene::new("").await;
+    let before = scene.run("INSERT INTO victims VALUES (1)").await;
+    check_promotion(scene, before).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_incremental_goes_on_after_a_promotion() {
+    let mut scene = Scene::new("").await;
     let server = scene.server;
     let before = scene.run("INSERT INTO victims VALUES (1)").await;
+    // An open writer keeps the automatic incremental from taking its snapshot.
+    let writer = connect(server, "postgres").await;
+    let begin = "BEGIN; SELECT pg_current_xact_id()";
+    writer.batch_execute(begin).await.expect("a transaction");
+    scene.run("CREATE TABLE fresh (id int PRIMARY KEY)").await;
+    let waiters = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transactionid'";
+    let is_waiting = || async { (server.psql("postgres", waiters) != "0").then_some(()) };
+    eventually("the incremental waits", is_waiting).await;
+    check_promotion(scene, before).await;
+}
+
+/// Promotes the server, and restores a time before that and one after it.
+async fn check_promotion(mut scene: Scene, before: Timestamp) {
+    let server = scene.server;
     // The server becomes its own standby, so it has the slot as if it had synchronised it.
     server.stop();
     server.put_file("standby.signal", b"");

@@ -14,6 +14,7 @@ use holdfast_types::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
 
 use crate::PostgresMember;
+use crate::plan::DatabasePlan;
 
 /// The point at which a server left the timeline of a chain's newest layer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +53,34 @@ pub(crate) async fn fork_after(
         flushed: WalPosition::ZERO,
     };
     hold::verify(None, &parent.facts.name, parent.end, &then, now).map(|()| None)
+}
+
+/// Adapts the plan of a followed chain's incremental to a promotion since. Returns whether there was one.
+///
+/// # Errors
+/// As [`fork_after`].
+pub(crate) async fn follow_promotion(
+    member: &PostgresMember,
+    backup: &LoggedBackup,
+    plan: &mut DatabasePlan,
+) -> Result<bool, Fault> {
+    let log = plan
+        .log
+        .as_mut()
+        .filter(|it| it.continues && backup.log.is_some());
+    let parent = DatabaseCatalog::find(&backup.parent, plan.database)?;
+    let Some((log, parent)) = log.zip(parent) else {
+        return Ok(false);
+    };
+    let connecting = ReplicationSession::connect(&member.env, &member.dsn);
+    let now = connecting.await?.identify().await?;
+    if now.system_id != plan.system_id || now.timeline <= plan.timeline {
+        return Ok(false);
+    }
+    note_former_primary(backup);
+    log.fork = fork_after(member, backup, &parent, &now).await?;
+    plan.timeline = now.timeline;
+    Ok(true)
 }
 
 /// Reminds the user of the slots on a former primary, which the member's address no longer reaches.

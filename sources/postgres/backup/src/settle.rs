@@ -14,6 +14,7 @@ mod evidence;
 mod final_snapshot;
 pub mod fixup;
 mod hidden_objects;
+mod multiset_scan;
 mod next_full;
 mod objects;
 mod publishing;
@@ -49,6 +50,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use crate::failover::follow_promotion;
 use crate::omissions::OmittedObjects;
 use crate::plan::{DatabasePlan, LogPlan, database_plan};
 use crate::unreadable_objects::UnreadRelation;
@@ -114,7 +116,7 @@ pub(crate) async fn settle(
     planned: &[Relation],
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
-    let plan = database_plan(relation)?;
+    let mut plan = database_plan(relation)?;
     if let Some(why) = &plan.unreadable {
         let session = any_database(member).await?;
         return unreadable::record(&session, &plan, Some(why.clone()), layer_writer).await;
@@ -122,10 +124,16 @@ pub(crate) async fn settle(
     let mut own = backup.clone();
     own.job_options.exclude.clone_from(&plan.exclude);
     let backup = &own;
-    let window = WindowStart::of(backup, &plan, planned)?;
     let _permit = member.throttle.settling().await?;
-    let settling = settle_database(member, backup, &plan, window, layer_writer);
-    let settled = match Box::pin(settling).await {
+    let settled = loop {
+        let window = WindowStart::of(backup, &plan, planned)?;
+        let settled = Box::pin(settle_database(member, backup, &plan, window, layer_writer)).await;
+        let is_gone = matches!(&settled, Err(fault) if fault.code == ErrorCode::HistoryGone);
+        if !is_gone || !Box::pin(follow_promotion(member, backup, &mut plan)).await? {
+            break settled;
+        }
+    };
+    let settled = match settled {
         Err(fault) if unreadable_objects::is_of_database(backup, &fault) => {
             unreadable::leave_out(member, backup, &plan, fault, layer_writer).await
         }

@@ -5,6 +5,8 @@
 //! that, and its position. So folds and layers keep all of them, like the changes of any table. Only
 //! whoever merges them with the base lets them cancel out.
 
+mod difference;
+
 use aws_lc_rs::digest::{SHA256, digest};
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
@@ -19,6 +21,7 @@ use crate::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, NetChanges, Op, Ve
 use crate::key::Key;
 use crate::row_identity::RowIdentity;
 use crate::scratch_dirs::ScratchDir;
+pub use difference::{MultisetRows, find_difference};
 
 /// The number of parts in the key of a change.
 pub const KEY_PARTS: usize = 2;
@@ -28,10 +31,14 @@ const SORT_MEMORY: usize = 16 << 20;
 
 /// Returns the key of a change. Those of equal rows are adjacent, with the removals first.
 pub(crate) fn change_key(row: &[u8], adds: bool, position: ChangePosition) -> Result<Key, Fault> {
+    join_change_key(digest(&SHA256, row).as_ref(), adds, position)
+}
+
+fn join_change_key(digest: &[u8], adds: bool, position: ChangePosition) -> Result<Key, Fault> {
     let commit = position.commit.0.to_be_bytes();
     let ordinal = position.ordinal.to_be_bytes();
     let own = [&[u8::from(adds)][..], &commit, &ordinal].concat();
-    Key::join(&[Some(digest(&SHA256, row).as_ref()), Some(&own)])
+    Key::join(&[Some(digest), Some(&own)])
 }
 
 /// Returns the key under which [`MergedMultiset::replaced`] has a row.

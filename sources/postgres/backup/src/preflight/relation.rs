@@ -171,7 +171,7 @@ fn whole(facts: &RelationFacts, reason: WholeReason, plugin: Plugin, role: &str)
         format!("{why}: a full backup copies it whole ({size} MiB), under one snapshot")
     } else {
         format!(
-            "{why}: every backup copies it whole ({size} MiB), unless rows were only inserted{rarer}"
+            "{why}: every backup reads it whole ({size} MiB), unless rows were only inserted{rarer}"
         )
     };
     Finding {

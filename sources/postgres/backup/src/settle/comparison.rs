@@ -20,6 +20,7 @@ use super::changes::WindowChanges;
 use super::doubts::Trust;
 use super::evidence::Evidence;
 use super::final_snapshot::DatabaseSnapshot;
+use super::multiset_scan::merge_multiset;
 use super::scan::TableScan;
 use super::scan_merge::{LogAgreement, ScannedChanges, SortedEntries, merge, read_chain_keys};
 
@@ -167,7 +168,11 @@ impl SettleContext<'_> {
                 Err(fault) => Err(fault.clone()),
             };
             let merged = match merged {
-                Ok(merged) => merged,
+                Ok(Some(merged)) => merged,
+                Ok(None) => {
+                    self.must_copy.lock().insert(layout.oid);
+                    continue;
+                }
                 Err(fault) => {
                     if self.note_unread(layout, fault)? || scan.table.trust != Trust::Whole {
                         self.must_copy.lock().insert(layout.oid);
@@ -205,17 +210,21 @@ impl SettleContext<'_> {
         Ok(())
     }
 
+    /// Returns `None` if the table needs a copy.
     async fn merge_scan(
         &self,
         draft: &Draft<'_>,
         view: &DatabaseSnapshot,
         scan: &Arc<TableScan>,
         (logged, range): (&NetChanges, RelationRange),
-    ) -> Result<ScannedChanges, Fault> {
+    ) -> Result<Option<ScannedChanges>, Fault> {
         let forms = view.forms_of(&scan.table.now);
         let table = self.open_table(draft, scan.table.now.oid).await?;
-        let chain = read_chain_keys(scan, &table, &forms, draft.layer_reader).await?;
         let end = draft.state.newest()?.catalog.end;
+        if scan.table.now.is_multiset() {
+            return Box::pin(merge_multiset(scan, &table, draft.layer_reader, end)).await;
+        }
+        let chain = read_chain_keys(scan, &table, &forms, draft.layer_reader).await?;
         let scan = Arc::clone(scan);
         let logged = logged.clone();
         let merging = move || {
@@ -227,7 +236,7 @@ impl SettleContext<'_> {
                 end,
             )
         };
-        self.member.env.blocking(merging).await
+        self.member.env.blocking(merging).await.map(Some)
     }
 
     fn report_scan(&self, scan: &TableScan, merged: &ScannedChanges, agreement: LogAgreement) {

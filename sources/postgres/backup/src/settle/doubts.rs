@@ -107,7 +107,16 @@ impl SettleContext<'_> {
                 trust,
                 may_hide_keys,
             };
-            if self.can_scan(then, now, stamp, view) {
+            let has_usable_form = if then.layout.is_multiset() {
+                history.keyless.contains(oid)
+                    && then.layout == **now
+                    && stamp.has_definition_of(&then.standing)
+                    && truncation.is_none()
+            } else {
+                !then.standing.key.is_empty()
+                    && can_carry(&then.layout, then.standing.last_generated, now)
+            };
+            if has_usable_form && self.can_scan(then, stamp, view) {
                 candidates.push(table);
             } else {
                 doubts.leave_unscanned(&table);
@@ -116,26 +125,40 @@ impl SettleContext<'_> {
         let oids = Vec::from_iter(candidates.iter().map(|it| it.now.oid));
         let sizes = system_catalog::sizes(&self.session, &oids).await?;
         for table in candidates {
+            let oid = table.now.oid;
             // A locked table has no size.
-            match sizes.get(&table.now.oid) {
-                Some((_, bytes)) if *bytes <= self.member.limits.small_relation => {
-                    doubts.leave_unscanned(&table)
-                }
-                _ => doubts.scanned.push(table),
+            let size = sizes.get(&oid);
+            let is_small =
+                size.is_some_and(|(_, bytes)| *bytes <= self.member.limits.small_relation);
+            let lines = history.tally(oid).lines;
+            if is_small || table.now.is_multiset() && !self.has_few_changes(oid, lines).await? {
+                doubts.leave_unscanned(&table);
+            } else {
+                doubts.scanned.push(table);
             }
         }
         view.sizes.extend(sizes);
         Ok(doubts)
     }
 
-    /// Returns the names of the planned tables that may have had lines under another schema's name.
+    /// Returns the names of the earlier tables that may have had lines under another schema's name.
     /// They explain stray lines, so their namesakes are only compared.
     fn list_renamed(&self, view: &DatabaseSnapshot) -> BTreeSet<&str> {
         let renamed = self.window.planned.iter().filter(|(oid, then)| {
             let now = view.stamps.relations.get(oid);
             now.is_none_or(|now| !now.standing.continues(&then.standing, &then.layout))
         });
-        renamed.map(|(_, it)| it.layout.name.as_str()).collect()
+        let renamed = renamed.map(|(_, it)| it.layout.name.as_str());
+        let copied = self.window.unplanned.iter().filter(|then| {
+            let now = view.stamps.relations.get(&then.layout.oid);
+            let names = now
+                .and_then(|it| it.standing.named)
+                .zip(then.standing.named);
+            names.is_some_and(|(now, then)| !now.has_name_of(&then))
+        });
+        renamed
+            .chain(copied.map(|it| it.layout.name.as_str()))
+            .collect()
     }
 
     /// Returns the planned tables whose file, columns, key or types were written.
@@ -180,7 +203,6 @@ impl SettleContext<'_> {
     fn can_scan(
         &self,
         then: &PlannedRelation,
-        now: &Layout,
         stamp: &RelationStamp,
         view: &DatabaseSnapshot,
     ) -> bool {
@@ -196,9 +218,7 @@ impl SettleContext<'_> {
         before
             .zip(snapshot)
             .is_some_and(|(before, now)| now.is_near(before.xmin))
-            && !then.standing.key.is_empty()
             && stamp.has_types_of(&then.standing)
-            && can_carry(&then.layout, then.standing.last_generated, now)
     }
 
     /// Returns why the next window's lines may show old names of a table, whose stamp is `now`.

@@ -8,6 +8,7 @@ use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::carry::{AddedValue, read_added_values};
 use holdfast_postgres_log::changes::ChangePosition;
 use holdfast_postgres_log::fold::{Fold, FoldEntry, KeepVersions, NetChanges, Op, Version};
+use holdfast_postgres_log::multiset::MultisetRows;
 use holdfast_postgres_log::pages::{PageRange, composite_row, moved, select_list};
 use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
@@ -20,11 +21,13 @@ use holdfast_postgres_server::session::is_permanent_read_error;
 use holdfast_postgres_server::tuple::{Field, Tuple, fields_of};
 use holdfast_postgres_state::new_fold;
 use holdfast_types::Fault;
+use std::sync::Arc;
 
 use super::SettleContext;
 use super::changes::WindowChanges;
 use super::doubts::{DoubtedTable, Trust};
 use super::final_snapshot::DatabaseSnapshot;
+use super::multiset_scan::MultisetSink;
 use super::range_reads::{RangeSink, ReadPatience};
 use crate::late_ddl::ColumnTypes;
 
@@ -33,7 +36,7 @@ pub(super) struct TableScan {
     pub(super) table: DoubtedTable,
     /// The values that the chain's rows get in new columns.
     pub(super) added: Vec<AddedValue>,
-    /// An entry for each key. A recent row is a `Put`, and any other a `Delete`.
+    /// An entry for each row. A recent row is a `Put`, and any other a `Delete`.
     pub(super) rows: NetChanges,
     pub(super) scratch: ScratchDir,
 }
@@ -98,32 +101,47 @@ impl SettleContext<'_> {
         self.member.idle.give_back(session);
 
         let scratch = self.member.scratch_dirs.take().await?;
-        let keys = Layout {
-            columns: layout.key_columns().cloned().collect(),
-            key: (0..layout.key.len()).collect(),
-            ..Layout::clone(layout)
-        };
-        let sink = ScanSink {
-            identity: RowIdentity::new(&keys, self.plugin(), Some(&view.shapes)),
-            keys,
-            layout: Layout::clone(layout),
-            is_recent: is_recent_condition(parent.xmin),
-            end: held.lsn(),
-            fold: scratch
-                .blocking(|it| new_fold(&it, KeepVersions::Last, "server"))
-                .await?,
-        };
+        let is_recent = is_recent_condition(parent.xmin);
         let need = match table.trust {
             Trust::Whole => ReadPatience::Optional,
             _ => ReadPatience::Required,
         };
-        let sink = self.read_ranges(held, view, layout, need, sink).await?;
+        let rows = if layout.is_multiset() {
+            let oid = layout.oid;
+            let identity = RowIdentity::new(layout, self.plugin(), Some(&view.shapes));
+            let creating = move |it| MultisetRows::new(&it, "server", oid, identity);
+            let sink = MultisetSink {
+                layout: Arc::clone(layout),
+                is_recent,
+                rows: scratch.blocking(creating).await?,
+            };
+            let sink = self.read_ranges(held, view, layout, need, sink).await?;
+            scratch.blocking(move |_| sink.rows.finish()).await?
+        } else {
+            let keys = Layout {
+                columns: layout.key_columns().cloned().collect(),
+                key: (0..layout.key.len()).collect(),
+                ..Layout::clone(layout)
+            };
+            let sink = ScanSink {
+                identity: RowIdentity::new(&keys, self.plugin(), Some(&view.shapes)),
+                keys,
+                layout: Layout::clone(layout),
+                is_recent,
+                end: held.lsn(),
+                fold: scratch
+                    .blocking(|it| new_fold(&it, KeepVersions::Last, "server"))
+                    .await?,
+            };
+            let sink = self.read_ranges(held, view, layout, need, sink).await?;
+            scratch.blocking(move |_| sink.fold.finish()).await?
+        };
         // Later DDL on a type shows in what an older snapshot reads.
         types.check(&self.session).await?;
         Ok(TableScan {
             table: table.clone(),
             added,
-            rows: scratch.blocking(move |_| sink.fold.finish()).await?,
+            rows,
             scratch,
         })
     }

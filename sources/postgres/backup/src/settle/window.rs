@@ -27,6 +27,8 @@ pub(super) struct PlannedRelation {
 pub(super) struct WindowStart {
     /// The relations whose changes make the layer exact.
     pub(super) planned: BTreeMap<Oid, PlannedRelation>,
+    /// The tables that are copied, whatever their changes.
+    pub(super) unplanned: Vec<PlannedRelation>,
     /// All relations in the parent layer or the plan.
     pub(super) known: BTreeSet<Oid>,
     /// The known relations that are covered by OID. Partitions that are only included through their
@@ -148,14 +150,17 @@ impl WindowStart {
     fn add(&mut self, layout: Layout, standing: RelationStamp) {
         self.known.insert(layout.oid);
         self.name_versions.add(&standing);
+        let layout = Arc::new(layout);
         if !(layout.is_tracked() || layout.is_multiset() && standing.named.is_some()) {
+            if layout.handling.has_rows() {
+                self.unplanned.push(PlannedRelation { layout, standing });
+            }
             return;
         }
         if !standing.is_in_log() {
             self.has_unpublished = true;
             return;
         }
-        let layout = Arc::new(layout);
         self.planned
             .insert(layout.oid, PlannedRelation { layout, standing });
     }

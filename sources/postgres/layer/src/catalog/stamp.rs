@@ -70,7 +70,7 @@ pub struct NameStamp {
 
 impl NameStamp {
     /// Whether the table had its name throughout.
-    pub(crate) fn has_name_of(&self, then: &Self) -> bool {
+    pub fn has_name_of(&self, then: &Self) -> bool {
         (self.name_xid, self.schema_xid) == (then.name_xid, then.schema_xid)
             || fail_point::is_active("trusts-names")
     }

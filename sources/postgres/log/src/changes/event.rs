@@ -99,6 +99,8 @@ pub struct UnplannedRelation {
 pub struct RowTally {
     /// The insertions, less the deletions.
     pub net_rows: i64,
+    /// The insertions, updates and deletions.
+    pub lines: u64,
     /// Whether an update came without an old key. It kept its key, unless the table had no replica
     /// identity then.
     pub has_plain_updates: bool,
@@ -113,6 +115,7 @@ impl RowTally {
             *self = next;
         } else {
             self.net_rows += next.net_rows;
+            self.lines += next.lines;
             self.has_plain_updates |= next.has_plain_updates;
         }
     }

@@ -382,6 +382,7 @@ impl Translator {
         };
         let relation = shape.relation.unwrap_or_default();
         let tally = self.tallies.entry(relation).or_default();
+        tally.lines += 1;
         match (kind, old) {
             (LineAction::Insert, _) => tally.net_rows += 1,
             (LineAction::Delete, _) => tally.net_rows -= 1,

@@ -204,3 +204,51 @@ async fn incrementals_have_only_the_changes_of_tables_without_a_key_and_of_large
         "its changes are larger"
     );
 }
+
+/// The statements of each layer, and whether it stores only how the table differs.
+const KEYLESS_UPDATES: [(&str, bool); 6] = [
+    (
+        "UPDATE visits SET note = 'a' WHERE n < 3; DELETE FROM visits WHERE ctid = '(0,9)'; INSERT INTO visits VALUES (7, 'NaN')",
+        true,
+    ),
+    (
+        "INSERT INTO visits VALUES (8, -'NaN'::float8, (ARRAY[1, NULL])[:1]), (8, NULL, NULL)",
+        true,
+    ),
+    (
+        "UPDATE visits SET note = NULL WHERE n = 1; UPDATE visits SET n = n WHERE n = 5; INSERT INTO visits SELECT * FROM visits WHERE n = 6",
+        true,
+    ),
+    ("DELETE FROM visits WHERE n IN (2, 8)", true),
+    (
+        "DELETE FROM visits WHERE n = 9; ALTER TABLE visits ADD late int DEFAULT 1",
+        false,
+    ),
+    ("UPDATE visits SET note = 'b' WHERE n < 100", false),
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_without_a_key_is_not_stored_again_for_a_few_updates() {
+    let server = Server::start_alike(Default::default()).keep_for_test();
+    let mut scene = Scene::start(server, member(server, "multiset")).await;
+    let create = "CREATE TABLE visits (n int, score float8, pages int[], note text);
+        INSERT INTO visits SELECT i % 500, -'NaN'::float8 FROM generate_series(1, 2000) i";
+    scene.back_up(create).await;
+    for ((sql, is_kept), layer) in KEYLESS_UPDATES.into_iter().zip(2..) {
+        scene.back_up(sql).await;
+        let visits = entry(&scene.chain, layer, "visits");
+        assert_eq!(visits.content.continues(), is_kept, "{sql}");
+        assert!(visits.changes.is_none_or(|it| it.rows < 30), "{sql}");
+        if layer == 5 {
+            assert_eq!(scene.restore(&scene.chain, 1040).await, (true, Vec::new()));
+            for (layers, job) in [(1..=5, 1041), (2..=4, 1042)] {
+                let merged = scene.chain.merge(&scene.source, layers).await;
+                assert_eq!(
+                    scene.restore(&merged, job).await,
+                    (true, Vec::new()),
+                    "{job}"
+                );
+            }
+        }
+    }
+}
