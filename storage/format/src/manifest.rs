@@ -243,10 +243,20 @@ impl Manifest {
     /// later commits, although the time follows its end.
     #[must_use]
     pub fn was_unfinished(&self, member: &MemberName, database: RelationId, at: Timestamp) -> bool {
+        self.find_snapshot_time(member, database)
+            .is_some_and(|it| at < it)
+    }
+
+    /// Returns when a database's final snapshot was ready. Older releases did not record that.
+    pub(crate) fn find_snapshot_time(
+        &self,
+        member: &MemberName,
+        database: RelationId,
+    ) -> Option<Timestamp> {
         let own = self.members.iter().find(|held| held.name == *member);
         let held = own.and_then(|own| own.relation(database));
         let summary = held.and_then(|it| DatabaseSummary::of_definition(&it.relation.definition));
-        summary.and_then(|it| it.taken_at).is_some_and(|it| at < it)
+        summary?.taken_at
     }
 
     /// Narrows a target without patterns to the databases or tables that a member holds.

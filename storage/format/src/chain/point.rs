@@ -182,7 +182,12 @@ fn position_in_log(
         PointRequest::End => None,
         PointRequest::Latest => {
             let reached = runs.iter().map(DatabaseRun::until).min()??;
-            let follows = runs.iter().all(|run| run.follows_layer);
+            // A database that is not restored may have ended much later.
+            let has_ended = |run: &DatabaseRun| {
+                let own = base.find_snapshot_time(&run.member, run.database);
+                own.is_some_and(|time| time < reached)
+            };
+            let follows = runs.iter().all(|run| run.follows_layer || has_ended(run));
             let ended = if follows {
                 base.history_until()
             } else {

@@ -1,6 +1,6 @@
 //! Compares the choice of a point with a model of a server, whose WAL grows by one each second.
 
-use holdfast_types::{Epoch, JobId, SourceKind};
+use holdfast_types::{DatabaseSummary, Epoch, JobId, SourceKind};
 use proptest::prelude::*;
 
 use super::super::fixtures::{at, full, incremental, relation, sealed};
@@ -82,6 +82,15 @@ impl Model {
             member.window.upto = Lsn::at(position).into();
             member.complete_until = Some(at(time));
             member.relations = (1..=self.databases).map(database).collect();
+            for (held, second) in member.relations.iter_mut().zip(position..) {
+                let summary = DatabaseSummary {
+                    taken_at: Some(at(second).wall),
+                    ..DatabaseSummary::default()
+                };
+                let mut definition = Vec::new();
+                summary.append_to(&mut definition);
+                held.relation.definition = definition.into();
+            }
             layers.push(sealed(layer));
         }
         Chain::assemble(layers).expect("a chain")
@@ -184,6 +193,19 @@ chosen.at.time().expect("a time")
         let newest = model.segments().last().map_or(ended, |last| last.until);
         let is_reported = !describe_unreachable_log(&runs, reached).is_empty();
         prop_assert_eq!(is_reported, reached < newest);
+    }
+
+    #[test]
+    fn latest_of_one_database_does_not_wait_for_the_end_of_another(model in models()) {
+        let chain = model.chain();
+        let request = PointRequest::Latest;
+        let mut run = model.runs(&chain, &request).swap_remove(0);
+        run.follows_layer = false;
+        let (_, position) = *model.ends().last().expect("a layer");
+        if let Some(until) = run.until().filter(|it| *it > at(position).wall) {
+            let chosen = chain.choose_point(&request, &[run]).expect("a point");
+            prop_assert_eq!(chosen.at.time(), Some(until));
+        }
     }
 
     #[test]
