@@ -154,7 +154,8 @@ fn useless_holds(ledger: &Ledger) -> Vec<HoldId> {
     .collect()
 }
 
-/// Returns whether an unused hold's chain is in one of these collections, and ends before a newer full.
+/// Returns whether an unused hold's chain is in one of these collections, beside a newer full of the
+/// same objects. Its follower does not count, because a schedule's options decide.
 fn is_replaced(ledger: &Ledger, hold: &HoldRecord, collections: &BTreeSet<&String>) -> bool {
     let chain = hold.chain.as_ref();
     let Some(chain) = chain.filter(|it| collections.contains(&it.collection)) else {
@@ -165,13 +166,15 @@ fn is_replaced(ledger: &Ledger, hold: &HoldRecord, collections: &BTreeSet<&Strin
         return false;
     };
     let mut schedules = ledger.schedules();
-    let is_used = ledger.follower(hold.id).is_some()
-        || ledger
-            .job(hold.job)
-            .is_some_and(|it| !it.state().is_terminal())
+    let is_used = ledger
+        .job(hold.job)
+        .is_some_and(|it| !it.state().is_terminal())
         || schedules.any(|it| it.template.collection == chain.collection && !it.keeps_no_hold());
     let mut layers = catalogue.of_collection(&chain.collection);
-    !is_used && layers.any(|it| it.source == hold.source && it.end > last.end)
+    !is_used
+        && layers.any(|it| {
+            it.source == hold.source && it.target == last.target && it.path.full > last.path.full
+        })
 }
 
 /// Returns the sources that have schedules, none of which keeps a hold.

@@ -41,7 +41,18 @@ fn a_full_that_starts_no_chain_does_not_end_the_one_before() {
 fn a_schedule_without_a_chain_keeps_no_hold_and_ends_an_earlier_one() {
     play(async {
         let (scene, _workers) = start(1).await;
-        run(&scene, full()).await;
+        let option = |name: &str, value: &str| {
+            let given = vec![v1::JobOption {
+                name: name.into(),
+                values: vec![value.into()],
+            }];
+            Some(v1::JobOptions { given })
+        };
+        let followed = v1::SubmitBackupRequest {
+            options: option("recovery_point", "10s"),
+            ..full()
+        };
+        run(&scene, followed).await;
         let count_holds = || async {
             scene
                 .api
@@ -52,10 +63,6 @@ fn a_schedule_without_a_chain_keeps_no_hold_and_ends_an_earlier_one() {
                 .len()
         };
         assert_eq!(count_holds().await, 1);
-        let no_chain = v1::JobOption {
-            name: "no_chain".into(),
-            values: vec!["true".into()],
-        };
         let request = v1::CreateScheduleRequest {
             source: full().source,
             into: full().into,
@@ -63,9 +70,7 @@ fn a_schedule_without_a_chain_keeps_no_hold_and_ends_an_earlier_one() {
             full_backup: "ALWAYS".into(),
             first_run: "now".into(),
             ignore_existing_backups: true,
-            options: Some(v1::JobOptions {
-                given: vec![no_chain],
-            }),
+            options: option("no_chain", "true"),
             ..v1::CreateScheduleRequest::default()
         };
         scene.api.create_schedule(request).await.expect("made");
