@@ -145,7 +145,17 @@ async fn plan(
     member.unplaced.add(backup.hold);
     for database in &chosen {
         let started = match parents.get(&database.oid) {
-            Some(parent) => continue_chain(member, backup, database, parent, &identity).await,
+            Some(parent) => {
+                continue_chain(
+                    member,
+                    backup,
+                    database,
+                    parent,
+                    &identity,
+                    chosen.len() == 1,
+                )
+                .await
+            }
             None => start(member, backup, database, &identity, &report).await,
         };
         match started {
@@ -401,6 +411,7 @@ async fn continue_chain(
     database: &Database,
     parent: &DatabaseCatalog,
     identity: &SystemIdentity,
+    is_alone: bool,
 ) -> Result<Vec<LoggedRelation>, Fault> {
     let Some(held) = &parent.hold else {
         return Ok(Vec::new());
@@ -431,6 +442,7 @@ async fn continue_chain(
         start: parent.end,
         continues: true,
         fork,
+        continues_alone: is_alone,
     };
     let system = (identity.system_id, identity.timeline);
     let is_read_again = |entry: &&RelationEntry| !entry.layout.is_tracked();
@@ -489,6 +501,7 @@ async fn start(
         start,
         continues: false,
         fork: None,
+        continues_alone: false,
     };
     let cut_ones = with_spans(&seen, member.limits.small_relation);
     let spanned = seen.iter().filter(|it| cut_ones.contains(&it.layout.oid));

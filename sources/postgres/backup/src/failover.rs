@@ -55,7 +55,8 @@ pub(crate) async fn fork_after(
     hold::verify(None, &parent.facts.name, parent.end, &then, now).map(|()| None)
 }
 
-/// Adapts the plan of a followed chain's incremental to a promotion since. Returns whether there was one.
+/// Adapts the plan of a followed chain's incremental to a promotion since. Returns whether it did.
+/// It does not beside other databases, which may have ended with commits that the standby lacks.
 ///
 /// # Errors
 /// As [`fork_after`].
@@ -67,7 +68,7 @@ pub(crate) async fn follow_promotion(
     let log = plan
         .log
         .as_mut()
-        .filter(|it| it.continues && backup.log.is_some());
+        .filter(|it| it.continues_alone && backup.log.is_some());
     let parent = DatabaseCatalog::find(&backup.parent, plan.database)?;
     let Some((log, parent)) = log.zip(parent) else {
         return Ok(false);

@@ -52,6 +52,9 @@ pub(crate) struct LogPlan {
     /// Set if the server was promoted after the parent layer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) fork: Option<crate::failover::Fork>,
+    /// Whether it continues a layer, and the backup has no other database of its server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) continues_alone: bool,
 }
 
 impl LogPlan {
