@@ -190,7 +190,7 @@ async fn decide_on(
     let facts: Vec<ChainFacts> = chains.iter().map(|chain| chain.facts.clone()).collect();
     let Some(full) = &order.named else {
         let mut decisions = decide(&facts, order.rule, now);
-        keep_unreplaced(core, chains, &mut decisions).await?;
+        keep_unreplaced(core, chains, &mut decisions, order.rule.calendar).await?;
         return Ok(decisions);
     };
     let named = chains.swap_remove(find_named(&facts, full, now)?);

@@ -2,7 +2,7 @@
 
 use holdfast_client::Zone;
 use holdfast_types::{Calendar, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The day, week, month and year of a full.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -11,6 +11,20 @@ pub(crate) struct Periods([String; 4]);
 impl Periods {
     pub(crate) fn of(time: Timestamp, zone: &Zone) -> Self {
         Self(["%Y-%m-%d", "%G-W%V", "%Y-%m", "%Y"].map(|pattern| zone.format(time, pattern)))
+    }
+
+    /// Returns those for which a calendar keeps a full, given the periods of its whole lineage.
+    pub(super) fn list_kept(&self, lineage: &[&Self], calendar: Calendar) -> Vec<&String> {
+        let is_kept = |(rule, own): &(usize, &String)| {
+            let later = lineage.iter().map(|it| &it.0[*rule]).filter(|it| it > own);
+            (BTreeSet::from_iter(later).len() as u64) < u64::from(calendar.periods[*rule])
+        };
+        let kept = self.0.iter().enumerate().filter(is_kept);
+        kept.map(|(_, period)| period).collect()
+    }
+
+    pub(super) fn has(&self, period: &String) -> bool {
+        self.0.contains(period)
     }
 }
 
@@ -52,7 +66,23 @@ mod tests {
     use super::super::rule::ExpiryRule;
     use super::*;
     use holdfast_types::{Digest, Millis};
-    use std::collections::BTreeSet;
+
+    #[test]
+    fn a_full_has_the_periods_that_are_among_the_last_of_its_lineage() {
+        let zone = Zone::of_schedule("UTC").expect("a zone");
+        let periods = ["2026-11-30", "2026-12-30", "2026-12-31", "2027-01-01"].map(|day| {
+            let time = format!("{day}T12:00:00Z").parse().expect("a time");
+            Periods::of(time, &zone)
+        });
+        let calendar = Calendar {
+            periods: [2, 0, 2, 0],
+            sheds: false,
+        };
+        let list = |place: usize| periods[place].list_kept(&periods.each_ref(), calendar);
+        assert!(list(0).is_empty());
+        assert_eq!(list(1), ["2026-12"]);
+        assert_eq!(list(2), ["2026-12-31", "2026-12"]);
+    }
 
     /// Backups are taken and expire for ten years. At every step, the chains that are left must be
     /// those that the rules choose among all that were ever taken, apart from spare periods.

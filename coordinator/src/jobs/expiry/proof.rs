@@ -2,7 +2,7 @@
 //! objects, and has all its files.
 
 use holdfast_collection::is_damage;
-use holdfast_types::{Fault, fail_point};
+use holdfast_types::{Calendar, Fault, fail_point};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
@@ -11,11 +11,13 @@ use super::contents::ChainContents;
 use super::decide::{Decision, KeepReason};
 use crate::core::Core;
 
-/// Keeps each chain that a rule would remove or cut, unless a kept one replaces it.
+/// Keeps each chain that a rule would remove or cut, unless a kept one replaces it. In a period of the
+/// calendar, one of that period must do so too.
 pub(super) async fn keep_unreplaced(
     core: &Core,
     chains: &[StoredChain],
     decisions: &mut [Decision],
+    calendar: Calendar,
 ) -> Result<(), Fault> {
     if fail_point::is_active("removes-unproven") {
         return Ok(());
@@ -23,6 +25,7 @@ pub(super) async fn keep_unreplaced(
     let mut prover = Prover::new(core);
     let mut kept = Vec::new();
     let mut going = Vec::new();
+    let mut shed = Vec::new();
     for (chain, decision) in chains.iter().zip(decisions) {
         match decision {
             Decision::Stays(_) => kept.push(chain),
@@ -33,9 +36,18 @@ pub(super) async fn keep_unreplaced(
     // The newest comes first, because it may have to stay, and then replaces the older ones.
     going.sort_by(|(one, _), (other, _)| other.facts.age_order(&one.facts));
     for (chain, decision) in going {
-        if let Some(reason) = prover.find_reason_to_keep(chain, &kept).await? {
+        let mut reason = prover.find_reason_to_keep(chain, &kept).await?;
+        if reason.is_none() && decision.goes() {
+            let fulls = [kept.as_slice(), &shed].concat();
+            reason = prover
+                .find_reason_in_periods(chain, fulls, calendar)
+                .await?;
+        }
+        if let Some(reason) = reason {
             *decision = Decision::Stays(reason);
             kept.push(chain);
+        } else if decision.sheds() {
+            shed.push(chain);
         }
     }
     Ok(())
@@ -85,6 +97,34 @@ impl<'a> Prover<'a> {
             }
         }
         Ok(reason.or(Some(KeepReason::Newest)))
+    }
+
+    /// Returns why the `kept` fulls of one of the calendar's periods do not replace `chain`.
+    async fn find_reason_in_periods(
+        &mut self,
+        chain: &StoredChain,
+        mut kept: Vec<&StoredChain>,
+        calendar: Calendar,
+    ) -> Result<Option<KeepReason>, Fault> {
+        if !chain.facts.is_restorable {
+            return Ok(None);
+        }
+        kept.retain(|it| {
+            it.facts.lineage == chain.facts.lineage && it.facts.is_restorable && !it.facts.is_marked
+        });
+        let lineage = Vec::from_iter(kept.iter().map(|it| &it.facts.periods));
+        for period in chain.facts.periods.list_kept(&lineage, calendar) {
+            let mut peers = kept.clone();
+            peers.retain(|it| it.facts.periods.has(period));
+            match self.find_reason_to_keep(chain, &peers).await? {
+                None | Some(KeepReason::Newest) => {}
+                Some(KeepReason::LastOf(objects)) => {
+                    return Ok(Some(KeepReason::LastOf(format!("{objects} in {period}"))));
+                }
+                other => return Ok(other),
+            }
+        }
+        Ok(None)
     }
 
     async fn find_gap(
