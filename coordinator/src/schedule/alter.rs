@@ -280,7 +280,13 @@ impl Cadences<'_> {
         }
         match (&pace.incremental, self.incremental) {
             (None, Some(_)) => change.pairing = Some(Pairing::Single),
-            (Some(cron), None) => change.pairing = Some(Pairing::Pair(new_id(), cron.to_string())),
+            (Some(cron), None) => {
+                change.pairing = Some(Pairing::Pair(new_id(), cron.to_string()));
+                // The incrementals wait for a full, so one takes the place of the first.
+                let mut full = cadence(&pace.full)?;
+                full.next = full.next.min(next_of(cron, now)?);
+                change.full = Some(full);
+            }
             (Some(cron), Some(before)) if cron.to_string() != before => {
                 change.incremental = Some(cadence(cron)?);
             }
@@ -367,6 +373,10 @@ mod tests {
             let mut change = ScheduleChange::default();
             let mut new_id = || ScheduleId(9);
             let outcome = cadences.change(recurring, set_full, now, &mut new_id, &mut change);
+            if let Some(Pairing::Pair(..)) = change.pairing {
+                let next = change.full.as_ref().map(|it| it.next);
+                assert_eq!(next, "2026-12-01T09:00:00Z".parse().ok());
+            }
             let found = outcome.map(|()| {
                 let full = change
                     .full
