@@ -50,6 +50,9 @@ pub(super) async fn find_shortfalls(
         reached
     };
     reasons.extend(describe_unreachable_log(&found.runs, time.wall));
+    if is_end && reasons.is_empty() {
+        reasons.extend(layer.manifest.describe_passed_log(&found.runs));
+    }
     if let Some(later) = &found.later_chain {
         reasons.extend(describe_unreachable_log(&later.runs, time.wall));
     }

@@ -225,6 +225,21 @@ pub fn describe_log_end(runs: &[DatabaseRun]) -> Option<String> {
     })
 }
 
+impl Manifest {
+    /// Describes a database whose log goes well beyond its own end in this layer, which is restored
+    /// because another database ended later still.
+    #[must_use]
+    pub fn describe_passed_log(&self, runs: &[DatabaseRun]) -> Option<String> {
+        runs.iter().find_map(|run| {
+            let ended = self.find_snapshot_time(&run.member, run.database)?;
+            let until = run.until().filter(|it| *it > ended.plus(USUAL_LEAD))?;
+            Some(format!(
+                "{run} continues until {until}, but its backup ends at {ended}: restore that database by itself to get its later commits"
+            ))
+        })
+    }
+}
+
 /// Describes the parts of the log that lie after `reached`, the latest time that can be restored.
 #[must_use]
 pub fn describe_unreachable_log(runs: &[DatabaseRun], reached: Timestamp) -> Vec<String> {

@@ -89,7 +89,7 @@ impl Model {
                 };
                 let mut definition = Vec::new();
                 summary.append_to(&mut definition);
-                held.relation.definition = definition.into();
+                held.relation.definition = definition;
             }
             layers.push(sealed(layer));
         }
@@ -245,4 +245,29 @@ fn a_database_without_a_log_is_named_if_the_others_go_on() {
     assert_eq!(chosen.at, at(FIRST + 1).into());
     let named = describe_unreachable_log(&runs, at(FIRST + 1).wall).concat();
     assert!(named.contains("no collected log of database d2"), "{named}");
+}
+
+#[test]
+fn a_database_is_named_if_its_log_ends_long_after_it_and_before_another() {
+    let backup = Backup {
+        pause: 10,
+        wait: 0,
+        history: false,
+    };
+    let model = Model {
+        backups: vec![backup],
+        databases: 50,
+        skew: 0,
+        tail: 40,
+        lost: None,
+    };
+    let chain = model.chain();
+    let request = PointRequest::Latest;
+    let runs = model.runs(&chain, &request);
+    let chosen = chain.choose_point(&request, &runs).expect("the full");
+    assert!(chosen.segments.is_empty());
+    let full = chain.log_base(&request).expect("the full");
+    let named = full.describe_passed_log(&runs).unwrap_or_default();
+    assert!(named.contains("d1 "), "{named}");
+    assert_eq!(full.describe_passed_log(&runs[20..]), None);
 }
