@@ -11,6 +11,9 @@ pub struct DatabaseSummary {
     /// When its final snapshot was ready, by the server's clock. It has no later commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<Timestamp>,
+    /// Its server's system id and timeline, whatever the source is called.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<(u64, u32)>,
     /// The kinds of objects, other than tables, of which it could not read all.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lacks: BTreeSet<String>,
@@ -47,6 +50,7 @@ mod tests {
     fn a_summary_and_missing_objects_share_a_definition() {
         let summary = DatabaseSummary {
             taken_at: Some(Timestamp::from_micros(9)),
+            server: Some((u64::MAX, 2)),
             lacks: ["sequences".to_owned()].into(),
             comparison: Comparison {
                 equal_at: Some(Timestamp::from_micros(7)),

@@ -24,6 +24,7 @@ fn back_up(world: &mut World, spec: BackupSpec, second: u64, has_mended: bool) -
     };
     let summary = DatabaseSummary {
         taken_at: Some(time),
+        server: None,
         lacks: BTreeSet::new(),
         comparison: Comparison {
             equal_at: Some(time),

@@ -247,6 +247,26 @@ impl Manifest {
             .is_some_and(|it| at < it)
     }
 
+    /// Returns whether another layer is of the same source. A server that is backed up without a cluster
+    /// may be a cluster's source too, under another name.
+    #[must_use]
+    pub fn has_source_of(&self, other: &Self) -> bool {
+        if self.source.is_of_server() == other.source.is_of_server() {
+            return (&self.source, self.kind) == (&other.source, other.kind);
+        }
+        self.find_server()
+            .is_some_and(|own| other.find_server() == Some(own))
+    }
+
+    /// Returns the identity of the only member.
+    fn find_server(&self) -> Option<(u64, u32)> {
+        let [member] = self.members.as_slice() else {
+            return None;
+        };
+        let mut databases = member.databases();
+        databases.find_map(|it| DatabaseSummary::of_definition(&it.definition)?.server)
+    }
+
     /// Returns when a database's final snapshot was ready. Older releases did not record that.
     pub(crate) fn find_snapshot_time(
         &self,

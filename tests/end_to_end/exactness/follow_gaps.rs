@@ -287,14 +287,14 @@ async fn a_quiet_database_gets_a_segment_in_every_round_while_an_incremental_wai
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promoted_server_that_has_the_slot_continues_the_chain() {
-    let mut scene = Scene::new("").await;
+    let scene = Scene::new("").await;
     let before = scene.run("INSERT INTO victims VALUES (1)").await;
     check_promotion(scene, before).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incremental_goes_on_after_a_promotion() {
-    let mut scene = Scene::new("").await;
+    let scene = Scene::new("").await;
     let server = scene.server;
     let before = scene.run("INSERT INTO victims VALUES (1)").await;
     // An open writer keeps the automatic incremental from taking its snapshot.

@@ -30,6 +30,10 @@ async fn a_manual_backup_joins_an_encrypted_schedule_or_stands_aside() {
     for _ in 0..2 {
         assert_ends(&backup("--table shop.public.orders"), 0, "starts no chain");
     }
+    // Its source has another name.
+    scene
+        .types("holdfast backup $SERVER/shop INTO ./c --passphrase-file key")
+        .assert_ok();
     scene.sql("INSERT INTO orders VALUES (1)");
     scene.wait_for_log().await;
     let restore = format!(

@@ -316,11 +316,8 @@ impl RestoreChain {
     }
 
     fn is_of_same_source(&self, other: &Self) -> bool {
-        let source = |chain: &Chain| {
-            let manifest = chain.last().map(|layer| &layer.manifest);
-            manifest.map(|manifest| (manifest.source.clone(), manifest.kind))
-        };
-        source(&self.chain) == source(&other.chain)
+        let both = self.chain.last().zip(other.chain.last());
+        both.is_some_and(|(own, other)| own.manifest.has_source_of(&other.manifest))
     }
 
     /// Lists the log for a request.
