@@ -5,6 +5,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_collection::{
     ChainCopier, CollectionStore, DataName, DatabaseLog, ExpiryMark, LogScan,
 };
+use holdfast_env::Env;
 use holdfast_format::{Segment, SegmentGaps, StoredSegment};
 use holdfast_store_testing::{Act, Behaviour, Proxy, Seaweed};
 use holdfast_types::{
@@ -14,7 +15,6 @@ use http::{Method, StatusCode};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
-use tokio::time::Instant;
 
 use crate::answers::open;
 
@@ -47,10 +47,12 @@ impl Behaviour for DistantStore {
 impl DistantStore {
     async fn measure<T>(&self, what: &str, max_requests: u32, work: impl Future<Output = T>) -> T {
         self.requests.store(0, Ordering::Relaxed);
-        let start = Instant::now();
+        let clock = Env::system().clock;
+        let start = clock.monotonic();
         let result = work.await;
         let requests = self.requests.load(Ordering::Relaxed);
-        println!("{what}: {requests} requests, {:.1?}", start.elapsed());
+        let time = clock.monotonic().saturating_sub(start);
+        println!("{what}: {requests} requests, {time:.1?}");
         assert!(requests <= max_requests, "{what}: {requests} requests");
         result
     }
