@@ -7,6 +7,7 @@ use holdfast_postgres::backup::{Limits, PostgresMember};
 use holdfast_postgres::layer::catalog::{Content, DatabaseCatalog, RelationEntry, relation_id};
 use holdfast_postgres::layer::rows::{read_final_row, relation_range};
 use holdfast_postgres::log::key::Key;
+use holdfast_postgres::log::multiset::{content_key, content_of};
 use holdfast_postgres::log::pages::copy_statement;
 use holdfast_postgres::server::copy::CopyReader;
 use holdfast_postgres::server::dsn::Dsn;
@@ -313,24 +314,22 @@ impl Job {
         }
         let layout = &start.layout;
         if layout.key.is_empty() {
+            let mut removed = Vec::new();
             for layer in first + 1..catalogs.len() {
                 let mut batches =
                     self.chain
                         .rows(layer, &of_layer(layer).0.rows, relation_range(oid));
                 while let Some(batch) = batches.next().await {
-                    // `restore/unpublished.rs` has the tables from which rows are removed.
-                    rows.extend(
-                        batch
-                            .expect("rows")
-                            .into_iter()
-                            .map(|row| match row.change {
-                                Change::Put(value) => value,
-                                Change::Delete => panic!("a deletion without a key"),
-                            }),
-                    );
+                    for row in batch.expect("rows") {
+                        let entry = read_final_row(&row, layout).expect("a row");
+                        match row.change {
+                            Change::Put(value) => rows.push(value),
+                            Change::Delete => removed.push(entry.version.key),
+                        }
+                    }
                 }
             }
-            return rows;
+            return remove_rows(rows, &removed);
         }
         let mut by_key: BTreeMap<Key, Vec<Bytes>> = BTreeMap::new();
         for row in rows {
@@ -430,4 +429,18 @@ async fn table(session: &Session, layout: &Layout) -> Vec<Bytes> {
     }
     rows.sort();
     rows
+}
+
+/// Applies the deletions of a table without a key. Each takes one equal row.
+fn remove_rows(rows: Vec<Bytes>, deletions: &[Key]) -> Vec<Bytes> {
+    let mut by_content: BTreeMap<Key, Vec<Bytes>> = BTreeMap::new();
+    for row in rows {
+        let content = content_key(&row).expect("a digest");
+        by_content.entry(content).or_default().push(row);
+    }
+    for key in deletions {
+        let equal = by_content.get_mut(&content_of(key).expect("a digest"));
+        equal.and_then(Vec::pop).expect("an equal row");
+    }
+    by_content.into_values().flatten().collect()
 }
