@@ -6,11 +6,12 @@ use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
 use tokio_postgres::Row;
 
-/// The operator `o`, the casts to its two types, and the collation `co`.
+/// The operator `o`, the casts to its two types, and the collation `co` if the cast leaves room for one.
 const OPERATOR: &str = "format('OPERATOR(%s.%s)', o.oprnamespace::regnamespace, o.oprname) AS operator,
     (SELECT CASE typtype WHEN 'p' THEN '' ELSE '::' || format_type(oid, -1) END FROM pg_type WHERE oid = o.oprleft) AS left_cast,
     (SELECT CASE typtype WHEN 'p' THEN '' ELSE '::' || format_type(oid, -1) END FROM pg_type WHERE oid = o.oprright) AS right_cast,
-    coalesce(' COLLATE ' || co.collnamespace::regnamespace || '.' || quote_ident(co.collname), '') AS collation";
+    coalesce((SELECT ' COLLATE ' || co.collnamespace::regnamespace || '.' || quote_ident(co.collname)
+        FROM pg_type WHERE oid = o.oprleft AND (typtype = 'p' OR typcollation <> 0)), '') AS collation";
 
 /// An index is enforced as soon as it is ready, even if it never became valid.
 const INDEXES: &str = "c.oid, c.relname::text AS name, pg_get_expr(i.indpred, i.indrelid) AS predicate,
