@@ -157,7 +157,7 @@ const KEYLESS: [(&str, bool); 5] = [
         true,
     ),
     ("UPDATE bag SET n = 3 WHERE n = 7; UPDATE bag SET n = n WHERE n < 1; SELECT lo_unlink(3), lo_truncate(lo_open(4, 131072), 2048)", true),
-    ("DELETE FROM events WHERE n = 2; INSERT INTO bag VALUES (NULL); SELECT lo_unlink(5), lo_create(5), lo_unlink(9)", false),
+    ("DELETE FROM events WHERE n < 3; INSERT INTO bag VALUES (NULL); SELECT lo_unlink(5), lo_create(5), lo_unlink(9)", false),
     ("DELETE FROM bag WHERE n = 0; ALTER TABLE bag REPLICA IDENTITY DEFAULT; DELETE FROM bag WHERE n = 1; ALTER TABLE bag REPLICA IDENTITY FULL", true),
     ("DELETE FROM bag WHERE ctid IN (SELECT ctid FROM bag WHERE n = 2 LIMIT 5); INSERT INTO events VALUES (NULL)", true),
 ];
