@@ -101,7 +101,12 @@ async fn a_table_that_lived_while_a_backup_waited_is_not_left_out_in_silence() {
     let restore = scene.types(&format!(
         "holdfast restore ./c --to $SERVER/copy --strict --as-of {time}"
     ));
-    assert_ends(&restore, 4, "brief");
+    // A complete point may have come between the table's creation and that time.
+    if restore.code == 0 {
+        assert_eq!(scene.server.psql("copy", "SELECT count(*) FROM brief"), "0");
+    } else {
+        assert_ends(&restore, 4, "brief");
+    }
 }
 
 #[test]
