@@ -114,10 +114,9 @@ async fn a_followed_database_can_be_dropped_in_the_middle_of_a_round() {
     assert_eq!(scene.server.psql("postgres", slots), "0");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_followed_database_can_be_renamed_while_the_store_hangs() {
-    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+/// Renames the followed database while the store hangs on the changes of `sql`.
+async fn rename_while_the_store_hangs(sql: &str) {
+    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY, note text)");
     let weed = Seaweed::shared();
     let faults = Arc::<Faults>::default();
     let proxy = Proxy::start(weed.port(), faults.clone()).await;
@@ -128,12 +127,23 @@ async fn a_followed_database_can_be_renamed_while_the_store_hangs() {
         (scene.types(&naming).code == 0).then_some(())
     })
     .await;
+    scene.sql(sql);
     faults.expect(Method::PUT, [Act::Hang; 100]);
     scene.server.psql(
         "postgres",
         "SELECT pg_sleep(0.5); SET statement_timeout = '4s'; ALTER DATABASE shop RENAME TO store",
     );
     assert!(faults.left() < 100);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn a_followed_database_can_be_renamed_while_the_store_hangs() {
+    rename_while_the_store_hangs("SELECT").await;
+    // The follower then waits in the middle of a round, as it does for a full spool.
+    let several_parts =
+        "INSERT INTO orders SELECT n, repeat('c', 1000000) FROM generate_series(1, 60) n";
+    rename_while_the_store_hangs(several_parts).await;
 }
 
 #[tokio::test]

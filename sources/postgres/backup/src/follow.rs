@@ -451,7 +451,11 @@ impl Follower {
 impl LogFollower for Follower {
     async fn rebase(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
         let env = self.base.env.clone();
-        let base = BaseState::read(&env, self.request.database, layer_reader).await?;
+        let reading = Box::pin(BaseState::read(&env, self.request.database, layer_reader));
+        let base = match &self.seated {
+            Some(seated) => self.feed.rest(&seated.session, reading).await??,
+            None => reading.await?,
+        };
         if base.catalog.timeline != self.base.catalog.timeline {
             let message = "the chain continues on a promoted standby";
             return Err(Fault::unavailable(message));

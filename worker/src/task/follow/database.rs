@@ -37,6 +37,7 @@ use super::upload_queue::UploadQueue;
 use super::versions::VersionFollower;
 use super::{BaseLayer, FollowedSource, MemberFollower, uploader};
 use crate::bounds::{LOGGED_DEADLINE, MANIFEST_DEADLINE, SOURCE_SCAN_DEADLINE};
+use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 
 /// The number of gaps that a segment names.
@@ -267,10 +268,12 @@ impl<'a> DatabaseFollower<'a> {
                 if fail_point::is_active("releases-log-early") {
                     follower.confirm(round.end).await?;
                 }
-                Box::pin(self.store_round(&round, &mut writer, points, update)).await?;
+                let storing = self.store_round(&round, &mut writer, points, update);
+                attend_during(context, &mut *follower, storing).await?;
                 next_quiet_segment = next_tick(began, member.cadence.between_points());
             }
-            let is_stalled = self.wait_for_store(&mut *follower).await?;
+            let is_stalled =
+                attend_during(context, &mut *follower, self.queue.wait_for_store()).await?;
             if let Some(end) = self.queue.take_releasable() {
                 (context.read(&self.doing, LOGGED_DEADLINE, follower.confirm(end))).await?;
                 self.backoff = FIRST_BACKOFF;
@@ -279,31 +282,9 @@ impl<'a> DatabaseFollower<'a> {
                 let next = self.time_next_round(began, &round, is_stalled);
                 let left = next.saturating_sub(clock.monotonic());
                 let pause = Box::pin(wait_for_round(left, points));
-                self.rest(&mut *follower, pause).await?;
+                rest(context, &mut *follower, pause).await?;
             }
         }
-    }
-
-    /// Waits until the queue is empty or the store is stalled, and returns whether it is stalled. A slow store
-    /// must not keep the follower from giving way.
-    async fn wait_for_store(&self, follower: &mut dyn LogFollower) -> Result<bool, Halt> {
-        loop {
-            let waiting = tokio::time::timeout(MAX_UNATTENDED, self.queue.wait_for_store());
-            if let Ok(is_stalled) = waiting.await {
-                return is_stalled;
-            }
-            self.rest(follower, Box::pin(async {})).await?;
-        }
-    }
-
-    async fn rest(
-        &self,
-        follower: &mut dyn LogFollower,
-        pause: BoxFuture<'_, ()>,
-    ) -> Result<(), Halt> {
-        let stop = &self.member.context.stop;
-        let rested = stop.run_until_cancelled(follower.rest(pause)).await;
-        rested.ok_or(Halt::Stopped)?.map_err(Halt::Failed)
     }
 
     /// Returns whether a round only moves the position and the time of the previous segment.
@@ -492,6 +473,31 @@ impl<'a> DatabaseFollower<'a> {
             report: self.report.clone(),
         })
     }
+}
+
+/// Looks after a follower's connection while `work` waits for the store or the spool. Neither may keep it
+/// from giving way.
+async fn attend_during<T>(
+    context: &TaskContext,
+    follower: &mut dyn LogFollower,
+    work: impl Future<Output = Result<T, Halt>>,
+) -> Result<T, Halt> {
+    let mut work = Box::pin(work);
+    loop {
+        if let Ok(done) = tokio::time::timeout(MAX_UNATTENDED, &mut work).await {
+            return done;
+        }
+        rest(context, follower, Box::pin(async {})).await?;
+    }
+}
+
+async fn rest(
+    context: &TaskContext,
+    follower: &mut dyn LogFollower,
+    pause: BoxFuture<'_, ()>,
+) -> Result<(), Halt> {
+    let rested = context.stop.run_until_cancelled(follower.rest(pause)).await;
+    rested.ok_or(Halt::Stopped)?.map_err(Halt::Failed)
 }
 
 /// Returns what a segment records about complete points. Without it, points only start afresh.

@@ -189,6 +189,7 @@ impl Feed {
             filter: &mut self.filter,
             counter: &mut self.counter,
             sink,
+            control,
             batch: BytesMut::new(),
             is_in_transaction: false,
             begun: None,

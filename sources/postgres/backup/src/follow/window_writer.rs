@@ -50,6 +50,8 @@ pub(super) struct WindowWriter<'a> {
     pub(super) filter: &'a mut MessageFilter,
     pub(super) counter: &'a mut TransactionCounter,
     pub(super) sink: &'a mut dyn LogSink,
+    /// It watches the database while the sink waits for its store.
+    pub(super) control: &'a Session,
     pub(super) batch: BytesMut,
     pub(super) is_in_transaction: bool,
     /// The time of a transaction of the window that has just begun, and its place in the batch. The
@@ -189,7 +191,8 @@ impl WindowWriter<'_> {
     }
 
     async fn flush(&mut self) -> Result<(), Fault> {
-        self.sink.write(self.batch.split().freeze()).await
+        let writing = self.sink.write(self.batch.split().freeze());
+        self.control.unless_database_wanted(writing).await
     }
 
     /// Returns the end of the window.
