@@ -22,6 +22,8 @@ use crate::manifest::Manifest;
 const USUAL_LEAD_SEGMENTS: usize = 2;
 /// The time by which it must also outrun the point, unless another database has no log at all.
 const USUAL_LEAD: Millis = Millis(30_000);
+/// How far a database's log may go beyond its own restored backup: the default recovery point.
+const MAX_PASSED_LOG: Millis = Millis(10_000);
 
 /// The point that a user asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -232,7 +234,7 @@ impl Manifest {
     pub fn describe_passed_log(&self, runs: &[DatabaseRun]) -> Option<String> {
         runs.iter().find_map(|run| {
             let ended = self.find_snapshot_time(&run.member, run.database)?;
-            let until = run.until().filter(|it| *it > ended.plus(USUAL_LEAD))?;
+            let until = run.until().filter(|it| *it > ended.plus(MAX_PASSED_LOG))?;
             Some(format!(
                 "{run} continues until {until}, but its backup ends at {ended}: restore that database by itself to get its later commits"
             ))

@@ -269,5 +269,6 @@ fn a_database_is_named_if_its_log_ends_long_after_it_and_before_another() {
     let full = chain.log_base(&request).expect("the full");
     let named = full.describe_passed_log(&runs).unwrap_or_default();
     assert!(named.contains("d1 "), "{named}");
-    assert_eq!(full.describe_passed_log(&runs[20..]), None);
+    assert!(full.describe_passed_log(&runs[20..]).is_some());
+    assert_eq!(full.describe_passed_log(&runs[40..]), None);
 }
