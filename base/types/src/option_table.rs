@@ -455,7 +455,7 @@ fn percent(text: &str) -> Result<Option<u8>, Fault> {
 fn duration(text: &str) -> Result<Option<Millis>, Fault> {
     match parse_interval(text).and_then(|micros| u64::try_from(micros).ok()) {
         Some(micros) => Ok(Some(Millis(micros / 1000))),
-        None if text.is_empty() => Ok(None),
+        None if text.is_empty() || text.eq_ignore_ascii_case("none") => Ok(None),
         None => {
             let message = format!("\"{}\" is not a duration", text.escape_debug());
             Err(Fault::invalid(message).hint("write it as 90min, 2h or 3 days"))
