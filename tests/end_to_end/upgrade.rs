@@ -17,6 +17,8 @@ use holdfast_types::ErrorCode;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::mishaps::scene::Scene;
+
 const SHAPE: Shape = Shape {
     coordinators: 3,
     zones: 1,
@@ -311,4 +313,50 @@ async fn jobs_go_on_while_every_process_is_replaced() {
     .await;
     let without_tls = is_from_first_release.then_some(before.as_path());
     world.assert_only_tls(without_tls).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_followed_chain_continues() {
+    let today = holdfast_binary();
+    let before = std::env::var_os("HOLDFAST_RELEASED_BIN").map_or(today.clone(), PathBuf::from);
+    if ["0.1.0", "0.2.0"]
+        .iter()
+        .any(|it| read_version(&before).contains(it))
+    {
+        // These have no complete points.
+        return;
+    }
+    let scene =
+        Scene::new("CREATE TABLE orders (id serial PRIMARY KEY); CREATE TABLE visits (id serial)");
+    let write =
+        || scene.sql("INSERT INTO orders DEFAULT VALUES; INSERT INTO visits DEFAULT VALUES");
+    let mut follower = scene.start_follower_of(&before, &scene.directory.path("c"));
+    scene.wait_for_log().await;
+    write();
+    scene.types("holdfast point add released ./c").assert_ok();
+    follower.replace_binary(&today, PATIENCE);
+    write();
+    scene.types("holdfast point add upgraded ./c").assert_ok();
+    assert_eq!(scene.files("c", "MANIFEST").len(), 1, "no new full");
+    scene.sql("ALTER TABLE orders ADD note text");
+    eventually("an incremental reads the log of both", || async {
+        (scene.files("c", "MANIFEST").len() > 1).then_some(())
+    })
+    .await;
+    write();
+    scene.types("holdfast point add appended ./c").assert_ok();
+
+    let counts = "SELECT (SELECT count(*) FROM orders), count(*) FROM visits";
+    for (point, rows) in [
+        ("released", "1|1"),
+        ("upgraded", "2|2"),
+        ("appended", "3|3"),
+    ] {
+        let restore = format!(
+            "holdfast restore FROM ./c --to $SERVER/postgres --database shop --new-db-name {point} --as-of {point}"
+        );
+        scene.types(&restore).assert_ok();
+        assert_eq!(scene.server.psql(point, counts), rows);
+    }
 }

@@ -2,7 +2,9 @@
 
 use holdfast_format::{StoredSegment, decode_pack};
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Output, Process, Shape, TestDirectory, eventually, type_line};
+use holdfast_tests::{
+    Output, Process, Shape, TestDirectory, eventually, holdfast_binary, type_line,
+};
 use holdfast_types::{RelationId, SegmentId, Timestamp};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -59,6 +61,10 @@ impl Scene {
     }
 
     pub(crate) fn start_follower(&self, into: &str) -> Process {
+        self.start_follower_of(&holdfast_binary(), into)
+    }
+
+    pub(crate) fn start_follower_of(&self, binary: &Path, into: &str) -> Process {
         let server = self.server.dsn("shop");
         let state = self.directory.path("follower");
         let words = [
@@ -71,7 +77,8 @@ impl Scene {
             "--state-dir",
             &state,
         ];
-        Process::start(
+        Process::start_binary(
+            binary,
             "follower",
             self.directory.root(),
             words.map(String::from).to_vec(),
