@@ -198,6 +198,7 @@ impl PointMaker for ModelPointMaker {
                 .is_ok_and(|it| Some(&it.details) == previous.as_ref()),
             point,
             cost: self.client.env.clock.monotonic().saturating_sub(began),
+            schema_cost: Duration::ZERO,
             advice: None,
         }
     }

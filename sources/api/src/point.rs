@@ -31,6 +31,8 @@ pub struct PointAttempt {
     pub is_unchanged: bool,
     /// The time for which the member worked on it.
     pub cost: Duration,
+    /// The part of that time that new definitions have caused.
+    pub schema_cost: Duration,
     /// The object that cost the most, and how to make it cheaper.
     pub advice: Option<String>,
 }

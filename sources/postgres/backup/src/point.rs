@@ -250,7 +250,7 @@ impl DatabasePoints {
             let definitions = Box::pin(reading).await?;
             control.execute(UNLOCK).await?;
             self.server.check_names(control).await?;
-            meter.add_work(work::estimate_schema(definitions.count_objects()));
+            meter.add_schema_work(definitions.count_objects());
             self.definitions = Some(definitions);
         }
         meter.note(began, "the schema", "it is large, or changes often");

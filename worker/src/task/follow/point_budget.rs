@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-/// The time that may be saved up. It pays for first copies, and for the schema during a deploy.
+/// The time that may be saved up. It pays for first copies.
 const MAX_CREDIT: Duration = Duration::from_secs(30);
+
+/// The time that is saved beyond that, only for new definitions. A recovery point matters most during a
+/// deploy, and `pg_dump` reads all catalogs whatever has changed.
+const MAX_RESERVE: Duration = Duration::from_secs(300);
 
 /// A share of one of the member's cores.
 #[derive(Debug)]
@@ -11,6 +15,7 @@ pub(super) struct PointBudget {
     percent: u32,
     /// The time at which all that was spent is earned again.
     full_at: Duration,
+    reserve: Duration,
 }
 
 impl PointBudget {
@@ -18,11 +23,22 @@ impl PointBudget {
         Self {
             percent: u32::from(percent.max(1)),
             full_at: Duration::ZERO,
+            reserve: MAX_RESERVE,
         }
     }
 
     fn time_to_earn(&self, cost: Duration) -> Duration {
         cost.saturating_mul(100) / self.percent
+    }
+
+    /// Pays for new definitions from the reserve, which grows while the credit is full. Returns how much it
+    /// has paid.
+    pub(super) fn draw_reserve(&mut self, now: Duration, schema_cost: Duration) -> Duration {
+        let unused = now.saturating_sub(self.full_at) * self.percent / 100;
+        self.full_at = self.full_at.max(now);
+        let saved = (self.reserve + unused).min(MAX_RESERVE);
+        self.reserve = saved.saturating_sub(schema_cost);
+        saved.min(schema_cost)
     }
 
     /// Records the cost of a point, and returns how long its database must wait for the next one.
@@ -81,6 +97,17 @@ mod tests {
         assert_eq!(spend(75_u32, 75 * SECOND), Duration::ZERO);
         assert_eq!(spend(80, SECOND / 5), Duration::ZERO);
         assert_eq!(spend(160, 75 * SECOND), 1419 * SECOND);
+    }
+
+    #[test]
+    fn the_reserve_grows_only_by_what_points_leave_unused() {
+        let mut budget = PointBudget::new(5);
+        let all = 2 * MAX_RESERVE;
+        assert_eq!(budget.draw_reserve(Duration::ZERO, all), MAX_RESERVE);
+        budget.spend(Duration::ZERO, 10 * SECOND, INTERVAL, 1);
+        assert_eq!(budget.draw_reserve(200 * SECOND, all), Duration::ZERO);
+        assert_eq!(budget.draw_reserve(300 * SECOND, SECOND), SECOND);
+        assert_eq!(budget.draw_reserve(300 * SECOND, all), 4 * SECOND);
     }
 
     #[test]

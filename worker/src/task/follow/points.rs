@@ -215,7 +215,9 @@ impl Points {
             };
             let now = clock.monotonic();
             let databases = base.databases.len();
-            let debt = (member.budget.lock()).spend(now, attempt.cost, interval, databases);
+            let paid = member.budget.lock().draw_reserve(now, attempt.schema_cost);
+            let unpaid = attempt.cost.saturating_sub(paid);
+            let debt = member.budget.lock().spend(now, unpaid, interval, databases);
             let hindrance = match &attempt.point {
                 Ok(_) => attempt.advice,
                 Err(fault) => Some(describe(fault)),

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::base::PointBase;
 use super::meter::Meter;
 use super::table_reads::{TableToScan, read_traits};
-use super::{FollowedServer, large_objects, sample, work};
+use super::{FollowedServer, large_objects, sample};
 use crate::late_ddl::ColumnTypes;
 use crate::omissions::OmittedObjects;
 use crate::preflight::relation::explain_whole;
@@ -304,10 +304,10 @@ impl DumpedSchema {
         let turn = member.dumping.lock().await;
         meter.refund(meter.now().saturating_sub(asked));
         let began = meter.cost();
+        meter.add_schema_work(now.count_objects());
         let options = DumpOptions::of_database(info, exported, now.exclusions.clone());
         let archive = dump_yielding(&tool, &dsn, &options, control, LockBackoff::none()).await?;
         drop(turn);
-        meter.add_work(work::estimate_schema(now.count_objects()));
         server.check_names(control).await?;
         meter.note(began, "the schema", "it is large, or changes often");
         Ok(Self {

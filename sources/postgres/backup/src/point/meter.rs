@@ -6,6 +6,8 @@ use holdfast_source::{PointAttempt, PointSink};
 use holdfast_types::{CompletePoint, Digest, Fault};
 use std::time::Duration;
 
+use super::work::estimate_schema;
+
 /// One attempt's sink and stopwatch. A point costs its [estimated work](super::work), or its time if that
 /// is less. A failed attempt costs its time.
 pub(super) struct Meter<'a> {
@@ -14,6 +16,8 @@ pub(super) struct Meter<'a> {
     began: Duration,
     refunded: Duration,
     work: Duration,
+    /// The part of the work that new definitions have caused.
+    schema_work: Duration,
     /// The longest step, and the advice about it.
     costliest: Option<(Duration, String)>,
 }
@@ -26,6 +30,7 @@ impl<'a> Meter<'a> {
             began: env.clock.monotonic(),
             refunded: Duration::ZERO,
             work: Duration::ZERO,
+            schema_work: Duration::ZERO,
             costliest: None,
         }
     }
@@ -41,6 +46,13 @@ impl<'a> Meter<'a> {
 
     pub(super) fn add_work(&mut self, work: Duration) {
         self.work = self.work.saturating_add(work);
+    }
+
+    /// Counts a read of all definitions, or a dump of them.
+    pub(super) fn add_schema_work(&mut self, objects: usize) {
+        let work = estimate_schema(objects);
+        self.schema_work += work;
+        self.add_work(work);
     }
 
     /// Counts the whole time of a step that has no estimate, and that began when the cost was `began`.
@@ -83,6 +95,7 @@ impl<'a> Meter<'a> {
             point,
             is_unchanged,
             cost,
+            schema_cost: cost.min(self.schema_work),
             advice: self.costliest.map(|(_, advice)| advice),
         }
     }
