@@ -69,7 +69,7 @@ impl StoreRequests {
     pub fn of_backup(databases: u32) -> Self {
         let databases = f64::from(databases);
         Self {
-            writes: 8.0 + 45.0 * databases,
+            writes: 14.0 + 30.0 * databases,
             reads: 70.0 + 20.0 * databases,
         }
     }
