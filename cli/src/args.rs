@@ -23,6 +23,7 @@ mod options;
 mod point;
 mod protect;
 mod schedule;
+mod standby;
 mod store;
 mod times;
 mod user;
@@ -60,6 +61,7 @@ pub use notify::{ChannelArgs, NotifyCommand};
 pub use point::{CreatePointArgs, PointCommand};
 pub use protect::{ProtectArgs, UnprotectArgs};
 pub use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
+pub use standby::{StandbyArgs, StandbyCommand};
 pub use store::StoreArgs;
 pub use times::RestoreTime;
 pub use user::{UserArgs, UserCommand};
@@ -156,6 +158,9 @@ pub enum Command {
     /// Read every object of a backup and compare it with its digest
     #[command(alias = "check", after_help = help::VERIFY)]
     Verify(VerifyArgs),
+    /// Keep a restored database current, and promote it in seconds
+    #[command(subcommand, after_help = help::STANDBY)]
+    Standby(Box<StandbyCommand>),
     /// Name the present state of a followed server, to restore it later
     #[command(subcommand, alias = "points", after_help = help::POINT)]
     Point(PointCommand),

@@ -18,6 +18,8 @@ pub enum WaitCondition {
     Ended,
     /// A pause, or the end.
     Paused,
+    /// That the job's standby can be read, or the end.
+    StandbyOpen,
 }
 
 /// Follows a job with a progress bar. Returns `None` if the user pressed Ctrl-C, which does not
@@ -45,10 +47,16 @@ pub async fn follow(
             break;
         };
         progress.show(&job);
-        let paused = until == WaitCondition::Paused && job.is_in(JobState::Paused);
+        let is_reached = match until {
+            WaitCondition::Ended => false,
+            WaitCondition::Paused => job.is_in(JobState::Paused),
+            WaitCondition::StandbyOpen => {
+                job.standby.as_ref().is_some_and(|it| it.lag_seconds >= 0.0)
+            }
+        };
         let ended = job.has_ended();
         last = Some(job);
-        if paused || ended {
+        if is_reached || ended {
             break;
         }
     }

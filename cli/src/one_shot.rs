@@ -77,6 +77,15 @@ impl OneShot {
         self.cluster.follow(context, job).await
     }
 
+    /// See [`LocalCluster::follow_to_end`].
+    pub async fn follow_to_end(
+        &mut self,
+        context: &Context,
+        job: u64,
+    ) -> Result<Option<v1::Job>, Fault> {
+        self.cluster.follow_to_end(context, job).await
+    }
+
     async fn start_in(
         context: &Context,
         arguments: &OneShotArgs,

@@ -31,6 +31,7 @@ mod restores;
 mod schedules;
 mod slot_holders;
 mod sources;
+mod standbys;
 mod trends;
 pub(crate) mod users;
 mod view_context;

@@ -6,5 +6,6 @@ pub(crate) mod copy;
 pub(crate) mod expiry;
 pub(crate) mod restore;
 pub(crate) mod restore_test;
+pub(crate) mod standby;
 pub(crate) mod undo;
 pub(crate) mod verify;

@@ -38,6 +38,7 @@ pub(crate) struct Activity {
     pub(crate) idle_ms: u64,
     /// The progress through a phase of many steps.
     pub(crate) step: Option<v1::TaskStep>,
+    pub(crate) standby: Option<v1::StandbyStatus>,
 }
 
 /// One worker's open stream.
@@ -252,6 +253,7 @@ impl Sessions {
                     doing: reported.doing,
                     idle_ms: reported.idle_ms,
                     step: reported.step,
+                    standby: reported.standby,
                 };
                 ((task, Epoch(reported.epoch)), activity)
             })

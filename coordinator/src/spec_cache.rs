@@ -4,7 +4,7 @@ use bytes::Bytes;
 use holdfast_ledger::{Job, Ledger};
 use holdfast_node::ClusterKey;
 use holdfast_proto::to_json;
-use holdfast_types::{Fault, JobId, MemberRecord, SealedBytes, Timestamp};
+use holdfast_types::{Fault, JobId, JobSpec, MemberRecord, SealedBytes, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -54,7 +54,13 @@ impl SpecCache {
         if specs.len() >= MAX_SPECS {
             specs.clear();
         }
-        let spec = to_json(&for_worker(ledger, key, job.spec())?);
+        let mut spec = for_worker(ledger, key, job.spec())?;
+        if let JobSpec::Restore(restore) = &mut spec
+            && let Some(standby) = &mut restore.job_options.standby
+        {
+            standby.keys = None;
+        }
+        let spec = to_json(&spec);
         specs.insert(job.id(), (spec.clone(), (changed, members.to_vec(), seals)));
         Ok(spec)
     }

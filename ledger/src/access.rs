@@ -107,13 +107,11 @@ pub enum AccessChange {
 }
 
 impl AccessChange {
-    /// Whether it has the role that releases before 0.3.0 cannot decode.
-    pub(crate) fn names_undoer(&self) -> bool {
+    /// Whether it has a role, which older releases may be unable to decode.
+    pub(crate) fn names_role(&self, role: Role) -> bool {
         match self {
-            Self::Grant(_, grant) | Self::Revoke(_, grant) => grant.role == Role::Undoer,
-            Self::CreateToken { token, .. } => {
-                token.grants.iter().any(|it| it.role == Role::Undoer)
-            }
+            Self::Grant(_, grant) | Self::Revoke(_, grant) => grant.role == role,
+            Self::CreateToken { token, .. } => token.grants.iter().any(|it| it.role == role),
             _ => false,
         }
     }

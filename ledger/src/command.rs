@@ -5,7 +5,7 @@ use holdfast_types::{
     ByteCount, Cadence, CalendarChange, ChannelKind, ClusterId, ConnectionName, ConnectionRecord,
     ControlVerb, Digest, Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec,
     KeepChange, LayerPath, Locality, LogReport, MemberName, NewSchedule, ObjectRef, Party,
-    PlannedSpan, Relation, RequestKey, RowCount, RunResult, ScheduleChange, ScheduleId,
+    PlannedSpan, Relation, RequestKey, Role, RowCount, RunResult, ScheduleChange, ScheduleId,
     ScheduleVerb, SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId, Timestamp,
     UserName, UserRecord, WorkerId, added,
 };
@@ -385,7 +385,8 @@ impl Action {
                 3
             }
             _ if option_level > 1 => option_level,
-            Self::Access(change) if change.names_undoer() => 2,
+            Self::Access(change) if change.names_role(Role::Promoter) => 3,
+            Self::Access(change) if change.names_role(Role::Undoer) => 2,
             _ if self.has_copy_or_calendar() => 2,
             Self::RecordTrends { .. } | Self::Acknowledge { .. } => 2,
 

@@ -90,6 +90,11 @@ impl Ledger {
                     copy.to.access.sealed.as_mut(),
                 );
             }
+            if let JobSpec::Restore(restore) = spec
+                && let Some(standby) = &mut restore.job_options.standby
+            {
+                visit(SealPurpose::ScheduleKeys, standby.keys.as_mut());
+            }
             for member in spec.members_mut() {
                 visit(password(member), member.secret.as_mut());
             }

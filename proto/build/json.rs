@@ -66,7 +66,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (NULL, "running_status created started finished pause_reason path collection source as_of"),
         (NULL, "owner"),
         (NULL_IF_NEGATIVE, "eta_seconds"),
-        (IF_SET, "followed"),
+        (IF_SET, "followed standby"),
         // The command line adds the age, which is null without a hold.
         (SKIP, "hold_age_seconds schedule schedule_due waits"),
     ]),
@@ -138,6 +138,8 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("Transaction", &[(NULL, "id commit since")]),
     ("UndoConflict", &[]),
     ("UndoPlan", &[(SKIP, "script continuation")]),
+    ("Standby", &[(NULL_IF_NEGATIVE, "lag_seconds")]),
+    ("StandbyStatus", &[(NULL, "as_of compared_at hindrance blocker")]),
     ("Target", &[]),
     ("TaskStep", &[]),
     ("Token", &[(NULL, "user created_by last_used")]),

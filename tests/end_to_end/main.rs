@@ -33,6 +33,7 @@ mod schedules;
 mod security;
 mod server_address;
 mod sql;
+mod standby;
 mod stores;
 mod undo;
 mod upgrade;

@@ -14,6 +14,7 @@
 pub(crate) mod compare;
 mod exports;
 mod files;
+mod standbys;
 
 use compare::{differences, dump_and_restore};
 use files::{Database, databases};

@@ -45,6 +45,7 @@ mod reader;
 mod reporter;
 mod restore;
 mod stage;
+mod standby;
 mod task_actor;
 mod undo;
 mod uploader;

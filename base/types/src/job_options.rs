@@ -12,6 +12,7 @@ use crate::name_pattern::NamePattern;
 use crate::scratch_mark::ScratchMark;
 use crate::source::TableName;
 use crate::spec::JobSpec;
+use crate::standby::{Promotion, Standby};
 use crate::undo::{LaterChain, Undo};
 use crate::units::Millis;
 
@@ -81,9 +82,13 @@ pub struct JobOptions {
     pub compact: bool,
     /// For a request or a schedule, whether a full keeps no hold. Jobs do not have this option.
     pub no_chain: bool,
+    /// Makes a restore leave its database unfinished, and keep it current.
+    pub standby: Option<Box<Standby>>,
+    /// Makes a restore finish such a database.
+    pub promotion: Option<Promotion>,
 }
 
-/// What a job that reads a state is for. All three are stored as restores, which released versions
+/// What a job that reads a state is for. All are stored as restores, which released versions
 /// expect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestorePurpose<'a> {
@@ -93,6 +98,10 @@ pub enum RestorePurpose<'a> {
     Test(ScratchMark),
     /// It creates nothing, and sets rows of the live database back.
     Undo(&'a Undo),
+    /// It builds a standby unless that fits already, and then keeps it current.
+    Standby(&'a Standby),
+    /// It makes a standby what a restore would have created.
+    Promotion(Promotion),
 }
 
 impl RestorePurpose<'_> {
@@ -100,6 +109,12 @@ impl RestorePurpose<'_> {
     #[must_use]
     pub fn is_test(self) -> bool {
         matches!(self, Self::Test(_))
+    }
+
+    /// Returns whether the job keeps or promotes a standby.
+    #[must_use]
+    pub fn is_of_standby(self) -> bool {
+        matches!(self, Self::Standby(_) | Self::Promotion(_))
     }
 }
 
@@ -158,6 +173,8 @@ pub(crate) enum StoredOption {
     NeedsNewWorker,
     Compact,
     NoChain,
+    Standby(Box<Standby>),
+    Promotion(Promotion),
 }
 
 impl StoredOption {
@@ -191,7 +208,9 @@ impl StoredOption {
             | Self::LaterChains(_)
             | Self::NeedsNewWorker
             | Self::Compact
-            | Self::NoChain => 3,
+            | Self::NoChain
+            | Self::Standby(_)
+            | Self::Promotion(_) => 3,
         }
     }
 }
@@ -238,6 +257,8 @@ impl From<JobOptions> for Vec<StoredOption> {
                 .then_some(StoredOption::NeedsNewWorker),
             options.compact.then_some(StoredOption::Compact),
             options.no_chain.then_some(StoredOption::NoChain),
+            options.standby.map(StoredOption::Standby),
+            options.promotion.map(StoredOption::Promotion),
         ];
         all.into_iter().flatten().collect()
     }
@@ -267,6 +288,8 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::Publication => options.publication = true,
                 StoredOption::Compact => options.compact = true,
                 StoredOption::NoChain => options.no_chain = true,
+                StoredOption::Standby(standby) => options.standby = Some(standby),
+                StoredOption::Promotion(promotion) => options.promotion = Some(promotion),
                 StoredOption::Compare => options.compare = true,
                 StoredOption::NextFull(full) => options.next_full = Some(full),
                 StoredOption::AlertRows(rule) => options.alert_rows = Some(rule),
@@ -304,11 +327,11 @@ impl JobOptions {
     /// Returns what a restore with these options is for.
     #[must_use]
     pub fn purpose(&self) -> RestorePurpose<'_> {
-        match (&self.undo, self.scratch) {
-            (Some(undo), _) => RestorePurpose::Undo(undo),
-            (None, Some(mark)) => RestorePurpose::Test(mark),
-            (None, None) => RestorePurpose::Restore,
-        }
+        (self.undo.as_deref().map(RestorePurpose::Undo))
+            .or(self.scratch.map(RestorePurpose::Test))
+            .or(self.standby.as_deref().map(RestorePurpose::Standby))
+            .or(self.promotion.map(RestorePurpose::Promotion))
+            .unwrap_or(RestorePurpose::Restore)
     }
 
     /// Parses [`Self::first_tables`].
@@ -479,6 +502,8 @@ mod tests {
             alert_rows: Some(AlertRule::Percent(20)),
             condition: "note = 'x'".into(),
             undo: None,
+            standby: None,
+            promotion: None,
             later_chains: vec![LaterChain {
                 layers: Vec::new(),
                 key: None,
@@ -499,6 +524,8 @@ mod tests {
         assert_eq!(Vec::from(JobOptions::default()), []);
         let only = JobOptions {
             globals: Globals::Only,
+            standby: Some(Box::default()),
+            promotion: Some(Promotion::Named),
             ..JobOptions::default()
         };
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);

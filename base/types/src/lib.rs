@@ -58,6 +58,7 @@ mod source;
 mod source_kind;
 mod span;
 mod spec;
+pub mod standby;
 mod target_index;
 mod time;
 pub mod undo;

@@ -20,15 +20,18 @@ pub enum Role {
     Admin,
     /// Restores, and undoes changes in live databases.
     Undoer,
+    /// Restores, and promotes standbys.
+    Promoter,
 }
 
 impl Role {
     /// Every role.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Viewer,
         Self::Operator,
         Self::Restorer,
         Self::Undoer,
+        Self::Promoter,
         Self::Admin,
     ];
 
@@ -41,6 +44,7 @@ impl Role {
             Self::Restorer => "restorer",
             Self::Admin => "admin",
             Self::Undoer => "undoer",
+            Self::Promoter => "promoter",
         }
     }
 
@@ -50,7 +54,10 @@ impl Role {
         self == other
             || self == Self::Admin
             || other == Self::Viewer
-            || (self, other) == (Self::Undoer, Self::Restorer)
+            || matches!(
+                (self, other),
+                (Self::Undoer | Self::Promoter, Self::Restorer)
+            )
     }
 }
 
@@ -69,7 +76,8 @@ impl FromStr for Role {
         found.ok_or_else(|| {
             let shown: String = text.chars().take(63).collect();
             let message = format!("there is no role \"{}\"", shown.escape_debug());
-            Fault::invalid(message).hint("use viewer, operator, restorer, undoer or admin")
+            Fault::invalid(message)
+                .hint("use viewer, operator, restorer, undoer, promoter or admin")
         })
     }
 }

@@ -51,7 +51,7 @@ pub enum TokenCommand {
     Add {
         /// Its name; generated if left out
         name: Option<String>,
-        /// viewer, operator, restorer or admin; may be repeated
+        /// viewer, operator, restorer, promoter or admin; may be repeated
         #[arg(long, required = true, value_name = "ROLE", value_delimiter = ',')]
         role: Vec<Role>,
         /// Limit the roles to this source; may be repeated
@@ -78,7 +78,7 @@ pub enum TokenCommand {
 
 #[derive(Debug, Args)]
 pub struct RoleArgs {
-    /// viewer, operator, restorer or admin
+    /// viewer, operator, restorer, promoter or admin
     pub role: Role,
     /// The user
     #[arg(value_name = "USER")]

@@ -24,6 +24,7 @@ const GROUPS: [(&str, &[&str]); 2] = [
             "unprotect",
             "backup",
             "restore",
+            "standby",
             "changes",
             "undo",
             "query",
@@ -206,6 +207,13 @@ Examples:
   holdfast verify /backups/shop
   holdfast verify /backups/shop --check-files";
 
+pub(super) const STANDBY: &str = "\
+Examples:
+  holdfast standby add shop FROM /backups/shop --to postgres://restorer@db2/shop
+  holdfast standby add shop --into-source spare --delay 1h --reader analyst
+  holdfast standby list
+  holdfast standby promote shop FROM /backups/shop --to postgres://restorer@db2/shop";
+
 pub(super) const POINT: &str = "\
 Examples:
   holdfast point add before-deploy
@@ -284,6 +292,7 @@ Roles:
   viewer    sees jobs, schedules and metrics; every other role includes it
   operator  backs up, and controls backups and schedules
   restorer  restores and reads backups
+  promoter  promotes standbys
   admin     does everything
 
 Examples:
@@ -366,7 +375,7 @@ mod tests {
         let texts = [
             START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
             ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT, PROTECT, CHANGES, UNDO, QUERY, OPEN, EXPORT,
-            COPY, UNPROTECT, KEYS, JOB, HOLD,
+            COPY, UNPROTECT, KEYS, JOB, HOLD, STANDBY,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

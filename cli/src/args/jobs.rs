@@ -44,7 +44,7 @@ pub struct TargetArgs {
 }
 
 /// Options for running a job in this process, without a cluster.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = HERE)]
 pub struct OneShotArgs {
     /// The role's password, if the address has none; prefer PGPASSWORD or a password file
@@ -160,7 +160,7 @@ fn first_given<const N: usize>(options: [(&'static str, bool); N]) -> Option<&'s
 }
 
 /// Arguments of `restore`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(mut_arg("globals_only", |flag| flag.conflicts_with_all(["database", "table"])))]
 pub struct RestoreArgs {
     /// The collection: a directory or a URI. With FROM, everything in it is restored. Without FROM,

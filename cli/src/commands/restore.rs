@@ -3,6 +3,7 @@
 mod choice;
 mod destination;
 mod later_log;
+pub(super) mod standby;
 
 use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_postgres_local::server_address::{ServerAddress, is_server_address};
@@ -49,7 +50,19 @@ struct RestoreInvocation {
     open: Option<String>,
 }
 
-pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result<Exit, Fault> {
+pub(super) async fn run(context: &Context, arguments: RestoreArgs) -> Result<Exit, Fault> {
+    match Box::pin(read_invocation(context, arguments)).await? {
+        (request, Some(server)) => Box::pin(run_here(context, request, server)).await,
+        (request, None) if request.arguments.local => Box::pin(run_local(context, request)).await,
+        (request, None) => Box::pin(run_by_cluster(context, request)).await,
+    }
+}
+
+/// Finds a command's collection and keys, and its server if that is given by its address.
+async fn read_invocation(
+    context: &Context,
+    mut arguments: RestoreArgs,
+) -> Result<(RestoreInvocation, Option<ServerAddress>), Fault> {
     let mut words = RestoreOperands::read(&arguments.words)?;
     // Only a cluster can find the collection by a name, so a lone word may be a directory.
     let needs_collection = arguments.local || arguments.to.is_some() || words.to.is_some();
@@ -96,14 +109,10 @@ pub(super) async fn run(context: &Context, mut arguments: RestoreArgs) -> Result
     if let Some(server) = server {
         let password = request.arguments.one_shot.password.as_ref();
         let server = read_server(context, &server, password).await?;
-        return Box::pin(run_here(context, request, server)).await;
+        return Ok((request, Some(server)));
     }
     request.arguments.one_shot.refuse_state()?;
-    if is_cluster {
-        Box::pin(run_by_cluster(context, request)).await
-    } else {
-        Box::pin(run_local(context, request)).await
-    }
+    Ok((request, None))
 }
 
 fn is_named(target: &TargetArgs) -> bool {

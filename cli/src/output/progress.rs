@@ -1,6 +1,7 @@
 //! A job's progress on stderr: a bar weighted by bytes on a terminal, otherwise a few lines.
 
 use holdfast_client::changes::is_undo;
+use holdfast_client::standbys::is_promotion;
 use holdfast_client::v1::{FollowedDatabase, Job, TaskStep};
 use holdfast_postgres_local::ScratchProgress;
 use holdfast_types::{ByteCount, JobState, OPEN_EARLY};
@@ -69,10 +70,12 @@ impl ProgressDisplay {
 
     /// Prints what cannot wait for the job's end.
     fn report_news(&mut self, job: &Job) {
+        let is_kept = job.standby.is_some() && !job.has_ended();
         let opened = job
             .plain_notes()
-            .filter(|note| note.starts_with(OPEN_EARLY));
+            .filter(|note| note.starts_with(OPEN_EARLY) || is_kept);
         let mut lines = Vec::from_iter(opened.map(str::to_owned));
+        lines.extend(job.problems.iter().filter(|_| is_kept).cloned());
         lines.extend(job.followed.iter().flat_map(large_change_lines));
         for line in lines.iter().filter(|it| !self.news.contains(it)) {
             self.bar.suspend(|| self.output.note(line));
@@ -89,6 +92,9 @@ impl ProgressDisplay {
 /// Returns what must change for a new line. Steps do not count, because a large restore has thousands.
 /// An outage counts once, even though its error text may vary.
 fn situation(job: &Job) -> String {
+    if let Some(status) = job.standby.as_ref().and_then(|it| it.status.as_ref()) {
+        return format!("{} {}", status.hindrance, status.blocker);
+    }
     match job.waits.first() {
         Some(wait) => format!("{} {} {}", wait.party, wait.name, wait.since),
         None => state_text(job),
@@ -135,9 +141,14 @@ impl ScratchProgress for StepDisplay {
     }
 }
 
-/// Names a job. An undo is a kind of restore only to programs.
+/// Names a job. Some are a kind of restore only to programs.
 pub(crate) fn title(job: &Job) -> String {
-    let kind = if is_undo(job) { "UNDO" } else { &job.kind };
+    let kind = match &job.kind {
+        _ if is_undo(job) => "UNDO",
+        _ if is_promotion(job) => "PROMOTION",
+        _ if job.standby.is_some() => "STANDBY",
+        kind => kind,
+    };
     format!("{kind} {}", job.id)
 }
 
@@ -181,6 +192,9 @@ fn step(job: &Job) -> Option<&TaskStep> {
 }
 
 fn moving_text(job: &Job) -> String {
+    if job.standby.as_ref().is_some_and(|it| it.status.is_some()) {
+        return state_text(job);
+    }
     let mut text = format!(
         "{} / {}",
         ByteCount(job.done_weight),

@@ -1,6 +1,7 @@
 //! Jobs.
 
 use holdfast_client::changes::is_undo;
+use holdfast_client::standbys::is_promotion;
 use holdfast_client::{Zone, v1};
 use holdfast_types::{ByteCount, JobKind, JobState};
 use serde::Serialize;
@@ -176,6 +177,25 @@ impl JobView {
             let state = &self.job.state;
             let rows = self.job.rows;
             return format!("{} {state}: {rows} rows written", title(&self.job));
+        }
+        if self.job.standby.is_some() || is_promotion(&self.job) {
+            let line = format!("{} {}", title(&self.job), self.job.state);
+            return match self
+                .job
+                .restored
+                .first()
+                .filter(|_| self.job.is_in(JobState::Succeeded))
+            {
+                Some(it) => format!(
+                    "{line}\n{}",
+                    restored_objects::describe_promoted(
+                        it,
+                        &self.job.data_as_of(),
+                        &Zone::of_machine()
+                    )
+                ),
+                None => line,
+            };
         }
         let line = format!(
             "{} {}: {} rows, {} read, {} written, {} redone",

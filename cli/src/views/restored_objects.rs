@@ -35,10 +35,19 @@ pub(super) fn text(
     } else {
         format!("{}: {rows} rows", names.join(", "))
     };
+    write_sheet("restored", what, as_of, zone)
+}
+
+/// Describes a promoted standby in the same way.
+pub(super) fn describe_promoted(standby: &v1::RestoredObject, as_of: &str, zone: &Zone) -> String {
+    write_sheet("promoted", standby.new_name.clone(), as_of, zone)
+}
+
+fn write_sheet(label: &str, what: String, as_of: &str, zone: &Zone) -> String {
     let at = as_of.parse::<AsOf>().ok();
     let at = at.and_then(|at| at.instant(Timestamp::MAX).ok());
     let at = at.map_or_else(|| as_of.to_owned(), |at| zone.show(at.wall));
-    let text = sheet([("restored", what), ("as of", at)]);
+    let text = sheet([(label, what), ("as of", at)]);
     text.trim_end().to_owned()
 }
 

@@ -78,6 +78,13 @@ pub(crate) fn check_undo_into(source: &SourceName) -> Result<(), Fault> {
     })
 }
 
+/// Checks the source whose standby is promoted.
+pub(crate) fn check_promotion_on(source: &SourceName) -> Result<(), Fault> {
+    current().map_or(Ok(()), |call| {
+        require(&call.rights, &[Role::Promoter], Some(source.as_str()))
+    })
+}
+
 /// Checks the right to use the keys that a schedule of this source stores.
 pub(crate) fn check_schedule_keys(source: &SourceName) -> Result<(), Fault> {
     current().map_or(Ok(()), |call| {

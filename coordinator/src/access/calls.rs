@@ -24,6 +24,7 @@ use super::{Guard, prefix};
 const OPERATOR: &[Role] = &[Role::Operator];
 const RESTORER: &[Role] = &[Role::Restorer];
 const UNDOER: &[Role] = &[Role::Undoer];
+const PROMOTER: &[Role] = &[Role::Promoter];
 const EITHER: &[Role] = &[Role::Operator, Role::Restorer];
 const ADMIN: &[Role] = &[Role::Admin];
 
@@ -113,6 +114,25 @@ impl ControlApi for Guard {
     async fn submit_undo(&self, it: v1::UndoRequest) -> Result<v1::SubmitJobResponse, Fault> {
         let rule = Rule::change("SubmitUndo", Stores(UNDOER)).undo(&it);
         self.submit(rule, self.inner.submit_undo(it)).await
+    }
+
+    async fn create_standby(
+        &self,
+        it: v1::CreateStandbyRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        let restore = it.restore.clone().unwrap_or_default();
+        let rule = restoring(Rule::change("CreateStandby", Stores(RESTORER)), &restore);
+        let rule = rule.with("delay", &it.delay).with("reader", &it.reader);
+        self.submit(rule, self.inner.create_standby(it)).await
+    }
+
+    // `call::check_promotion_on` checks the source that is written.
+    async fn promote_standby(
+        &self,
+        it: v1::SubmitRestoreRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        let rule = restoring(Rule::change("PromoteStandby", Stores(PROMOTER)), &it);
+        self.submit(rule, self.inner.promote_standby(it)).await
     }
 
     async fn expire_backups(

@@ -95,7 +95,7 @@ pub(crate) async fn create_token(
     let grants: BTreeSet<RoleGrant> = grants.collect::<Result<_, _>>()?;
     if grants.is_empty() {
         return Err(Fault::invalid("a token needs a role")
-            .hint("give it viewer, operator, restorer or admin"));
+            .hint("give it viewer, operator, restorer, promoter or admin"));
     }
     let name = match request.name.as_str() {
         "" => drawn_name(core, "token")?,

@@ -32,7 +32,7 @@ use crate::jobs::backup::finisher::{Finish, Finisher};
 use crate::jobs::backup::sweeper::Sweeper;
 use crate::jobs::backup::{compactor, sweeper};
 use crate::jobs::expiry::expirer::Expirer;
-use crate::jobs::{copy, expiry, restore_test};
+use crate::jobs::{copy, expiry, restore_test, standby};
 use crate::leader_term::{LeaderTerm, TermHandle};
 use crate::link::not_leader;
 use crate::notes::Sample;
@@ -148,6 +148,7 @@ impl LeaderTasks {
                 copy::clock::start(core, &term),
                 trend_clock::start(core, &term),
                 restore_test::clock::start(core, &term),
+                standby::clock::start(core, &term),
                 compactor::start(core, &term),
                 key_watch::start(core, &term),
                 notify::start_watch(core, &term),

@@ -21,6 +21,7 @@ use crate::core::Core;
 use crate::jobs::backup::submit::submit_backup;
 use crate::jobs::copy::submit::submit_copy;
 use crate::jobs::expiry;
+use crate::jobs::standby;
 use crate::jobs::verify::submit_verify;
 use crate::{notify, schedule, submit};
 
@@ -312,6 +313,20 @@ impl ControlApi for Coordinator {
 
     async fn submit_undo(&self, request: v1::UndoRequest) -> Result<v1::SubmitJobResponse, Fault> {
         self.accept_undo(request).await
+    }
+
+    async fn create_standby(
+        &self,
+        request: v1::CreateStandbyRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        Box::pin(standby::create(self.core(), request)).await
+    }
+
+    async fn promote_standby(
+        &self,
+        request: v1::SubmitRestoreRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        self.accept_promotion(request).await
     }
 
     async fn show_definitions(

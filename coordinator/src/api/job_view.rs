@@ -10,6 +10,7 @@ use holdfast_types::{
 
 use super::follow_view::{followed, following_status};
 use super::job_waits::{WAITING_FOR, job_waits, stuck_tasks, waiting_lines};
+use super::standbys::{describe_standby, standby_view};
 use super::view_context::ViewContext;
 use crate::notes::Rate;
 
@@ -47,13 +48,18 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
     let hold = job.hold().and_then(|hold| ledger.hold(hold));
     let members = progress.iter().flat_map(|progress| &progress.members);
     let leased = members.map(|member| member.running.len() as u64).sum();
+    let standby = standby_view(ledger, job, context);
     v1::Job {
         id: job.id().0,
         owner: job.owner().to_string(),
         kind: job.kind().to_string(),
         description: spec.describe(),
         state: job.state().to_string(),
-        running_status: running_status(job, &waiting),
+        running_status: standby
+            .as_ref()
+            .and_then(describe_standby)
+            .unwrap_or_else(|| running_status(job, &waiting)),
+        standby,
         created: job.created_at().to_string(),
         started: show_time(job.started_at()),
         finished: show_time(job.finished_at()),
@@ -133,8 +139,8 @@ fn restored_total(target: &Target) -> u64 {
 pub(super) fn restored(spec: &RestoreSpec) -> Vec<v1::RestoredObject> {
     let object = |name: String, new_name: String| v1::RestoredObject { name, new_name };
     match spec.job_options.purpose() {
-        RestorePurpose::Restore | RestorePurpose::Test(_) => {}
-        RestorePurpose::Undo(_) => return Vec::new(),
+        RestorePurpose::Restore | RestorePurpose::Test(_) | RestorePurpose::Promotion(_) => {}
+        RestorePurpose::Undo(_) | RestorePurpose::Standby(_) => return Vec::new(),
     }
     match &spec.target {
         Target::Source => Vec::new(),

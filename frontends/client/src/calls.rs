@@ -114,6 +114,12 @@ macro_rules! control_calls {
                 /// Starts an undo.
                 submit_undo(UndoRequest) -> SubmitJobResponse: Submission, long,
                     else "this cluster cannot read or undo changes";
+                /// Starts a job that keeps a standby current.
+                create_standby(CreateStandbyRequest) -> SubmitJobResponse: Submission, long,
+                    else "this cluster has no standbys";
+                /// Starts the promotion of a standby.
+                promote_standby(SubmitRestoreRequest) -> SubmitJobResponse: Submission, long,
+                    else "this cluster has no standbys";
                 /// Keeps a chain from expiring, or ends that.
                 pin_backup(PinBackupRequest) -> PinBackupResponse: IdempotentChange, long,
                     else "this cluster has no pins";

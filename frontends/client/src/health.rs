@@ -11,6 +11,7 @@ mod processes;
 mod protection;
 mod restore_test;
 mod source_status;
+mod standbys;
 
 use holdfast_proto::v1;
 use holdfast_types::{Age, ByteCount, ErrorCode, Fault, JobState, Millis, Timestamp};
@@ -151,6 +152,7 @@ impl Health {
             self.check_schedules(&mut found);
             self.check_jobs(&mut found, now);
             self.check_followers(&mut found);
+            self.check_standbys(&mut found);
             self.check_large_changes(&mut found, now);
             self.check_holds(&mut found);
             self.check_channels(&mut found);

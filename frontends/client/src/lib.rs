@@ -22,6 +22,7 @@ mod retention;
 mod retry;
 mod schedule_names;
 pub mod setup;
+pub mod standbys;
 mod times;
 mod watch;
 mod zone;

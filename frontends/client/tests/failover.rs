@@ -153,6 +153,8 @@ impl Control for Fake {
         show_row(ShowRowRequest) -> ShowRowResponse,
         plan_undo(UndoRequest) -> UndoPlan,
         submit_undo(UndoRequest) -> SubmitJobResponse,
+        create_standby(CreateStandbyRequest) -> SubmitJobResponse,
+        promote_standby(SubmitRestoreRequest) -> SubmitJobResponse,
         pin_backup(PinBackupRequest) -> PinBackupResponse,
         list_trends(ListTrendsRequest) -> ListTrendsResponse,
         acknowledge_warning(Acknowledgement) -> Acknowledgement,

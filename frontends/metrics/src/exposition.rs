@@ -1,5 +1,6 @@
 //! Renders the metrics as text.
 
+use holdfast_client::standbys::{list_standbys, name_member};
 use holdfast_client::{Health, Level, protected_until, restorable_whole, v1};
 use holdfast_types::{JobKind, JobState, Timestamp};
 use prometheus_client::encoding::text::encode;
@@ -73,6 +74,7 @@ impl ScrapeData {
         if let Some(jobs) = &self.health.jobs {
             count_jobs(jobs, &mut page);
             followers(jobs, &mut page);
+            standbys(jobs, &mut page);
         }
         self.sources(&mut page);
         self.schedules(&mut page);
@@ -401,6 +403,38 @@ fn followers(jobs: &[v1::Job], page: &mut Page) {
             let end = seconds(database.restorable_until.parse().ok());
             database.lag_seconds + end - seconds(restorable_whole(database))
         },
+    );
+}
+
+fn standbys(jobs: &[v1::Job], page: &mut Page) {
+    let mut add = |name, help, value: fn(&v1::Standby, &v1::StandbyStatus) -> f64| {
+        let values = list_standbys(jobs)
+            .into_iter()
+            .filter_map(|(job, standby)| {
+                let status = standby.status.as_ref().filter(|it| !it.as_of.is_empty())?;
+                let labels = vec![
+                    ("source", job.source.clone()),
+                    ("member", name_member(job).to_owned()),
+                    ("database", standby.database.clone()),
+                ];
+                Some((labels, value(standby, status)))
+            });
+        page.figures(name, help, values);
+    };
+    add(
+        "holdfast_standby_lag_seconds",
+        "The age of a standby's rows, beyond its delay",
+        |standby, _| standby.lag_seconds,
+    );
+    add(
+        "holdfast_standby_compared_timestamp_seconds",
+        "When some of a standby's tables were last compared",
+        |_, status| seconds(status.compared_at.parse().ok()),
+    );
+    add(
+        "holdfast_standby_blocked",
+        "Whether a standby's promotion would fail",
+        |_, status| f64::from(!status.blocker.is_empty()),
     );
 }
 

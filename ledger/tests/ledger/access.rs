@@ -106,7 +106,10 @@ pub(crate) fn commands() -> Vec<Command> {
         value: 1,
     });
     // The fixture has the roles of release 0.2.0.
-    for name in Role::ALL.into_iter().filter(|it| *it != Role::Undoer) {
+    for name in Role::ALL
+        .into_iter()
+        .filter(|it| !matches!(it, Role::Undoer | Role::Promoter))
+    {
         world.done(Action::Access(AccessChange::Grant(
             ann(),
             role(name, "app"),

@@ -14,6 +14,7 @@ mod notes;
 mod point;
 mod row;
 mod source;
+mod standby;
 mod steps;
 
 pub use definition::{Definitions, ObjectDefinition};
@@ -33,4 +34,5 @@ pub use source::{
     Capabilities, Fingerprint, ReadRequest, RestoreTable, RowStream, Source, SourceFactory,
     successor,
 };
+pub use standby::{StandbyState, StandbyStep};
 pub use steps::{StepProgress, Steps};

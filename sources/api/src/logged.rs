@@ -29,6 +29,7 @@ use crate::definition::ObjectDefinition;
 use crate::follow::{LogFollower, LogReader, LoggedFollow};
 use crate::notes::Notes;
 use crate::row::RowBatch;
+use crate::standby::StandbyStep;
 use crate::steps::Steps;
 use holdfast_types::check::{HoldStatus, MemberCheck};
 
@@ -511,6 +512,28 @@ pub trait LoggedSource: Debug + Send + Sync {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault>;
+
+    /// Moves the standby that [`Self::finish_restore`] has left to the state of `restore`, in one
+    /// transaction. It never moves back.
+    async fn advance_standby(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<StandbyStep, Fault> {
+        let _ = (restore, layer_reader);
+        Err(Fault::unsupported("this kind of source has no standbys"))
+    }
+
+    /// Returns the time that a promotion must take instead of that of `restore`, because the standby is past
+    /// that, or an earlier promotion has begun.
+    async fn read_standby_time(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Option<Timestamp>, Fault> {
+        let _ = (restore, layer_reader);
+        Ok(None)
+    }
 
     /// Undoes a restore that is not yet visible. Succeeds if there is nothing to undo.
     async fn discard_restore(&self, job: JobId) -> Result<(), Fault>;

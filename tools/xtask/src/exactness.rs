@@ -34,10 +34,11 @@ const WITHIN: [&str; 2] = [
     "restore::instants::an_instant_is_what_was_or_is_refused_by_name",
 ];
 /// The tests with real processes, in the end-to-end suite.
-const THROUGH: [&str; 4] = [
+const THROUGH: [&str; 5] = [
     "exactness::restored_databases_are_the_truth_whatever_is_killed",
     "exactness::stories::",
     "exactness::points::",
+    "standby::random::",
     "undo::random::",
 ];
 

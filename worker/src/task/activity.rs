@@ -15,6 +15,7 @@ struct ActivityState {
     moved: Duration,
     /// The last observed value of the steps' change counter.
     changes: u64,
+    standby: Option<v1::StandbyStatus>,
 }
 
 /// A task's current activity. Its stages write it, and heartbeats read it.
@@ -35,6 +36,7 @@ impl Activity {
                 in_flight_bytes: 0,
                 moved,
                 changes: 0,
+                standby: None,
             })),
             steps: Steps::default(),
         }
@@ -55,6 +57,10 @@ impl Activity {
     /// Records the task's new activity.
     pub(crate) fn doing(&self, what: impl Into<String>) {
         self.moved().doing = what.into();
+    }
+
+    pub(crate) fn show_standby(&self, status: v1::StandbyStatus) {
+        self.moved().standby = Some(status);
     }
 
     /// Records bytes that were read but are not yet checkpointed.
@@ -84,6 +90,7 @@ impl Activity {
             in_flight_bytes: state.in_flight_bytes,
             idle_ms: u64::try_from(idle).unwrap_or(u64::MAX),
             doing: state.doing.clone(),
+            standby: state.standby.clone(),
             step: step.map(|step| v1::TaskStep {
                 phase: step.phase,
                 done: step.done,

@@ -19,7 +19,7 @@ pub(super) mod definitions;
 mod draft;
 pub(super) mod layer_reader;
 mod listing;
-mod log_reader;
+pub(crate) mod log_reader;
 mod merge;
 pub(super) mod notes;
 mod object_writer;

@@ -54,6 +54,10 @@ impl JobSpec {
                 // The user of a restore test chooses no options.
                 RestorePurpose::Test(_) => format!("RESTORE TEST OF {}", spec.describe_state()),
                 RestorePurpose::Undo(undo) => spec.describe_undo(undo),
+                RestorePurpose::Standby(_) => format!("STANDBY OF {}", spec.describe_state()),
+                RestorePurpose::Promotion(_) => {
+                    format!("PROMOTION OF {}{}", spec.describe_state(), spec.options())
+                }
             },
             Self::Follow(spec) => format!(
                 "FOLLOW {} OF SOURCE {} INTO '{}' IN '{}' WITH {}",

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::one_shot::open_server;
 
 /// Databases that exist only to connect to. Naming one implies nothing about what is restored.
-const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];
+pub(super) const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];
 
 /// The meaning of an address's database for a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -39,11 +39,11 @@ enum Who {
 }
 use Who::{Admin, AnyRole, Anywhere, Everybody, Scoped};
 
-const VIEWER: Who = Scoped(&["viewer", "operator", "restorer", "undoer"]);
+const VIEWER: Who = Scoped(&["viewer", "operator", "restorer", "undoer", "promoter"]);
 const OPERATOR: Who = Scoped(&["operator"]);
-const RESTORER: Who = Scoped(&["restorer", "undoer"]);
+const RESTORER: Who = Scoped(&["restorer", "undoer", "promoter"]);
 const UNDOER: Who = Scoped(&["undoer"]);
-const EITHER: Who = Scoped(&["operator", "restorer", "undoer"]);
+const EITHER: Who = Scoped(&["operator", "restorer", "undoer", "promoter"]);
 const SOURCE_ADMIN: Who = Scoped(&[]);
 
 /// A request with some fields set.
@@ -79,6 +79,9 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
     calls! { |api, ids|
         SubmitBackup: OPERATOR, api.submit_backup(v1::SubmitBackupRequest { layer: None, ..full() });
         SubmitRestore: RESTORER, api.submit_restore(restore("bank"));
+        CreateStandby: RESTORER,
+            api.create_standby(with!(CreateStandbyRequest { restore: Some(restore("bank")) }));
+        PromoteStandby: Scoped(&["promoter"]), api.promote_standby(restore("bank"));
         CheckRestore: RESTORER, api.check_restore(restore("bank"));
         SubmitVerify: EITHER, api.submit_verify(with!(SubmitVerifyRequest { from: VAULT }));
         CreatePoint: OPERATOR, api.create_point(with!(CreatePointRequest { source: "bank" }));
@@ -92,7 +95,7 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         PinBackup: OPERATOR, api.pin_backup(with!(PinBackupRequest { collection: VAULT }));
         SubmitCopy: SOURCE_ADMIN, api.submit_copy(with!(SubmitCopyRequest { from: VAULT, to: VAULT }));
         OpenExport: RESTORER, api.open_export(with!(OpenExportRequest { from: VAULT }));
-        ReadExport: Anywhere(&["restorer", "undoer"]), api.read_export(empty());
+        ReadExport: Anywhere(&["restorer", "undoer", "promoter"]), api.read_export(empty());
         GetJob: VIEWER, api.get_job(ids.job);
         ListJobs: AnyRole, api.list_jobs(empty());
         WatchJob: VIEWER, api.watch_job(ids.job);
@@ -183,7 +186,9 @@ fn every_call_admits_exactly_its_roles() {
             schedule: made.schedules[0].id,
         };
         let mut callers = Vec::new();
-        for role in ["viewer", "operator", "restorer", "undoer", "admin"] {
+        for role in [
+            "viewer", "operator", "restorer", "undoer", "promoter", "admin",
+        ] {
             for scope in ["", "bank", "shop"] {
                 let name = format!("{role}-{scope}");
                 let grant = format!("{role}@{scope}");

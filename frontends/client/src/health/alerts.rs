@@ -30,6 +30,8 @@ pub enum Event {
     CopyLag,
     /// A table cannot be read, or the newest backup lacks objects.
     Unprotected,
+    /// A standby is behind, or cannot be promoted.
+    Standby,
 }
 
 impl Event {
@@ -47,6 +49,7 @@ impl Event {
             Self::RestoreTestOverdue => "restore_test_overdue",
             Self::LargeChange => "large_change",
             Self::CopyLag => "copy_lag",
+            Self::Standby => "standby",
             Self::Unprotected => "unprotected",
         }
     }
@@ -189,6 +192,16 @@ impl Problems {
         let digest = Digest::of(place.as_bytes()).to_string();
         self.alert(
             Event::Unprotected,
+            source,
+            &format!("source/{source}/{digest:.12}"),
+        );
+    }
+
+    /// The key does not name the job, because another may take the standby over.
+    pub(super) fn alert_standby(&mut self, source: &str, database: &str) {
+        let digest = Digest::of(database.as_bytes()).to_string();
+        self.alert(
+            Event::Standby,
             source,
             &format!("source/{source}/{digest:.12}"),
         );

@@ -1,6 +1,7 @@
 //! The list of jobs, and how every page shows a job.
 
 use holdfast_client::changes::is_undo;
+use holdfast_client::standbys::is_promotion;
 use holdfast_client::v1;
 use holdfast_types::{JobKind, JobState, Millis, Timestamp};
 use maud::{Markup, html};
@@ -105,6 +106,8 @@ pub(crate) fn describe_kind(job: &v1::Job) -> String {
     let kind = match job.kind() {
         _ if job.restore_test_of != 0 => "restore test",
         _ if is_undo(job) => "undo",
+        _ if is_promotion(job) => "promotion",
+        _ if job.standby.is_some() => "standby",
         Some(JobKind::Backup) if job.description.starts_with("COMPACT") => "compaction",
         Some(JobKind::Backup) if job.path.starts_with("incrementals/") => "incremental backup",
         Some(JobKind::Backup) => "full backup",

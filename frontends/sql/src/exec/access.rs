@@ -45,6 +45,7 @@ impl Execution<'_> {
                 Role::Operator => "back up, and control backups and schedules",
                 Role::Restorer => "restore, and read backups",
                 Role::Undoer => "restore, and undo changes in live databases",
+                Role::Promoter => "restore, and promote standbys",
                 Role::Admin => "do everything",
             };
             let text = format!(

@@ -5,11 +5,12 @@ use holdfast_postgres_layer::definitions;
 use holdfast_source::{
     HoldStatus, LayerReader, LayerWriter, LoadProgress, LogFollower, LoggedBackup,
     LoggedCompaction, LoggedFollow, LoggedRelation, LoggedRestore, LoggedSource, MemberCheck,
-    ObjectDefinition, SettledDatabase,
+    ObjectDefinition, SettledDatabase, StandbyStep,
 };
 use holdfast_types::check::ScheduleScope;
 use holdfast_types::{
     Fault, HoldId, JobId, KeyRange, Position, Relation, RelationId, RowSum, TableName, Target,
+    Timestamp,
 };
 
 use crate::wal_watch::watched;
@@ -150,6 +151,22 @@ impl LoggedSource for PostgresMember {
     ) -> Result<RowSum, Fault> {
         let finishing = self.restorer.finish(restore, layer_reader);
         watched(self, restore, Box::pin(finishing)).await
+    }
+
+    async fn advance_standby(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<StandbyStep, Fault> {
+        Box::pin(self.restorer.advance_standby(restore, layer_reader)).await
+    }
+
+    async fn read_standby_time(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Option<Timestamp>, Fault> {
+        self.restorer.read_standby_time(restore, layer_reader).await
     }
 
     async fn discard_restore(&self, job: JobId) -> Result<(), Fault> {

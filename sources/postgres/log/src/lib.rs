@@ -3,6 +3,7 @@
 
 pub mod carry;
 pub mod changes;
+pub mod commits;
 pub mod fold;
 pub mod hold;
 pub mod key;

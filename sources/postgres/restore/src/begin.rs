@@ -57,6 +57,10 @@ impl Restorer {
     ) -> Result<Vec<LoggedRelation>, Fault> {
         // An earlier attempt may have ended before the notes of its selection reached the job.
         self.forget(restore.job);
+        let is_standby = restore.job_options.purpose().is_of_standby();
+        if is_standby && !Box::pin(self.needs_new_standby(restore, layer_reader)).await? {
+            return Ok(Vec::new());
+        }
         let selection = self.selection(restore, layer_reader).await?;
         let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
         let restore = fitted.as_deref().unwrap_or(restore);
@@ -64,6 +68,11 @@ impl Restorer {
         let maintenance = self.target.maintenance().await?;
         let mut plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
         plan.refuse()?;
+        if is_standby {
+            // The promotion creates the roles, as they are by then.
+            plan.globals.clear();
+            plan.findings.retain(|(database, _)| database.is_some());
+        }
         plan.note(restore)?;
         skipped_objects::note_unused(restore, &selection.databases);
         make_globals(&maintenance, plan.globals, &restore.notes).await?;
@@ -93,7 +102,10 @@ impl Restorer {
                             .await?;
                         continue;
                     }
-                    new.create(maintenance, restore.options.owners).await?;
+                    if is_standby {
+                        definitions.keep_early();
+                    }
+                    new.create(maintenance, definitions.options.owners).await?;
                     skipped = self
                         .define(restore, selected, &definitions, &new, layer_reader)
                         .boxed()
@@ -203,7 +215,7 @@ pub(crate) fn spare_name(restore: &LoggedRestore, name: &str) -> Option<String> 
 
 /// Creates all roles in one transaction, then grants their privileges on parameters, and then creates
 /// each tablespace. If that fails, for example because its directory is missing, the default one is used.
-async fn make_globals(
+pub(crate) async fn make_globals(
     session: &Session,
     statements: Vec<GlobalStatement>,
     notes: &Notes,

@@ -32,18 +32,37 @@ use holdfast_types::{ErrorCode, Fault};
 const SETTINGS: &str = "SET check_function_bodies = off; SET synchronous_commit = local; \
      SET default_tablespace = ''; RESET max_parallel_workers_per_gather;";
 
+const KEEP_ROLE: &str = "SELECT pg_catalog.set_config('role', 'none', false)
+    FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase,
+        pg_catalog.unnest(s.setconfig) AS setting
+    WHERE d.datname = pg_catalog.current_database() AND s.setrole = 0 AND setting LIKE 'role=%'";
+
 /// The target server of a restore.
 #[derive(Debug, Clone)]
 pub struct RestoreServer {
     env: Env,
     dsn: Dsn,
+    /// Whether sessions ignore their database's setting `role`.
+    keeps_role: bool,
 }
 
 impl RestoreServer {
     /// Creates a target from a connection string, whose database is the maintenance database.
     #[must_use]
     pub fn new(env: Env, dsn: Dsn) -> Self {
-        Self { env, dsn }
+        Self {
+            env,
+            dsn,
+            keeps_role: false,
+        }
+    }
+
+    /// Returns the same server for work that goes on after a database has got the source's settings.
+    pub(crate) fn keeping_role(&self) -> Self {
+        Self {
+            keeps_role: true,
+            ..self.clone()
+        }
     }
 
     /// Returns the environment.
@@ -105,7 +124,12 @@ impl RestoreServer {
 
     /// Opens a session that has only the pinned settings.
     pub async fn connect(&self, database: &str, purpose: Purpose) -> Result<Session, Fault> {
-        Session::connect(&self.env, &self.dsn.with_database(database), purpose).await
+        let session =
+            Session::connect(&self.env, &self.dsn.with_database(database), purpose).await?;
+        if self.keeps_role {
+            run(&session, "cannot set up a session", KEEP_ROLE).await?;
+        }
+        Ok(session)
     }
 
     /// Opens a session in a hidden database. It has no lock timeout, because only the restore's own

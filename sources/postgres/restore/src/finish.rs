@@ -20,7 +20,7 @@ use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::text_row::run;
 use holdfast_postgres_state::TableCheck;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, KeyRange, RowSum};
+use holdfast_types::{Fault, KeyRange, RestorePurpose, RowSum};
 use std::collections::BTreeSet;
 
 use self::comparison::sum_kept;
@@ -53,6 +53,18 @@ impl Restorer {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
+        match restore.job_options.purpose() {
+            RestorePurpose::Standby(standby) => {
+                return self
+                    .open_standby(restore, standby, layer_reader)
+                    .boxed()
+                    .await;
+            }
+            RestorePurpose::Promotion(_) => {
+                return self.promote(restore, layer_reader).boxed().await;
+            }
+            RestorePurpose::Restore | RestorePurpose::Test(_) | RestorePurpose::Undo(_) => {}
+        }
         let selection = self.selection(restore, layer_reader).await?;
         let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
         let restore = fitted.as_deref().unwrap_or(restore);
@@ -265,7 +277,7 @@ impl Restorer {
 
     /// Loads the parts that were postponed, or that a server crash took from unlogged tables. Then
     /// compares the loaded sums with the backup's, and the target's contents with the sums.
-    async fn complete_rows(
+    pub(crate) async fn complete_rows(
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
@@ -421,7 +433,7 @@ async fn check_no_crash(session: Session) -> Result<(), Fault> {
 }
 
 /// Keeps the values whose sequences exist. Those of a missing extension or table may not.
-async fn keep_existing(
+pub(crate) async fn keep_existing(
     session: &Session,
     values: Vec<SequenceValue>,
 ) -> Result<Vec<SequenceValue>, Fault> {

@@ -7,7 +7,8 @@
 //! 5. `finish` verifies them, builds the rest and makes everything visible. Or `discard` drops it.
 //!
 //! `destination` is the server side that all steps share. `early_opening` takes a database's important
-//! tables through all steps within `begin`.
+//! tables through all steps within `begin`. `standby` stops in the middle of `finish`, keeps the rows current,
+//! and does the rest later.
 //!
 //! A relation's span bounds are first a byte 0 with the index of a base object (u32 BE), and then a
 //! byte 1 with the index of a part of the changed rows (u32 BE).
@@ -26,6 +27,7 @@ mod load;
 mod plan;
 mod reporter;
 pub mod select;
+mod standby;
 mod test_owners;
 
 use holdfast_env::Env;
@@ -284,6 +286,12 @@ impl Restorer {
         Ok(match &selected.into {
             TargetDatabase::New(_) => {
                 let new = DatabaseRestore::new(target, &hidden, facts, name);
+                if restore.job_options.purpose().is_of_standby() {
+                    return Ok(DatabaseDestination::New(DatabaseRestore {
+                        replaces_standby: true,
+                        ..new
+                    }));
+                }
                 if self.is_in_place(restore, selected, maintenance).await? {
                     return Ok(DatabaseDestination::New(new.in_place()));
                 }

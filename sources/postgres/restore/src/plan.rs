@@ -25,6 +25,7 @@ use holdfast_postgres_schema::globals::{GlobalStatement, Globals};
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
+use holdfast_postgres_state::logged_state::LogEnd;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
@@ -460,6 +461,12 @@ async fn globals(
     let mut globals: Globals = from_json(&bytes)?;
     if restore.target == Target::Source {
         return Ok(Some(globals));
+    }
+    // A changed role is no gap of a single database, so its layer may be out of date.
+    if let Some(LogEnd::Segment(segment)) = database.state.log.as_ref().map(|log| &log.end)
+        && !segment.description.globals.roles.is_empty()
+    {
+        globals.clone_from(&segment.description.globals);
     }
     if globals
         .roles

@@ -18,6 +18,7 @@ use holdfast_postgres_layer::lineage::read_all;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::DatabaseState;
+use holdfast_postgres_state::increment::KnownState;
 use holdfast_postgres_state::instant::{InstantPosition, trim_to};
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Position, Target, Timestamp};
@@ -61,6 +62,8 @@ pub struct SelectedDatabase {
     /// The database's index in the restore. The names of hidden objects include it.
     pub number: u32,
     pub state: DatabaseState,
+    /// The state's time, if it is not the requested one.
+    pub(crate) earlier_time: Option<Timestamp>,
     /// What the user is told about the state that the collected log gives.
     pub findings: Vec<Finding>,
     /// The source's databases that existed at the restore point, and that no layer has. Only the
@@ -86,6 +89,7 @@ impl SelectedDatabase {
         Self {
             number,
             state: DatabaseState::new(layers),
+            earlier_time: None,
             findings: Vec::new(),
             new_databases: Vec::new(),
             name,
@@ -158,6 +162,16 @@ impl Selection {
         layer_reader: &dyn LayerReader,
         scratch_dirs: &Arc<ScratchDirs>,
     ) -> Result<Self, Fault> {
+        Self::read_since(restore, None, layer_reader, scratch_dirs).await
+    }
+
+    /// Like [`Self::read`], but skips the part of the log that a state of the only database has.
+    pub(crate) async fn read_since(
+        restore: &LoggedRestore,
+        known: Option<KnownState>,
+        layer_reader: &dyn LayerReader,
+        scratch_dirs: &Arc<ScratchDirs>,
+    ) -> Result<Self, Fault> {
         let mut chains = read_all(layer_reader).await?;
         let log = layer_reader.log();
         let log = log.as_deref().zip(restore.as_of);
@@ -190,6 +204,7 @@ impl Selection {
             };
             let number = u32::try_from(databases.len()).unwrap_or(u32::MAX);
             let mut selected = SelectedDatabase::new(number, layers, name, into);
+            selected.state.known.clone_from(&known);
             selected.condition =
                 Some(restore.job_options.condition.clone()).filter(|it| !it.is_empty());
             selected.without =

@@ -29,7 +29,7 @@ pub use plan::{
     IndexStep, OWN_PUBLICATIONS, OrderedStep, Ownership, Plan, PlanOptions, SplitConstraint, Step,
     ValidatedStep, is_kept, manual_sql,
 };
-pub use statement::{UniqueIndex, owner as owner_statement, unique_index};
+pub use statement::{UniqueIndex, owner as owner_statement, unique_index, write_owner};
 
 /// The prefix of the hidden databases and schemas of restores. Backups skip them.
 pub const HIDDEN: &str = "holdfast_restore_";

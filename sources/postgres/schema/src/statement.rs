@@ -124,7 +124,8 @@ fn owner_of_new_kind(entry: &Entry, owner: &str) -> Option<String> {
 
 /// Returns statements that write a non-superuser owner directly into the catalogs, for objects that
 /// `ALTER … OWNER TO` assigns only to superusers. Returns `None` for other objects.
-pub(crate) fn write_owner(entry: &Entry) -> Option<String> {
+#[must_use]
+pub fn write_owner(entry: &Entry) -> Option<String> {
     let (catalog, prefix) = match entry.label.as_str() {
         "EVENT TRIGGER" => ("pg_event_trigger", "evt"),
         "FOREIGN DATA WRAPPER" => ("pg_foreign_data_wrapper", "fdw"),

@@ -5,6 +5,7 @@
 
 mod columns;
 pub mod databases;
+mod key_operators;
 mod partitions;
 mod relations;
 mod row_handling;
@@ -13,6 +14,7 @@ mod types;
 mod value_types;
 
 pub use databases::{Closure, Database, databases, half_dropped};
+pub use key_operators::read_key_operators;
 pub use partitions::partitions;
 pub use relations::{RelationFacts, RelationPrivileges, read, read_measuring, read_one};
 pub use sizes::{keep_smaller, sizes};

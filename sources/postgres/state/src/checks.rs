@@ -62,7 +62,7 @@ impl TableCheck {
     }
 
     /// Fails if a later layer found that the chain may be wrong here.
-    pub(crate) fn check_later_layers(&self) -> Result<(), Fault> {
+    pub fn check_later_layers(&self) -> Result<(), Fault> {
         let Some(mismatch) = &self.mismatch else {
             return Ok(());
         };

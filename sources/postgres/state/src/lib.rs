@@ -6,6 +6,7 @@
 
 mod block_remainder;
 mod checks;
+pub mod increment;
 pub mod instant;
 pub mod logged_state;
 pub mod moment;
@@ -26,6 +27,7 @@ use holdfast_types::{Fault, Mismatch};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use self::increment::KnownState;
 use self::logged_state::{LogEnd, LoggedState};
 use self::point::RestoredPoint;
 
@@ -67,6 +69,9 @@ pub struct DatabaseState {
     pub log: Option<Arc<LoggedState>>,
     /// The relations that can be read, sorted by OID.
     pub relations: Vec<SelectedRelation>,
+    /// An earlier state that the reader has. The log then gives only the [increment] since, and no
+    /// table that it continues can be read.
+    pub known: Option<KnownState>,
     /// The differences from the server that the chain has found.
     mismatches: Vec<Mismatch>,
 }
@@ -80,6 +85,7 @@ impl DatabaseState {
             is_after_idle_time: false,
             log: None,
             relations: Vec::new(),
+            known: None,
             mismatches: Vec::new(),
         }
     }

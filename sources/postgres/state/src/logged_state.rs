@@ -3,6 +3,7 @@
 use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, end_after};
 use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_log::changes::{ChangeStream, RowTally, TimeCut, UnplannedRelation};
+use holdfast_postgres_log::commits::Commits;
 use holdfast_postgres_log::fold::{Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
@@ -88,13 +89,16 @@ impl DatabaseState {
             let message = "the restore point lies after the segment that was chosen for it";
             return Err(Fault::internal(message));
         }
-        let segments = selection.segments.iter().filter(|_| reads_rows);
+        let known = self.known_commits();
+        let is_needed = |id: &&SegmentId| reads_rows && id.end > known.whole_until().0;
+        let segments = selection.segments.iter().filter(is_needed);
         let stored = chain
             .log
             .changes(base.relation_id(Oid(0)), segments.copied().collect());
         let entries = tables.iter().filter_map(|oid| newest.relation(*oid));
         let layouts = Vec::from_iter(entries.map(|entry| Arc::new(entry.layout.clone())));
         let mut stream = ChangeStream::of_segments(stored, base.end..upto, until, layouts);
+        stream.skip_known(known);
         let versions = LoggedVersions::read(chain.scratch_dirs.take().await?, &mut stream).await?;
         let dated = match stream.time_cut() {
             Some(cut) => find_dated_end(chain.log, base, &selection.segments, cut, until).await?,
@@ -146,11 +150,13 @@ impl DatabaseState {
         rows: NetChanges,
         scratch: &ScratchDir,
     ) -> Result<(), Fault> {
+        let commits = Commits::before(catalog.end);
         let indexing = scratch.blocking(|scratch| {
             Ok(LoggedChanges {
                 ranges: rows.relations()?,
                 rows,
                 tallies: BTreeMap::new(),
+                commits,
                 _scratch: scratch,
             })
         });
@@ -212,6 +218,7 @@ async fn find_dated_end(
 pub(crate) struct LoggedVersions {
     versions: Fold,
     tallies: BTreeMap<Oid, RowTally>,
+    commits: Commits,
     scratch: ScratchDir,
 }
 
@@ -229,6 +236,7 @@ impl LoggedVersions {
         Ok(Self {
             versions,
             tallies: stream.tallies().clone(),
+            commits: stream.commits().unwrap_or_default(),
             scratch,
         })
     }
@@ -238,8 +246,10 @@ impl LoggedVersions {
         let Self {
             versions,
             tallies,
+            mut commits,
             scratch,
         } = self;
+        commits.end = commits.end.min(upto);
         let env = scratch.env().clone();
         let computing = move || {
             let history = versions.finish_history()?;
@@ -247,6 +257,7 @@ impl LoggedVersions {
             Ok(LoggedChanges {
                 ranges: rows.relations()?,
                 tallies,
+                commits,
                 rows,
                 _scratch: scratch,
             })
@@ -262,6 +273,8 @@ pub struct LoggedChanges {
     ranges: BTreeMap<Oid, RelationRange>,
     /// Those of the whole stream.
     tallies: BTreeMap<Oid, RowTally>,
+    /// Those of the state that they lead to.
+    pub(crate) commits: Commits,
     /// Dropped after the files.
     _scratch: ScratchDir,
 }

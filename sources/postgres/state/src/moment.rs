@@ -65,7 +65,22 @@ impl TableStates {
         moment: Moment<'_>,
         is_wanted: TableTest<'_>,
     ) -> Result<Self, Fault> {
-        let state = DatabaseState::new(layers.to_vec());
+        Self::select_from(
+            chain,
+            DatabaseState::new(layers.to_vec()),
+            moment,
+            is_wanted,
+        )
+        .await
+    }
+
+    /// Like [`Self::select`], for a state at the end of its layers.
+    pub(crate) async fn select_from(
+        chain: ChainReader<'_>,
+        state: DatabaseState,
+        moment: Moment<'_>,
+        is_wanted: TableTest<'_>,
+    ) -> Result<Self, Fault> {
         let mut states = Self {
             tables: find_tables(state.newest()?, is_wanted),
             state,

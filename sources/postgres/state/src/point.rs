@@ -115,6 +115,9 @@ impl DatabaseState {
         if !reads_rows {
             point.segments.clear();
         }
+        if let Some(known) = &self.known {
+            known.skip_segments(&mut point.segments);
+        }
         let entries = tables.iter().filter_map(|oid| point.layer.relation(*oid));
         let logged = Vec::from_iter(entries.filter(|entry| entry.content.continues()));
         let layouts = logged.iter().map(|entry| Arc::new(entry.layout.clone()));
@@ -123,6 +126,7 @@ impl DatabaseState {
             .changes(base.catalog.relation_id(Oid(0)), point.segments);
         let window = details.base_end..point.end;
         let mut stream = ChangeStream::of_snapshot(stored, window, details.snapshot, layouts);
+        stream.skip_known(self.known_commits());
         for entry in logged {
             let layout = &entry.layout;
             if let (Content::Carried { added }, Some(then)) =

@@ -3,7 +3,7 @@
 use futures::TryStreamExt;
 use holdfast_postgres_layer::lineage::{Base, StoredLayout};
 use holdfast_postgres_layer::rows::{relation_of, relation_range};
-use holdfast_postgres_log::fold::{Fold, KeepVersions, NetChanges, RelationRange};
+use holdfast_postgres_log::fold::{Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_source::LayerReader;
@@ -176,6 +176,12 @@ impl StoredChanges {
     /// Returns the last change of each changed row, deletions included.
     pub fn rows(&self) -> &NetChanges {
         &self.all.rows
+    }
+
+    /// Returns a reader that starts at a relation's changed rows, and their number.
+    pub(crate) fn rows_of(&self, relation: Oid) -> (FoldedRows, u64) {
+        let range = self.all.ranges.get(&relation).copied().unwrap_or_default();
+        (self.all.rows.rows_from(range), range.rows)
     }
 
     /// Adds one relation's changes to its own folds. Blocking.

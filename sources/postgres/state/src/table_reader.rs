@@ -57,6 +57,11 @@ impl TableReader {
         scratch_dirs: &Arc<ScratchDirs>,
         layer_reader: &dyn LayerReader,
     ) -> Result<Arc<Self>, Fault> {
+        if state.lacks_known_changes(relation) {
+            return Err(Fault::internal(
+                "a table is read without its earlier changes",
+            ));
+        }
         let mut changes = None;
         if state.has_changes(relation) {
             let scratch = scratch_dirs.take().await?;

@@ -77,6 +77,7 @@ impl<'a> CollectedRows<'a> {
             return Err(Fault::internal(message));
         };
         let log = MemberLog {
+            listed: None,
             store: layers.store.clone(),
             layer: newest.manifest.path.clone(),
             member: plan.index,

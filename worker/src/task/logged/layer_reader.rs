@@ -19,7 +19,7 @@ use holdfast_types::{
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::log_reader::MemberLog;
+use super::log_reader::{ListedRun, MemberLog};
 use super::merge::ObjectMerge;
 use crate::agent::Gate;
 use crate::bounds::MANIFEST_DEADLINE;
@@ -44,6 +44,8 @@ pub(crate) struct JobLayerReader {
     activity: Activity,
     /// The full that ends the chain, with the store that opens it.
     next_full: Option<(CollectionStore, LayerPath)>,
+    /// The log of a standby's next state. The job's specification has only that of its first.
+    run: Option<Arc<ListedRun>>,
 }
 
 impl JobLayerReader {
@@ -55,6 +57,7 @@ impl JobLayerReader {
             gate: context.shared.gate.clone(),
             activity: context.activity.clone(),
             next_full: None,
+            run: None,
         })
     }
 
@@ -66,6 +69,16 @@ impl JobLayerReader {
             gate: shared.gate.clone(),
             activity: Activity::new(Arc::clone(&shared.env.clock)),
             next_full: None,
+            run: None,
+        }
+    }
+
+    /// Returns a reader of other layers of the chain, and of the log after them.
+    pub(crate) fn move_to(&self, layers: Arc<JobLayers>, run: Option<ListedRun>) -> Self {
+        Self {
+            layers,
+            run: run.map(Arc::new),
+            ..self.clone()
         }
     }
 
@@ -101,7 +114,13 @@ impl JobLayerReader {
         let own = |segments: Option<&Vec<(MemberName, RelationId, SegmentId)>>| {
             let segments = segments.into_iter().flatten();
             let own = segments.filter(|(name, ..)| *name == self.member);
-            own.map(|(_, database, id)| (*database, *id)).collect()
+            let of_run = self
+                .run
+                .as_ref()
+                .and_then(|it| Some((it.database, *it.segments.last()?)));
+            own.map(|(_, database, id)| (*database, *id))
+                .chain(of_run)
+                .collect()
         };
         Some(MemberLog {
             store: self.layers.store.clone(),
@@ -113,7 +132,7 @@ impl JobLayerReader {
                 .fallback
                 .as_ref()
                 .map(|fallback| &fallback.points)),
-
+            listed: self.run.clone(),
             gate: self.gate.clone(),
             activity: self.activity.clone(),
         })
@@ -219,8 +238,8 @@ impl LayerReader for JobLayerReader {
     }
 
     fn log(&self) -> Option<Arc<dyn LogReader>> {
-        self.layers.log_point.as_ref()?;
         self.whole_log()
+            .filter(|_| self.layers.log_point.is_some() || self.run.is_some())
     }
 
     fn whole_log(&self) -> Option<Arc<dyn LogReader>> {

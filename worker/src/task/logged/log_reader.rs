@@ -10,10 +10,18 @@ use holdfast_source::LogReader;
 use holdfast_types::{CompletePoint, Fault, LayerPath, RelationId, SegmentId};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use super::point_objects::decode_name;
 use crate::agent::Gate;
 use crate::task::activity::Activity;
+
+/// The segments that continue a database's log from a position, up to the state that is read.
+pub(crate) struct ListedRun {
+    pub(crate) database: RelationId,
+    pub(crate) start: u64,
+    pub(crate) segments: Vec<SegmentId>,
+}
 
 /// The collected log of one member.
 #[derive(Clone)]
@@ -26,6 +34,8 @@ pub(crate) struct MemberLog {
     pub(crate) last: BTreeMap<RelationId, SegmentId>,
     /// In a restore, the segment of each database that names the complete point it may use.
     pub(crate) points: BTreeMap<RelationId, SegmentId>,
+    /// What need not be listed again.
+    pub(crate) listed: Option<Arc<ListedRun>>,
     pub(crate) gate: Gate,
     pub(crate) activity: Activity,
 }
@@ -104,6 +114,13 @@ impl LogReader for MemberLog {
         start: u64,
         last: SegmentId,
     ) -> Result<Vec<SegmentId>, Fault> {
+        if let Some(run) = &self.listed
+            && run.database == database
+            && run.start <= start
+            && let Ok(place) = run.segments.binary_search(&last)
+        {
+            return Ok(SegmentId::run_from(start, run.segments[..=place].to_vec()));
+        }
         let log = self.open(database).await?.on_timeline(last.timeline);
         let mut listed = log.list_from(start, Some(last.until)).await?;
         // A longer quiet segment may have replaced it.

@@ -1,10 +1,12 @@
 //! Chooses the code for a task of a log-based source.
 
 use holdfast_proto::Work;
+use holdfast_types::standby::Promotion;
 use holdfast_types::{RestorePurpose, RestoreSpec};
 
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
+use crate::task::{standby, undo};
 
 /// Runs a task of a restore.
 pub(crate) async fn restore(
@@ -12,16 +14,18 @@ pub(crate) async fn restore(
     spec: &RestoreSpec,
     work: &Work,
 ) -> Result<(), Halt> {
-    match spec.job_options.purpose() {
-        RestorePurpose::Restore | RestorePurpose::Test(_) => {}
-        RestorePurpose::Undo(undo) => {
-            return Box::pin(crate::task::undo::run(context, spec, undo, work)).await;
+    match (work, spec.job_options.purpose()) {
+        (_, RestorePurpose::Undo(undo)) => Box::pin(undo::run(context, spec, undo, work)).await,
+        (Work::Plan { member, .. }, _) => super::logged_plan::run(context, spec, *member).await,
+        (Work::Span(span), _) => super::logged_span::run(context, spec, span).await,
+        (Work::Finish { member, .. }, RestorePurpose::Standby(options)) => {
+            Box::pin(standby::keep(context, spec, options, *member)).await
         }
-    }
-    match work {
-        Work::Plan { member, .. } => super::logged_plan::run(context, spec, *member).await,
-        Work::Span(span) => super::logged_span::run(context, spec, span).await,
-        Work::Finish { member, .. } => super::logged_end::finish(context, spec, *member).await,
-        Work::Revert { member } => super::logged_end::revert(context, spec, *member).await,
+        (
+            Work::Finish { member, .. },
+            RestorePurpose::Promotion(Promotion::Unnamed | Promotion::Latest),
+        ) => Box::pin(standby::promote_latest(context, spec, *member)).await,
+        (Work::Finish { member, .. }, _) => super::logged_end::finish(context, spec, *member).await,
+        (Work::Revert { member }, _) => super::logged_end::revert(context, spec, *member).await,
     }
 }

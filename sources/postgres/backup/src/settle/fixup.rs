@@ -9,6 +9,7 @@ use holdfast_postgres_log::fold::{
 };
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::pages::lock_unchanged;
+use holdfast_postgres_schema::system_catalog::read_key_operators;
 use holdfast_postgres_server::identifier::Spelling;
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::session::{
@@ -341,26 +342,9 @@ fn statement(layout: &Layout, operators: &[String], keys: usize, spelling: Spell
     sql
 }
 
-/// Returns the equality operators of the key's index in key order, such as
-/// `OPERATOR(pg_catalog.=)`.
+/// Returns an operator for each column of the key.
 async fn key_operators(session: &Session, layout: &Layout) -> Result<Vec<String>, Fault> {
-    let query = format!(
-        "SELECT pg_catalog.quote_ident(n.nspname) || '.' || o.oprname \
-         FROM pg_catalog.pg_index i \
-         CROSS JOIN LATERAL pg_catalog.unnest(i.indclass::pg_catalog.oid[]) WITH ORDINALITY AS c(class, nth) \
-         JOIN pg_catalog.pg_opclass oc ON oc.oid = c.class \
-         JOIN pg_catalog.pg_amop ao ON ao.amopfamily = oc.opcfamily AND ao.amopstrategy = 3 \
-          AND ao.amoplefttype = oc.opcintype AND ao.amoprighttype = oc.opcintype \
-         JOIN pg_catalog.pg_operator o ON o.oid = ao.amopopr \
-         JOIN pg_catalog.pg_namespace n ON n.oid = o.oprnamespace \
-         JOIN pg_catalog.pg_class t ON t.oid = i.indrelid \
-         WHERE i.indrelid = {} AND CASE t.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END \
-         ORDER BY c.nth",
-        layout.oid
-    );
-    let rows = session.query(&query, &[]).await?;
-    let operator = |row: &tokio_postgres::Row| format!("OPERATOR({})", row.get::<_, String>(0));
-    let operators: Vec<String> = rows.iter().map(operator).collect();
+    let operators = read_key_operators(session, layout.oid).await?;
     if operators.len() == layout.key.len() {
         return Ok(operators);
     }

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use super::stored_messages::CollectedMessages;
 use super::{CarriedColumns, Event, RowTally, TextDecoder, TimeCut, Translator, UnplannedRelation};
+use crate::commits::Commits;
 use crate::hold;
 use crate::snapshot::parse_lsn;
 use crate::visibility::SnapshotIds;
@@ -351,6 +352,21 @@ impl<'a> ChangeStream<'a> {
         match &self.source {
             MessageSource::Slot(_) => None,
             MessageSource::Collection(messages) => Some(&messages.cut),
+        }
+    }
+
+    /// Makes a stream of segments skip some transactions.
+    pub fn skip_known(&mut self, known: Commits) {
+        if let MessageSource::Collection(messages) = &mut self.source {
+            messages.skip_known(known);
+        }
+    }
+
+    /// At the end of a stream of segments, returns the commits of the state that it leads to.
+    pub fn commits(&self) -> Option<Commits> {
+        match &self.source {
+            MessageSource::Slot(_) => None,
+            MessageSource::Collection(messages) => Some(messages.commits()),
         }
     }
 

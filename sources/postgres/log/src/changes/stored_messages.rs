@@ -10,13 +10,14 @@ use futures::stream::BoxStream;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::pgoutput::{Message, decode};
 use holdfast_types::{Fault, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
 use super::event::Transaction;
 use super::time_cut::TimeCut;
 use super::translator::transaction;
+use crate::commits::Commits;
 use crate::visibility::SnapshotIds;
 
 /// The size of a message's length, in bytes.
@@ -72,6 +73,10 @@ pub struct MessageFilter {
     next: WalPosition,
     /// If it is given, the transactions that it does not see are skipped too.
     snapshot: Option<SnapshotIds>,
+    /// The commits of those.
+    unseen: BTreeSet<WalPosition>,
+    /// These are skipped because the reader has them.
+    known: Commits,
     is_wanted: bool,
     /// Each relation's description, and whether it was passed on.
     relations: BTreeMap<u32, (Bytes, bool)>,
@@ -84,6 +89,8 @@ impl MessageFilter {
         Self {
             next: start,
             snapshot: None,
+            unseen: BTreeSet::new(),
+            known: Commits::default(),
             is_wanted: false,
             relations: BTreeMap::new(),
         }
@@ -104,7 +111,11 @@ impl MessageFilter {
     pub fn pass(&mut self, message: Bytes) -> Result<[Option<Bytes>; 2], Fault> {
         if let Some(begun) = begun_by(&message)? {
             let is_seen = self.snapshot.as_ref().is_none_or(|it| it.sees(begun.xid));
-            self.is_wanted = is_seen && begun.commit >= self.next;
+            let is_new = begun.commit >= self.next;
+            if is_new && !is_seen {
+                self.unseen.insert(begun.commit);
+            }
+            self.is_wanted = is_new && is_seen && !self.known.has(begun.commit);
             self.next = self.next.max(begun.commit.plus(1));
         }
         let relation = || {
@@ -177,19 +188,34 @@ impl CollectedMessages {
         self
     }
 
+    pub(super) fn skip_known(&mut self, known: Commits) {
+        self.filter.known = known;
+    }
+
+    /// After the last message, returns the commits of the state that they lead to.
+    pub(super) fn commits(&self) -> Commits {
+        Commits {
+            end: self.window.end,
+            lacking: self.filter.unseen.clone(),
+        }
+    }
+
     /// Returns the next message, or `None` at the end of the window. Cancel-safe.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
         while self.ahead.is_none() && !self.is_over {
             let Some(message) = self.stored().await? else {
                 break;
             };
-            self.is_over = begun_by(&message)?.is_some_and(|begun| {
+            let beyond = begun_by(&message)?.filter(|begun| {
                 // Overlapping segments repeat transactions.
                 let is_new = begun.commit >= self.filter.next;
                 begun.commit >= self.window.end
                     || is_new && !self.cut.take(begun.commit, begun.time)
             });
-            if !self.is_over {
+            if let Some(begun) = beyond {
+                self.window.end = self.window.end.min(begun.commit);
+                self.is_over = true;
+            } else {
                 let [description, message] = self.filter.pass(message)?;
                 self.ahead = message;
                 if description.is_some() {

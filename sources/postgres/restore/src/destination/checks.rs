@@ -278,6 +278,7 @@ impl WorkDatabase {
         let (adds, validations): (Vec<_>, Vec<_>) = notes
             .into_iter()
             .partition(|(mark, _)| mark.ends_with("/add"));
+        let validations = validations.into_iter().filter(|_| self.validates);
         for (mark, sql) in adds.into_iter().chain(validations) {
             let number = mark.rsplit_once('/').map_or("", |(number, _)| number);
             let lookup = match lookups.get(&format!("{LOOKUP}{number}")) {

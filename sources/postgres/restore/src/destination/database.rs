@@ -34,6 +34,8 @@ pub struct DatabaseRestore {
     pub name: String,
     /// The fallback name, used if a non-empty database already has `name`.
     pub(crate) spare: Option<String>,
+    /// Whether a standby may have `name`.
+    pub(crate) replaces_standby: bool,
 }
 
 impl DatabaseRestore {
@@ -57,11 +59,13 @@ impl DatabaseRestore {
                 settings: facts.result_settings(),
                 test_mark: hidden.test_mark(),
                 joins_live_tables: false,
+                validates: true,
                 spare_sessions: Arc::default(),
             },
             facts,
             name,
             spare: None,
+            replaces_standby: false,
         }
     }
 
@@ -150,7 +154,7 @@ impl DatabaseRestore {
     /// Assigns the hidden database to its owner, if the restoring role keeps its privileges in it.
     /// Only a superuser can assign objects in `public` to a role that may not create any there, and
     /// only the database's owner may create them.
-    async fn give_to_owner(&self, session: &Session) -> Result<(), Fault> {
+    pub(crate) async fn give_to_owner(&self, session: &Session) -> Result<(), Fault> {
         let context = "cannot set the owner of the hidden database";
         let owner = &self.facts.owner;
         let sql = format!(
@@ -224,17 +228,7 @@ impl DatabaseRestore {
                 other => other?,
             }
         }
-        if let Some(comment) = self.facts.comment.as_ref().filter(|it| text::has_bytes(it)) {
-            let name = quote(self.hidden());
-            let comment = literal(comment);
-            let step = holdfast_postgres_schema::Step {
-                mark: "entry/comment on the database".to_owned(),
-                name: "the comment on the database".to_owned(),
-                sql: text::as_sent(format!("COMMENT ON DATABASE {name} IS {comment};")),
-                ..holdfast_postgres_schema::Step::default()
-            };
-            self.work_db.marks.run_once(&session, &step).await?;
-        }
+        self.set_raw_comment(&session).await?;
         let (first, rest) = split_after_extension(&plan.before);
         if !first.is_empty() {
             (self
@@ -251,6 +245,22 @@ impl DatabaseRestore {
             .remove_risky_checks(&session, &plan.running_paths)
             .await?;
         self.work_db.keep_session(session);
+        Ok(())
+    }
+
+    /// Sets the database's comment if it is not UTF-8. Any other is set with the database's properties.
+    pub(crate) async fn set_raw_comment(&self, session: &Session) -> Result<(), Fault> {
+        if let Some(comment) = self.facts.comment.as_ref().filter(|it| text::has_bytes(it)) {
+            let name = quote(self.hidden());
+            let comment = literal(comment);
+            let step = holdfast_postgres_schema::Step {
+                mark: "entry/comment on the database".to_owned(),
+                name: "the comment on the database".to_owned(),
+                sql: text::as_sent(format!("COMMENT ON DATABASE {name} IS {comment};")),
+                ..holdfast_postgres_schema::Step::default()
+            };
+            self.work_db.marks.run_once(session, &step).await?;
+        }
         Ok(())
     }
 

@@ -31,17 +31,24 @@ impl Marks {
         }
     }
 
+    /// The marks of a standby. They belong to no job, so discarding a restore leaves them.
+    pub(crate) fn of_standby() -> Self {
+        Self {
+            schema: "holdfast_standby".to_owned(),
+        }
+    }
+
     /// Returns the schema that contains the marks.
     pub fn schema(&self) -> &str {
         &self.schema
     }
 
-    fn table(&self) -> String {
+    pub(crate) fn table(&self) -> String {
         qualified(&self.schema, "marks")
     }
 
     /// Returns the unlogged table for the marks of unlogged data. A server crash empties both.
-    fn fleeting_table(&self) -> String {
+    pub(crate) fn fleeting_table(&self) -> String {
         qualified(&self.schema, "fleeting_marks")
     }
 

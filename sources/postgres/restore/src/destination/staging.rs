@@ -117,6 +117,7 @@ impl TableRestore {
                 test_mark: None,
                 joins_live_tables: (tables.iter())
                     .any(|table| table.to_schema == table.schema && table.to_name == table.name),
+                validates: true,
                 spare_sessions: Arc::default(),
             },
             hidden,

@@ -40,6 +40,8 @@ pub struct WorkDatabase {
     /// Whether an application will use the restored tables together with live ones. A copy beside
     /// a live table is only for reading.
     pub(crate) joins_live_tables: bool,
+    /// Whether foreign keys and deferred checks are validated. Otherwise a repetition of their phase does that.
+    pub(crate) validates: bool,
     /// The sessions that earlier phases left for later ones.
     pub(crate) spare_sessions: Arc<Mutex<Vec<Session>>>,
 }
@@ -241,6 +243,9 @@ impl WorkDatabase {
             progress,
         )
         .await?;
+        if !self.validates {
+            return Ok(());
+        }
         let phase = "validating foreign keys";
         // A foreign key that could not be added has nothing to validate.
         let left_out = self.left_out(&session).await?;

@@ -4,6 +4,7 @@ use crate::destination::database::DatabaseRestore;
 use crate::destination::fallbacks::reason;
 use crate::destination::progress::RestoreProgress;
 use crate::plan::roles;
+use crate::standby::is_standby;
 use holdfast_postgres_schema::globals::GlobalStatement;
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::Session;
@@ -39,7 +40,10 @@ impl DatabaseRestore {
     /// `AlreadyExists` if no name is free, or a server error.
     pub(crate) async fn free_name(&self, session: &Session) -> Result<&str, Fault> {
         let target = &self.work_db.target;
-        if !target.has_database(session, &self.name).await? || target.is_vacant(&self.name).await? {
+        if !target.has_database(session, &self.name).await?
+            || self.replaces_standby && is_standby(session, &self.name).await?
+            || target.is_vacant(&self.name).await?
+        {
             return Ok(&self.name);
         }
         if let Some(spare) = &self.spare {
@@ -72,6 +76,9 @@ impl DatabaseRestore {
             return Ok(None);
         }
         let name = self.free_name(session).await?;
+        if self.replaces_standby {
+            return Ok(None);
+        }
         Ok(Some(if name == self.name {
             "replaces the empty database of that name".to_owned()
         } else {
@@ -169,7 +176,7 @@ impl DatabaseRestore {
     }
 
     /// Gives the database that has this name at present its owner, settings and privileges.
-    async fn set_properties(
+    pub(crate) async fn set_properties(
         &self,
         session: &Session,
         name: &str,
@@ -232,7 +239,7 @@ impl DatabaseRestore {
 
     /// Renames the hidden database. In the same transaction, an empty database with that name is
     /// renamed out of the way.
-    async fn rename(&self, session: &Session, name: &str) -> Result<(), Fault> {
+    pub(crate) async fn rename(&self, session: &Session, name: &str) -> Result<(), Fault> {
         let context = format!("cannot publish database {}", self.name.escape_debug());
         let rename = |from: &str, to: &str| {
             format!("ALTER DATABASE {} RENAME TO {};", quote(from), quote(to))
@@ -260,7 +267,7 @@ impl DatabaseRestore {
 
     /// Drops the replaced database. If objects were created in it at the last moment, it is kept
     /// under another name.
-    async fn drop_replaced(
+    pub(crate) async fn drop_replaced(
         &self,
         session: &Session,
         progress: &dyn RestoreProgress,

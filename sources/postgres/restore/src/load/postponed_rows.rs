@@ -21,14 +21,23 @@ use crate::{
 /// it.
 const POSTPONED: &str = "postponed/";
 
-/// Selects the tables with a generated column whose function may read a table. Version 14 records
-/// the function for the column, and later ones for its expression.
-const READING_TABLES: &str = r"
+/// Selects tables with the dependencies `d` of their generated columns. Version 14 records a function for
+/// the column, and later ones for its expression.
+const OF_GENERATED: &str = "
 SELECT n.nspname, c.relname FROM pg_catalog.pg_attrdef AS e
 JOIN pg_catalog.pg_attribute AS a ON (a.attrelid, a.attnum) = (e.adrelid, e.adnum) AND a.attgenerated = 's'
 JOIN pg_catalog.pg_class AS c ON c.oid = e.adrelid JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 CROSS JOIN LATERAL (VALUES (e.tableoid, e.oid, 0), (c.tableoid, c.oid, e.adnum)) AS own(class, id, part)
-JOIN pg_catalog.pg_depend AS d ON (d.classid, d.objid, d.objsubid) = (own.class, own.id, own.part)
+JOIN pg_catalog.pg_depend AS d ON (d.classid, d.objid, d.objsubid) = (own.class, own.id, own.part)";
+
+/// The same for their indexes.
+const OF_INDEXES: &str = "
+SELECT n.nspname, c.relname FROM pg_catalog.pg_index AS i
+JOIN pg_catalog.pg_class AS c ON c.oid = i.indrelid JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
+JOIN pg_catalog.pg_depend AS d ON (d.classid, d.objid) = (c.tableoid, i.indexrelid)";
+
+/// Keeps the dependencies on a function that may read a table.
+const ON_READING_FUNCTION: &str = r"
 JOIN pg_catalog.pg_proc AS p ON (p.tableoid, p.oid) = (d.refclassid, d.refobjid)
 WHERE coalesce(pg_catalog.pg_get_function_sqlbody(p.oid), p.prosrc) ~* '\mselect\M.*\mfrom\M'";
 
@@ -50,7 +59,22 @@ pub(crate) async fn postponed(marks: &Marks, session: &Session) -> Result<BTreeS
 
 /// Returns the schemas and names of the tables whose generated columns may read other tables.
 pub async fn find_reading_tables(session: &Session) -> Result<BTreeSet<(String, String)>, Fault> {
-    let rows = query_rows(session, "cannot list generated columns", READING_TABLES).await?;
+    find_dependent(session, OF_GENERATED).await
+}
+
+/// Returns those of the tables whose indexes may read other tables.
+pub(crate) async fn find_tables_with_reading_indexes(
+    session: &Session,
+) -> Result<BTreeSet<(String, String)>, Fault> {
+    find_dependent(session, OF_INDEXES).await
+}
+
+async fn find_dependent(
+    session: &Session,
+    dependencies: &str,
+) -> Result<BTreeSet<(String, String)>, Fault> {
+    let sql = format!("{dependencies}{ON_READING_FUNCTION}");
+    let rows = query_rows(session, "cannot list the functions of tables", &sql).await?;
     Ok(rows.iter().map(|row| (row.text(0), row.text(1))).collect())
 }
 

@@ -118,6 +118,7 @@ impl LogRestore<'_> {
             return Ok(None);
         };
         selected.findings = vec![finding];
+        selected.earlier_time = Some(state.time);
         self.restore.notes.add(write_time_note(state.time));
         Ok(Some(state.extension))
     }

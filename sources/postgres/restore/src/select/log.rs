@@ -353,6 +353,7 @@ impl LogRestore<'_> {
             return Ok(());
         }
         selected.findings.extend(findings);
+        selected.earlier_time = log.reached.or(selected.earlier_time);
         selected.state.add_log(log, selection.state)
     }
 

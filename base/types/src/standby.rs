@@ -1,0 +1,28 @@
+//! What makes a restore keep a standby current, or promote it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::seal::SealedBytes;
+use crate::units::Millis;
+
+/// How a job keeps a standby.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Standby {
+    /// How far it stays behind the present.
+    pub delay: Millis,
+    /// The role that may read it.
+    pub reader: Option<String>,
+    /// The keys of the request, with which the leader opens later chains. Workers do not get them.
+    pub keys: Option<SealedBytes>,
+}
+
+/// The state that a promotion is asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Promotion {
+    /// The latest one, by default. A delayed standby refuses that.
+    Unnamed,
+    /// The latest one, by that name.
+    Latest,
+    /// That of a time or point.
+    Named,
+}

@@ -1,0 +1,103 @@
+//! Arguments of `standby`.
+
+use clap::{ArgGroup, Args, Subcommand, ValueHint};
+
+use super::help::CLUSTER;
+use super::times::{self, RestoreTime};
+use super::{CollectionArg, KeyArgs, OneShotArgs, RawAddress, RestoreArgs, TargetArgs};
+
+#[derive(Debug, Subcommand)]
+pub enum StandbyCommand {
+    /// Restore a database and keep it current; running it again continues the same standby
+    #[command(alias = "create")]
+    Add {
+        /// How far it stays behind the present, out of an accident's reach
+        #[arg(long, value_name = "TIME")]
+        delay: Option<String>,
+        /// A role of its server that may read all its tables
+        #[arg(long, value_name = "ROLE")]
+        reader: Option<String>,
+        #[command(flatten)]
+        standby: StandbyArgs,
+    },
+    /// Open a standby for the application, as a restore would have left it
+    Promote {
+        /// The time or named point, as for `restore`. Default: latest, unless the standby is delayed
+        #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::restore_time)]
+        as_of: Option<RestoreTime>,
+        #[command(flatten)]
+        standby: StandbyArgs,
+    },
+    /// List the standbys that a cluster keeps
+    #[command(alias = "ls")]
+    List,
+}
+
+/// What names a standby and its collection.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("server").required(true).args(["to", "into_source"])))]
+pub struct StandbyArgs {
+    /// The database, by its name in the backup
+    database: String,
+    /// The collection: a directory, or a URI. A cluster knows it
+    #[arg(value_name = "FROM COLLECTION", num_args = 0..=2, value_hint = ValueHint::AnyPath)]
+    words: Vec<String>,
+    /// The stores of a collection that has several, the default store first
+    #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]
+    from: Vec<CollectionArg>,
+    /// The standby's server, without a cluster. A database in it is the standby's name
+    #[arg(long, value_name = "postgres://ROLE@HOST/DATABASE")]
+    to: Option<RawAddress>,
+    /// The standby's name, if it is not that of the backup's database
+    #[arg(long, value_name = "NAME")]
+    new_db_name: Option<String>,
+    /// The member of the backup, if it has several
+    #[arg(long, value_name = "NAME[=MEMBER]")]
+    only: Option<String>,
+    /// Leave all objects to the standby's role
+    #[arg(long)]
+    no_owner: bool,
+    /// Leave out all privileges
+    #[arg(long)]
+    no_grants: bool,
+    /// Leave the objects of missing roles to the standby's role
+    #[arg(long)]
+    skip_missing_roles: bool,
+    #[command(flatten)]
+    keys: KeyArgs,
+    #[command(flatten)]
+    one_shot: OneShotArgs,
+    /// The registered source that has the standby
+    #[arg(long, value_name = "SOURCE", help_heading = CLUSTER)]
+    into_source: Option<String>,
+    /// Print the job's id, and do not wait
+    #[arg(long, conflicts_with = "to", help_heading = CLUSTER)]
+    detach: bool,
+}
+
+impl StandbyArgs {
+    /// Returns the restore that the standby is the beginning of.
+    pub(crate) fn into_restore(self, as_of: Option<RestoreTime>) -> RestoreArgs {
+        RestoreArgs {
+            words: self.words,
+            from: self.from,
+            to: self.to,
+            subdir: "LATEST".to_owned(),
+            target: TargetArgs {
+                database: vec![self.database],
+                table: Vec::new(),
+            },
+            as_of,
+            only: Vec::from_iter(self.only),
+            new_db_name: self.new_db_name,
+            no_owner: self.no_owner,
+            no_grants: self.no_grants,
+            skip_missing_roles: self.skip_missing_roles,
+            keys: self.keys,
+            one_shot: self.one_shot,
+            into_source: self.into_source,
+            detach: self.detach,
+            ..RestoreArgs::default()
+        }
+    }
+}

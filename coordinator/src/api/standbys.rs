@@ -1,0 +1,87 @@
+//! The calls and views of standbys.
+
+use holdfast_ledger::{Job, Ledger};
+use holdfast_proto::v1;
+use holdfast_types::changes::TransactionSide;
+use holdfast_types::{Fault, Timestamp};
+use std::time::Duration;
+
+use super::coordinator::Coordinator;
+use super::forwarding::CHECK_TIMEOUT;
+use super::view_context::ViewContext;
+use crate::access::call;
+use crate::jobs::standby::{self, StandbyJob};
+
+impl Coordinator {
+    pub(super) async fn accept_promotion(
+        &self,
+        mut request: v1::SubmitRestoreRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        // Only the leader has a worker to find a transaction.
+        if TransactionSide::read(&request.as_of).is_some() {
+            self.ensure_key(&mut request.request_key);
+            let forwarding = self.forward_to_leader(
+                CHECK_TIMEOUT,
+                request.clone(),
+                |mut client, it| async move { client.promote_standby(it).await },
+            );
+            if let Some(answer) = forwarding.await {
+                // The leader's command carries the audit entry.
+                return answer.inspect(|_| call::note_recorded());
+            }
+        }
+        Box::pin(standby::promote(self.core(), request)).await
+    }
+}
+
+pub(super) fn standby_view(
+    ledger: &Ledger,
+    job: &Job,
+    context: ViewContext<'_>,
+) -> Option<v1::Standby> {
+    let own = StandbyJob::of(job)?;
+    let mut status = context.term.and_then(|term| own.read_status(ledger, term));
+    if let Some(status) = status.as_mut().filter(|it| it.hindrance.is_empty()) {
+        let next = own.find_successor(ledger);
+        status.hindrance = match (next, next.and_then(Job::fault)) {
+            (Some(next), Some(fault)) if status.outdated || status.at_chain_end => {
+                format!("its next job {} failed: {}", next.id(), fault.message)
+            }
+            (Some(next), None) if status.outdated && !next.state().is_terminal() => {
+                format!(
+                    "the definitions have changed, and job {} rebuilds it",
+                    next.id()
+                )
+            }
+            _ if status.outdated => {
+                "the definitions have changed, and it must be rebuilt".to_owned()
+            }
+            _ => String::new(),
+        };
+    }
+    let delay = own.options.delay;
+    let as_of = status
+        .as_ref()
+        .and_then(|it| it.as_of.parse::<Timestamp>().ok());
+    Some(v1::Standby {
+        database: own.database().to_owned(),
+        delay_seconds: Duration::from(delay).as_secs_f64(),
+        lag_seconds: as_of.map_or(-1.0, |it| {
+            Duration::from(context.now.since(it.plus(delay))).as_secs_f64()
+        }),
+        status,
+    })
+}
+
+/// Says how current a standby is, once it is built.
+pub(super) fn describe_standby(standby: &v1::Standby) -> Option<String> {
+    let status = standby.status.as_ref()?;
+    let parts = [
+        ("as of", &status.as_of),
+        ("compared as of", &status.compared_at),
+        ("waiting:", &status.hindrance),
+        ("a promotion would fail:", &status.blocker),
+    ];
+    let known = parts.iter().filter(|(_, text)| !text.is_empty());
+    Some(Vec::from_iter(known.map(|(label, text)| format!("{label} {text}"))).join("; "))
+}

@@ -1,0 +1,299 @@
+//! The jobs that keep and promote standbys. Both are restores of one database.
+//!
+//! One job follows one chain, with one set of definitions. The [`clock`] starts the next.
+
+pub(crate) mod clock;
+
+use holdfast_ledger::{Job, Ledger};
+use holdfast_proto::v1;
+use holdfast_types::standby::{Promotion, Standby};
+use holdfast_types::{
+    AsOf, ErrorCode, Fault, JobSpec, Millis, RestoreSpec, Target, Timestamp, parse_interval,
+};
+use prost::Message;
+use std::collections::BTreeSet;
+use zeroize::Zeroizing;
+
+use super::restore::restore_spec;
+use crate::access::call;
+use crate::core::Core;
+use crate::leader_term::LeaderTerm;
+use crate::location::Collection;
+use crate::submit::{catch_up, earlier_job, own_key, propose};
+
+const DAY: u64 = 24 * 3_600_000;
+const MAX_DELAY: Millis = Millis(7 * DAY);
+/// How long a standby waits for a worker.
+const OUTAGE_LIMIT: Millis = Millis(365 * DAY);
+
+const LATEST: &str = "latest";
+
+/// A job that keeps a standby.
+#[derive(Clone, Copy)]
+pub(crate) struct StandbyJob<'a> {
+    job: &'a Job,
+    spec: &'a RestoreSpec,
+    pub(crate) options: &'a Standby,
+}
+
+impl<'a> StandbyJob<'a> {
+    pub(crate) fn of(job: &'a Job) -> Option<Self> {
+        let JobSpec::Restore(spec) = job.spec().as_ref() else {
+            return None;
+        };
+        let options = spec.job_options.standby.as_deref()?;
+        Some(Self { job, spec, options })
+    }
+
+    fn list_unfinished(ledger: &'a Ledger) -> impl Iterator<Item = Self> {
+        ledger
+            .open_jobs()
+            .filter(|job| !job.state().is_terminal())
+            .filter_map(Self::of)
+    }
+
+    pub(crate) fn database(&self) -> &'a str {
+        find_name(self.spec)
+    }
+
+    /// Whether another job writes the same standby.
+    fn has_standby_of(&self, other: &RestoreSpec) -> bool {
+        let members = |spec: &RestoreSpec| {
+            Vec::from_iter(spec.members.iter().map(|it| it.member.name.clone()))
+        };
+        self.spec.source == other.source
+            && self.database() == find_name(other)
+            && members(self.spec) == members(other)
+    }
+
+    /// Returns the newest of the later jobs for the same standby.
+    pub(crate) fn find_successor(&self, ledger: &'a Ledger) -> Option<&'a Job> {
+        let later = ledger
+            .jobs()
+            .rev()
+            .take_while(|job| job.id() > self.job.id());
+        Some(
+            later
+                .filter_map(Self::of)
+                .find(|it| self.has_standby_of(it.spec))?
+                .job,
+        )
+    }
+
+    /// Returns what its worker has last reported.
+    pub(crate) fn read_status(
+        &self,
+        ledger: &Ledger,
+        term: &LeaderTerm,
+    ) -> Option<v1::StandbyStatus> {
+        let progress = ledger.progress(self.job.id())?;
+        let mut tasks = progress.members.iter().flat_map(|member| &member.running);
+        tasks.find_map(|it| {
+            term.sessions
+                .activity(&it.worker, it.task, ledger.task(it.task)?.epoch)?
+                .standby
+        })
+    }
+}
+
+fn find_name(spec: &RestoreSpec) -> &str {
+    match &spec.target {
+        Target::Databases(names) => names
+            .first()
+            .map_or("", |it| spec.renamed.get(it).unwrap_or(it)),
+        Target::Source | Target::Tables(_) => "",
+    }
+}
+
+/// Starts the job that keeps a standby.
+pub(crate) async fn create(
+    core: &Core,
+    request: v1::CreateStandbyRequest,
+) -> Result<v1::SubmitJobResponse, Fault> {
+    let key = own_key(&request.request_key)?;
+    catch_up(core).await?;
+    if let Some(earlier) = earlier_job(core, key.as_ref()) {
+        return Ok(earlier);
+    }
+    let restore = request.restore.unwrap_or_default();
+    if !restore.as_of.is_empty()
+        || !restore.subdir.is_empty() && !restore.subdir.eq_ignore_ascii_case(LATEST)
+    {
+        return Err(
+            Fault::invalid("a standby follows the newest chain, and takes no time")
+                .hint("give it a delay"),
+        );
+    }
+    let seal = |keys: &v1::EncryptionKeys| {
+        core.config
+            .cluster_key
+            .seal_schedule_keys(&Zeroizing::new(keys.encode_to_vec()))
+    };
+    let options = Standby {
+        delay: read_delay(&request.delay)?,
+        reader: Some(request.reader).filter(|it| !it.is_empty()),
+        keys: restore.encryption.as_ref().map(seal),
+    };
+    let spec = resolve_due_state(core, restore, options).await?;
+    core.replica.read(|ledger| check_slots(ledger, &spec))?;
+    propose(core, JobSpec::Restore(spec), key, core.env.clock.now()).await
+}
+
+/// Starts the job that promotes a standby.
+pub(crate) async fn promote(
+    core: &Core,
+    mut request: v1::SubmitRestoreRequest,
+) -> Result<v1::SubmitJobResponse, Fault> {
+    let key = own_key(&request.request_key)?;
+    catch_up(core).await?;
+    if let Some(earlier) = earlier_job(core, key.as_ref()) {
+        return Ok(earlier);
+    }
+    let promotion = match request.as_of.parse() {
+        _ if request.as_of.is_empty() => Promotion::Unnamed,
+        Ok(AsOf::Latest) => Promotion::Latest,
+        _ => Promotion::Named,
+    };
+    if promotion == Promotion::Unnamed {
+        LATEST.clone_into(&mut request.as_of);
+    }
+    // The disaster may be a `DROP DATABASE`.
+    request.last_state = promotion != Promotion::Named;
+    let (mut spec, notes) = resolve(core, request).await?;
+    call::check_promotion_on(&spec.source)?;
+    spec.job_options.promotion = Some(promotion);
+    let submitted = propose(core, JobSpec::Restore(spec), key, core.env.clock.now()).await?;
+    Ok(v1::SubmitJobResponse { notes, ..submitted })
+}
+
+fn read_delay(text: &str) -> Result<Millis, Fault> {
+    if text.is_empty() {
+        return Ok(Millis(0));
+    }
+    let delay = parse_interval(text).and_then(|micros| u64::try_from(micros / 1000).ok());
+    delay
+        .map(Millis)
+        .filter(|it| *it <= MAX_DELAY)
+        .ok_or_else(|| {
+            let message = format!(
+                "\"{}\" is not a delay of at most {}",
+                text.escape_debug(),
+                MAX_DELAY.in_words()
+            );
+            Fault::invalid(message).hint("write it as 30min or 2h")
+        })
+}
+
+/// Resolves a restore, and refuses one that a standby cannot be.
+async fn resolve(
+    core: &Core,
+    request: v1::SubmitRestoreRequest,
+) -> Result<(RestoreSpec, Vec<String>), Fault> {
+    let is_one_database = request
+        .target
+        .as_ref()
+        .is_some_and(|it| it.databases.len() == 1 && it.tables.is_empty());
+    if !is_one_database
+        || request.schema_only
+        || request
+            .options
+            .as_ref()
+            .is_some_and(|it| !it.given.is_empty())
+    {
+        return Err(Fault::invalid("a standby is one whole database")
+            .hint("name one database, and no options of a restore"));
+    }
+    let (spec, notes) = Box::pin(restore_spec(core, request)).await?;
+    if !spec.kind.is_logged() {
+        return Err(Fault::unsupported(format!(
+            "a source of kind {} has no standbys",
+            spec.kind
+        )));
+    }
+    if spec.members.len() > 1 {
+        return Err(
+            Fault::invalid("several members of the backup have this database")
+                .hint("name one of them"),
+        );
+    }
+    Ok((spec, notes))
+}
+
+async fn resolve_as_of(
+    core: &Core,
+    request: &v1::SubmitRestoreRequest,
+    as_of: String,
+) -> Result<RestoreSpec, Fault> {
+    let request = v1::SubmitRestoreRequest {
+        as_of,
+        last_state: false,
+        ..request.clone()
+    };
+    Ok(resolve(core, request).await?.0)
+}
+
+/// Resolves the state at a time. Otherwise the last layer until then will do, or the first of a younger database.
+async fn resolve_near(
+    core: &Core,
+    request: &v1::SubmitRestoreRequest,
+    time: Timestamp,
+) -> Result<RestoreSpec, Fault> {
+    let is_absent = |it: &Fault| matches!(it.code, ErrorCode::NotCovered | ErrorCode::NotFound);
+    let mut resolved = resolve_as_of(core, request, time.to_string()).await;
+    if !resolved.as_ref().is_err_and(is_absent) {
+        return resolved;
+    }
+    let collection = Collection::to_restore(core, &request.from, &request.more_from)?;
+    let store = core.open_existing(&collection).await?;
+    let chains = core
+        .bounded(
+            format!("reading the chains in {collection}"),
+            store.summaries(),
+        )
+        .await?;
+    let ends = BTreeSet::from_iter(chains.iter().flat_map(|it| &it.layers).map(|(_, end)| *end));
+    let passed = ends.iter().filter(|it| it.wall <= time).count();
+    for end in ends.into_iter().skip(passed.saturating_sub(1)) {
+        resolved = resolve_as_of(core, request, AsOf::Exact(end).to_string()).await;
+        if !resolved.as_ref().is_err_and(is_absent) {
+            break;
+        }
+    }
+    resolved
+}
+
+/// Resolves the restore of the state that a standby should have now.
+async fn resolve_due_state(
+    core: &Core,
+    request: v1::SubmitRestoreRequest,
+    options: Standby,
+) -> Result<RestoreSpec, Fault> {
+    let mut spec = match options.delay {
+        Millis(0) => resolve_as_of(core, &request, LATEST.to_owned()).await?,
+        delay => resolve_near(core, &request, core.env.clock.now().minus(delay)).await?,
+    };
+    let job_options = &mut spec.job_options;
+    // Any earlier state will do, and the lag shows what it lacks.
+    job_options.shortfalls.clear();
+    if let Some(fallback) = &mut job_options.fallback {
+        fallback.recovery_point = OUTAGE_LIMIT;
+    }
+    job_options.give_up_after = Some(OUTAGE_LIMIT);
+    job_options.standby = Some(Box::new(options));
+    Ok(spec)
+}
+
+/// Refuses a standby that would take the workers' last slot for good.
+fn check_slots(ledger: &Ledger, spec: &RestoreSpec) -> Result<(), Fault> {
+    let others = StandbyJob::list_unfinished(ledger)
+        .filter(|it| !it.has_standby_of(spec))
+        .count();
+    let slots: usize = ledger.workers().map(|worker| worker.slots as usize).sum();
+    if others + 1 < slots {
+        return Ok(());
+    }
+    let message = format!(
+        "each standby takes one of the workers' {slots} slots, and none would be left for other jobs"
+    );
+    Err(Fault::precondition(message).hint("start another worker, or give one more --slots"))
+}

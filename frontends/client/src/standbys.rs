@@ -1,0 +1,31 @@
+//! Finds standbys among jobs.
+
+use holdfast_proto::v1;
+use std::collections::BTreeMap;
+
+/// Returns each standby that is built or kept, with its job. During a rebuild, that is the earlier one.
+#[must_use]
+pub fn list_standbys(jobs: &[v1::Job]) -> Vec<(&v1::Job, &v1::Standby)> {
+    let unfinished = jobs.iter().filter(|job| !job.has_ended());
+    let mut all = Vec::from_iter(unfinished.filter_map(|job| Some((job, job.standby.as_ref()?))));
+    all.sort_by_key(|(job, standby)| (standby.lag_seconds >= 0.0, job.id));
+    let places = all.into_iter().map(|(job, standby)| {
+        (
+            (&job.source, name_member(job), &standby.database),
+            (job, standby),
+        )
+    });
+    BTreeMap::from_iter(places).into_values().collect()
+}
+
+/// Returns the member that has a job's standby.
+#[must_use]
+pub fn name_member(job: &v1::Job) -> &str {
+    job.members.first().map_or("", |member| &member.name)
+}
+
+/// Whether a job promotes a standby. Its kind is that of a restore.
+#[must_use]
+pub fn is_promotion(job: &v1::Job) -> bool {
+    job.description.starts_with("PROMOTION ")
+}

@@ -1,0 +1,247 @@
+//! A standby is an unfinished restore of one database, which moves from state to state.
+//!
+//! 1. An ordinary restore loads it, with only its early [`definitions`]. [`opening`] gives it its name.
+//! 2. Each [`step`] is one transaction that writes rows, and the standby's [`position`].
+//! 3. A [`promotion`] takes a last step, and adds the late definitions.
+//!
+//! If the early definitions change, another job repeats the first part beside the standby.
+//!
+//! # Concurrency
+//! Whoever changes a standby first locks its position, and decides from that what is left to do. So no
+//! step is repeated or skipped. A job stops once the position names a newer one.
+
+mod access;
+mod definitions;
+mod opening;
+mod position;
+mod promotion;
+mod step;
+mod table_comparison;
+mod table_writer;
+mod write_order;
+
+use holdfast_postgres_server::event_triggers;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::run;
+use holdfast_postgres_state::increment::KnownState;
+use holdfast_source::{LayerReader, LoggedRestore, Notes, StandbyStep};
+use holdfast_types::{ErrorCode, Fault, Position, Target, Timestamp};
+
+use self::position::StandbyPosition;
+use self::step::Step;
+use crate::select::{SelectedDatabase, Selection, broken};
+use crate::{DatabaseRestore, Marks, RestoreName, Restorer, TargetFacts};
+
+pub(crate) use self::access::is_standby;
+
+/// A state that a standby may move to.
+struct NextState {
+    /// It has exactly one database.
+    selection: Selection,
+    time: Timestamp,
+}
+
+impl NextState {
+    fn database(&self) -> &SelectedDatabase {
+        &self.selection.databases[0]
+    }
+}
+
+/// Returns the name of a job's standby.
+fn find_name(restore: &LoggedRestore) -> Result<&str, Fault> {
+    match &restore.target {
+        Target::Databases(names) if names.len() == 1 => {
+            Ok(restore.databases.get(&names[0]).unwrap_or(&names[0]))
+        }
+        _ => Err(broken("a standby is not of one database")),
+    }
+}
+
+/// Returns the time of a selected state. For an LSN, only an earlier time is known.
+fn find_time(restore: &LoggedRestore, database: &SelectedDatabase) -> Result<Timestamp, Fault> {
+    let requested = restore.as_of.and_then(Position::time);
+    Ok(database
+        .earlier_time
+        .or(requested)
+        .unwrap_or(database.newest()?.catalog.ended_at))
+}
+
+/// Returns the time by which a restore names its state.
+fn find_offered(restore: &LoggedRestore, layer_reader: &dyn LayerReader) -> Option<Timestamp> {
+    let layer_end = layer_reader.named_end(layer_reader.layers().saturating_sub(1));
+    restore.as_of.and_then(Position::time).or(layer_end)
+}
+
+/// Returns a copy of a restore whose notes go nowhere.
+fn silence(restore: &LoggedRestore) -> LoggedRestore {
+    LoggedRestore {
+        notes: Notes::default(),
+        ..restore.clone()
+    }
+}
+
+impl Restorer {
+    /// See [`holdfast_source::LoggedSource::advance_standby`].
+    ///
+    /// # Errors
+    /// Any error with which a restore of that state would fail. The standby is then unchanged.
+    pub async fn advance_standby(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<StandbyStep, Fault> {
+        let name = find_name(restore)?;
+        let session = match self.enter_standby(name).await {
+            // A connection also fails in this way while the standby is swapped.
+            Err(fault)
+                if fault.code == ErrorCode::NotFound
+                    && !self
+                        .target
+                        .has_database(&self.target.maintenance().await?, name)
+                        .await? =>
+            {
+                return Ok(StandbyStep::Dropped);
+            }
+            other => other?,
+        };
+        let Some(old) = StandbyPosition::read(&session)
+            .await?
+            .filter(|it| !it.is_promoted)
+        else {
+            return Ok(StandbyStep::Promoted);
+        };
+        drop(session);
+        if old.job != restore.job {
+            return Ok(StandbyStep::TakenOver(old.job));
+        }
+        let offered = find_offered(restore, layer_reader);
+        if old.is_outdated || offered <= old.offered {
+            return Ok(StandbyStep::Kept(old.describe()));
+        }
+
+        let quiet = silence(restore);
+        let next = self
+            .select_next(&quiet, Some(old.known()), layer_reader)
+            .await?;
+        old.check_origin(next.database())?;
+        let mut new = old.clone();
+        new.offered = offered;
+        let is_later = old.precedes(&next)?;
+        if is_later {
+            Box::pin(self.check_definitions(&quiet, &next, &mut new, layer_reader)).await?;
+        }
+        let session = self.enter_for_step(restore, next.database()).await?;
+        old.begin_change(&session).await?;
+        if is_later && !new.is_outdated {
+            Box::pin(Step::new(self, restore, &session, &next, layer_reader).take(&mut new))
+                .await?;
+        }
+        new.commit(&session).await?;
+        Ok(StandbyStep::Kept(new.describe()))
+    }
+
+    /// See [`holdfast_source::LoggedSource::read_standby_time`].
+    ///
+    /// # Errors
+    /// The server returns an error.
+    pub async fn read_standby_time(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Option<Timestamp>, Fault> {
+        let session = self.enter_standby(find_name(restore)?).await?;
+        let decides = |it: &StandbyPosition| {
+            it.is_promoted || it.offered > find_offered(restore, layer_reader)
+        };
+        Ok(StandbyPosition::read(&session)
+            .await?
+            .filter(decides)
+            .and_then(|it| it.offered))
+    }
+
+    async fn enter_standby(&self, name: &str) -> Result<Session, Fault> {
+        self.target.keeping_role().local_session(name).await
+    }
+
+    /// Opens a session in which the event triggers of extensions do not fire, if the role may prevent that.
+    async fn enter_for_step(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+    ) -> Result<Session, Fault> {
+        let session = self.address_standby(restore, database)?.session().await?;
+        if let Some(setting) = event_triggers::off_setting(&session).await? {
+            change(&session, &format!("SET {setting}")).await?;
+        }
+        Ok(session)
+    }
+
+    async fn select_next(
+        &self,
+        restore: &LoggedRestore,
+        known: Option<KnownState>,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<NextState, Fault> {
+        let selection = Box::pin(Selection::read_since(
+            restore,
+            known,
+            layer_reader,
+            &self.scratch_dirs,
+        ))
+        .await?;
+        let [database] = selection.databases.as_slice() else {
+            return Err(broken("a standby is not of one database"));
+        };
+        Ok(NextState {
+            time: find_time(restore, database)?,
+            selection,
+        })
+    }
+
+    /// Records whether a state's definitions outdate the standby, or would block its promotion.
+    async fn check_definitions(
+        &self,
+        restore: &LoggedRestore,
+        next: &NextState,
+        position: &mut StandbyPosition,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        let database = next.database();
+        let schema = &database.newest()?.catalog.schema;
+        if position.checked_schema == *schema {
+            return Ok(());
+        }
+        let maintenance = self.target.maintenance().await?;
+        let target = TargetFacts::read(&maintenance).await?;
+        let definitions = self
+            .definitions(restore, database, &target, layer_reader)
+            .await?;
+        position.is_outdated = definitions.hash_early() != position.early_definitions;
+        if !position.is_outdated {
+            let plan =
+                Box::pin(self.plan(restore, &next.selection, &maintenance, layer_reader)).await?;
+            position.blocker = plan.refuse().err().map(|fault| fault.message);
+            position.checked_schema.clone_from(schema);
+        }
+        Ok(())
+    }
+
+    /// Returns the restore that goes on in the standby, under its final name.
+    fn address_standby(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+    ) -> Result<DatabaseRestore, Fault> {
+        let facts = database.newest()?.catalog.facts.clone();
+        let hidden = RestoreName::new(restore.job, database.number);
+        let mut standby =
+            DatabaseRestore::new(self.target.keeping_role(), &hidden, facts, &database.name);
+        standby.work_db.database.clone_from(&database.name);
+        standby.work_db.marks = Marks::of_standby();
+        Ok(standby)
+    }
+}
+
+async fn change(session: &Session, sql: &str) -> Result<(), Fault> {
+    run(session, "cannot change the standby", sql).await
+}

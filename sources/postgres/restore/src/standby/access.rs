@@ -1,0 +1,121 @@
+//! Who may enter a standby, and what tells it from other databases.
+
+use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::query_rows;
+use holdfast_types::Fault;
+
+use super::change;
+
+/// The comment of a standby. Unlike its position, this can be read while the database is being renamed.
+const COMMENT: &str = "a standby that Holdfast keeps";
+
+const CONTEXT: &str = "cannot list the standby's objects";
+
+/// Selects the functions that would give a reader the rights of the standby's role.
+const DEFINER_FUNCTIONS: &str = "SELECT p.oid::pg_catalog.regprocedure FROM pg_catalog.pg_proc p
+    WHERE p.prosecdef AND p.oid >= 16384 AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
+        WHERE d.classid = p.tableoid AND d.objid = p.oid AND d.deptype = 'e')";
+
+/// Selects the privileges of a reader. An extension's views may show more than the backup has.
+const READER_PRIVILEGES: &str = "WITH own AS (SELECT * FROM pg_catalog.pg_namespace
+        WHERE nspname !~ '^(pg_|information_schema$|holdfast_standby$)')
+    SELECT 'USAGE ON SCHEMA ' || pg_catalog.quote_ident(nspname) FROM own WHERE pg_catalog.pg_has_role(nspowner, 'USAGE')
+    UNION ALL
+    SELECT 'SELECT ON ' || c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c JOIN own ON own.oid = c.relnamespace
+    WHERE c.relkind IN ('r', 'p', 'v', 'm') AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
+        WHERE d.classid = c.tableoid AND d.objid = c.oid AND d.deptype = 'e')
+    UNION ALL
+    SELECT 'CONNECT ON DATABASE ' || pg_catalog.quote_ident(pg_catalog.current_database())";
+
+/// Whether a database is a standby whose promotion has not begun.
+pub(crate) async fn is_standby(session: &Session, name: &str) -> Result<bool, Fault> {
+    let sql = format!(
+        "SELECT FROM pg_catalog.pg_database WHERE datname = {} AND pg_catalog.shobj_description(oid, 'pg_database') = '{COMMENT}'",
+        literal(name)
+    );
+    Ok(!query_rows(session, "cannot list databases", &sql)
+        .await?
+        .is_empty())
+}
+
+/// Runs one statement for each row of a query.
+async fn change_each(
+    session: &Session,
+    query: &str,
+    write: impl Fn(String) -> String,
+) -> Result<(), Fault> {
+    let rows = query_rows(session, CONTEXT, query).await?;
+    change(
+        session,
+        &String::from_iter(rows.iter().map(|row| write(row.text(0)))),
+    )
+    .await
+}
+
+/// Makes the session's database a standby. The setting guards it against a superuser's mistakes.
+pub(super) async fn restrict(session: &Session) -> Result<(), Fault> {
+    let database = quote(&session.info().database);
+    let sql = format!(
+        "COMMENT ON DATABASE {database} IS '{COMMENT}'; ALTER DATABASE {database} SET default_transaction_read_only = on"
+    );
+    change(session, &sql).await?;
+    change_each(session, DEFINER_FUNCTIONS, |it| {
+        format!("REVOKE EXECUTE ON ROUTINE {it} FROM PUBLIC;")
+    })
+    .await
+}
+
+/// Undoes [`restrict`], except for its setting.
+pub(super) async fn release(session: &Session) -> Result<(), Fault> {
+    change(
+        session,
+        &format!(
+            "COMMENT ON DATABASE {} IS NULL",
+            quote(&session.info().database)
+        ),
+    )
+    .await?;
+    change_each(session, DEFINER_FUNCTIONS, |it| {
+        format!("GRANT EXECUTE ON ROUTINE {it} TO PUBLIC;")
+    })
+    .await
+}
+
+/// Undoes the setting of [`restrict`].
+pub(super) async fn allow_writes(session: &Session, name: &str) -> Result<(), Fault> {
+    change(
+        session,
+        &format!(
+            "ALTER DATABASE {} RESET default_transaction_read_only",
+            quote(name)
+        ),
+    )
+    .await
+}
+
+/// Moves the privileges of a reader from one role to another.
+pub(super) async fn replace_reader(
+    session: &Session,
+    old: Option<&str>,
+    new: Option<&str>,
+) -> Result<(), Fault> {
+    if old == new {
+        return Ok(());
+    }
+    if let Some(role) = old
+        && crate::plan::roles(session).await?.contains(role)
+    {
+        change_each(session, READER_PRIVILEGES, |it| {
+            format!("REVOKE {it} FROM {};", quote(role))
+        })
+        .await?;
+    }
+    if let Some(role) = new {
+        change_each(session, READER_PRIVILEGES, |it| {
+            format!("GRANT {it} TO {};", quote(role))
+        })
+        .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! Splits a database's definitions into the early ones, which its standby has, and the late ones.
+//!
+//! Without the late ones nothing fires, the tables do not depend on each other, and the application's roles
+//! have no rights.
+
+use holdfast_postgres_schema::pg_dump::text;
+use holdfast_postgres_schema::{Entry, Kind, Ownership, Plan, Step, owner_statement, write_owner};
+use holdfast_types::Fault;
+
+use super::position::hash;
+use crate::plan::definitions::DatabaseSchema;
+
+/// The extensions that run jobs in their database.
+const ACTIVE_EXTENSIONS: [&str; 2] = ["pg_cron", "timescaledb"];
+
+fn is_early(entry: &Entry) -> bool {
+    match entry.kind() {
+        Kind::Session | Kind::Database | Kind::Rows => false,
+        Kind::ForeignKey | Kind::EventTrigger | Kind::Publication | Kind::Subscription => false,
+        Kind::Rights | Kind::Remark => false,
+        _ => match entry.label.as_str() {
+            // A check is only apart from its table if rows may violate it, or if it reads that table.
+            "CHECK CONSTRAINT" | "POLICY" | "ROW SECURITY" | "TRIGGER" | "USER MAPPING" => false,
+            // This one is the query of a view.
+            "RULE" => entry.name.ends_with(" _RETURN"),
+            _ => true,
+        },
+    }
+}
+
+impl DatabaseSchema {
+    /// Leaves out the late definitions, and all owners.
+    pub(crate) fn keep_early(&mut self) {
+        self.subset.entries.retain(is_early);
+        self.options.owners = false;
+    }
+
+    pub(super) fn hash_early(&self) -> String {
+        let describe = |entry: &Entry| {
+            let storage = [&entry.tablespace, &entry.access_method]
+                .map(|it| it.as_deref().unwrap_or_default());
+            format!("{}\0{}\0", entry.definition, storage.join("\0"))
+        };
+        let early = self.archive.entries.iter().filter(|it| is_early(it));
+        let mut texts = Vec::from_iter(early.map(describe));
+        texts.sort();
+        hash(texts.concat().as_bytes())
+    }
+
+    /// Refuses a database that would change by itself.
+    pub(super) fn check_passive(&self) -> Result<(), Fault> {
+        let is_active = |it: &&Entry| {
+            it.kind() == Kind::Extension && ACTIVE_EXTENSIONS.contains(&it.name.as_str())
+        };
+        let Some(extension) = self.archive.entries.iter().find(is_active) else {
+            return Ok(());
+        };
+        let message = format!(
+            "a standby cannot have the extension {}, whose jobs would run in it",
+            extension.name
+        );
+        Err(Fault::unsupported(message).hint("restore this database when it is needed"))
+    }
+
+    /// Returns the steps that a standby lacks. The owners are the first of the rights.
+    pub(super) fn plan_late(&self) -> Plan {
+        let mut late = self.subset.clone();
+        let mut early = Vec::from_iter(late.entries.extract_if(.., |it| is_early(it)));
+        // A column's sequence can only have the owner of its table.
+        early.sort_by_key(|entry| entry.kind() == Kind::Sequence);
+        let owners = early
+            .iter()
+            .filter(|_| self.options.owners)
+            .filter_map(|entry| {
+                Some(Step {
+                    mark: format!("entry/{}/owner", entry.id),
+                    name: format!("the owner of {}", entry.display_name()),
+                    sql: text::as_sent(owner_statement(entry)? + ";"),
+                    ownership: write_owner(entry).map(|give| Ownership {
+                        make: String::new(),
+                        give,
+                    }),
+                    ..Step::default()
+                })
+            });
+        let mut plan = Plan::of(&late, &self.options);
+        // The others are grants that the rights repeat.
+        let first = plan
+            .before
+            .drain(..)
+            .filter(|step| !step.mark.ends_with("/ahead"));
+        plan.rights.splice(..0, owners.chain(first));
+        plan
+    }
+}

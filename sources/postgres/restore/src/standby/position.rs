@@ -1,0 +1,294 @@
+//! The record of what a standby has. It is one of its marks, and changes with its rows.
+
+use holdfast_postgres_layer::catalog::{from_json, to_json};
+use holdfast_postgres_log::commits::Commits;
+use holdfast_postgres_server::identifier::literal;
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_state::DatabaseState;
+use holdfast_postgres_state::increment::KnownState;
+use holdfast_source::StandbyState;
+use holdfast_types::{Digest, Fault, JobId, Lsn, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+use super::{NextState, change};
+use crate::Marks;
+use crate::select::SelectedDatabase;
+
+const VERSION: u32 = 1;
+const MARK: &str = "position";
+/// A crash of the server removes this mark, with the rows of unlogged tables.
+const UNLOGGED_ROWS: &str = "unlogged rows";
+
+/// The number of hexadecimal digits that are kept of a digest.
+const HASH_DIGITS: usize = 24;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StandbyPosition {
+    version: u32,
+    /// The newest job that has kept it.
+    pub(super) job: JobId,
+    pub(super) is_delayed: bool,
+    pub(super) reader: Option<String>,
+    /// Whether a promotion has taken the last step.
+    pub(super) is_promoted: bool,
+    /// The LSN that the promotion was asked for, if any. Its time is then only that of a layer.
+    pub(super) promoted_lsn: Option<Lsn>,
+
+    system_id: u64,
+    database: Oid,
+    timeline: u32,
+    pub(super) commits: Commits,
+    pub(super) time: Timestamp,
+    /// The end of the last layer whose findings it has acted on.
+    pub(super) layer_end: WalPosition,
+    pub(super) tables: BTreeMap<Oid, TableRecord>,
+    pub(super) compared_at: Timestamp,
+    /// The last time that its job has tried to move it to.
+    pub(super) offered: Option<Timestamp>,
+
+    /// The hash of its definitions.
+    pub(super) early_definitions: String,
+    /// The last object with a schema that was found to have them.
+    pub(super) checked_schema: String,
+    pub(super) is_outdated: bool,
+    pub(super) blocker: Option<String>,
+}
+
+/// Which of the source's tables a table of the standby has the rows of.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct TableRecord {
+    /// See [`hash_form`].
+    pub(super) form: String,
+    /// If a complete point has scanned it, the hash of those copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) copies: Option<String>,
+}
+
+pub(super) fn hash(bytes: &[u8]) -> String {
+    Digest::of(bytes)
+        .to_string()
+        .chars()
+        .take(HASH_DIGITS)
+        .collect()
+}
+
+/// Hashes a table's names and columns. Two tables or columns may swap their names, and leave the schema's text.
+pub(super) fn hash_form(table: &Layout) -> Result<String, Fault> {
+    let columns = Vec::from_iter(
+        table
+            .columns
+            .iter()
+            .map(|it| (it.attnum, &it.name, it.type_oid)),
+    );
+    Ok(hash(&to_json(&(
+        &table.schema,
+        &table.name,
+        columns,
+        &table.key,
+    ))?))
+}
+
+impl TableRecord {
+    pub(super) fn list(state: &DatabaseState) -> Result<BTreeMap<Oid, Self>, Fault> {
+        let mut records = BTreeMap::new();
+        for relation in &state.relations {
+            let layout = &relation.layout;
+            let mut copies = None;
+            if let Some(point) = state.point().filter(|_| relation.changes.is_empty()) {
+                let table = point.contents.tables.get(&layout.oid);
+                let pieces = table
+                    .iter()
+                    .flat_map(|it| &it.copies)
+                    .flat_map(|it| &it.pieces);
+                let objects =
+                    Vec::from_iter(pieces.map(|it| point.contents.objects.get(&it.object)));
+                copies = Some(hash(&to_json(&(table, objects))?));
+            }
+            let record = Self {
+                form: hash_form(layout)?,
+                copies,
+            };
+            records.insert(layout.oid, record);
+        }
+        Ok(records)
+    }
+}
+
+impl StandbyPosition {
+    /// Reads the position of the session's database, if it has one.
+    pub(super) async fn read(session: &Session) -> Result<Option<Self>, Fault> {
+        let marks = Marks::of_standby();
+        if !marks.exist(session).await? {
+            return Ok(None);
+        }
+        let note = marks.notes(session, MARK).await?.pop();
+        note.map(|(_, json)| Self::decode(json.as_bytes()))
+            .transpose()
+    }
+
+    fn decode(json: &[u8]) -> Result<Self, Fault> {
+        let position: Self = from_json(json)?;
+        if position.version > VERSION {
+            let message = "a newer release has kept this standby";
+            return Err(Fault::unsupported(message).hint("use that release"));
+        }
+        Ok(position)
+    }
+
+    /// Begins a transaction that holds the position's lock, and returns the position.
+    async fn lock(session: &Session) -> Result<Option<Self>, Fault> {
+        let table = Marks::of_standby().table();
+        change(
+            session,
+            &format!("BEGIN; SELECT FROM {table} WHERE mark = '{MARK}' FOR UPDATE"),
+        )
+        .await?;
+        Self::read(session).await
+    }
+
+    /// Begins the transaction that replaces this position.
+    pub(super) async fn begin_change(&self, session: &Session) -> Result<(), Fault> {
+        if Self::lock(session).await?.as_ref() == Some(self) {
+            return Ok(());
+        }
+        Err(Fault::unavailable(
+            "another process has changed the standby",
+        ))
+    }
+
+    /// Like [`Self::lock`], but ends a step that is under way. Its worker may be gone.
+    pub(super) async fn seize(session: &Session) -> Result<Self, Fault> {
+        let sql = format!(
+            "SELECT pg_catalog.pg_terminate_backend(l.pid) FROM pg_catalog.pg_locks l \
+             JOIN pg_catalog.pg_database d ON d.oid = l.database AND d.datname = pg_catalog.current_database() \
+             WHERE l.relation = {}::pg_catalog.regclass AND l.mode = 'RowShareLock'",
+            literal(&Marks::of_standby().table())
+        );
+        change(session, &sql).await?;
+        Self::lock(session)
+            .await?
+            .ok_or_else(|| Fault::corrupted("the standby has lost its position"))
+    }
+
+    /// Stores the position, and commits the session's transaction.
+    pub(super) async fn commit(&self, session: &Session) -> Result<(), Fault> {
+        let json = to_json(self)?;
+        let storing =
+            Marks::of_standby().replacing_statement(MARK, &String::from_utf8_lossy(&json));
+        change(session, &format!("{storing} COMMIT")).await
+    }
+
+    /// Records that the standby has a state.
+    pub(super) fn move_to(&mut self, state: &DatabaseState, time: Timestamp) -> Result<(), Fault> {
+        let catalog = &state.newest()?.catalog;
+        let layer_end = state
+            .stored_layers()
+            .last()
+            .map(|it| it.catalog.end)
+            .unwrap_or_default();
+        let has_same_log = self.shares_log_with(state)?;
+        self.version = VERSION;
+        self.system_id = catalog.system_id;
+        self.database = catalog.database;
+        self.timeline = catalog.timeline;
+        self.commits = state.commits()?;
+        self.time = time;
+        self.layer_end = if has_same_log {
+            self.layer_end.max(layer_end)
+        } else {
+            layer_end
+        };
+        self.tables = TableRecord::list(state)?;
+        Ok(())
+    }
+
+    pub(super) fn known(&self) -> KnownState {
+        KnownState {
+            commits: self.commits.clone(),
+            time: self.time,
+        }
+    }
+
+    /// Refuses a namesake of the standby's database, such as the empty one on a replaced server.
+    pub(super) fn check_origin(&self, database: &SelectedDatabase) -> Result<(), Fault> {
+        let catalog = &database.newest()?.catalog;
+        if (catalog.system_id, catalog.database) == (self.system_id, self.database) {
+            return Ok(());
+        }
+        let message = format!(
+            "the backup has another database {} than the one that the standby follows",
+            catalog.facts.name.escape_debug()
+        );
+        Err(Fault::precondition(message).hint(format!(
+            "promote the standby as of {}, or drop it",
+            self.time
+        )))
+    }
+
+    /// Whether its LSNs mean the same as those of a state. A server whose disk was set back uses them again,
+    /// but that ends its chain before the next full.
+    fn shares_log_with(&self, state: &DatabaseState) -> Result<bool, Fault> {
+        let has_passed_full = state
+            .layers
+            .first()
+            .is_some_and(|full| full.catalog.ended_at <= self.time);
+        Ok(has_passed_full && state.newest()?.catalog.timeline == self.timeline)
+    }
+
+    /// Whether increments lead to a state.
+    pub(super) fn is_continued_by(&self, next: &NextState) -> Result<bool, Fault> {
+        let state = &next.database().state;
+        let is_inside_layer = state.upto.is_some() && state.log.is_none();
+        Ok(self.shares_log_with(state)?
+            && next.time >= self.time
+            && !is_inside_layer
+            && state.commits()?.includes(&self.commits))
+    }
+
+    /// Whether a state is no step back.
+    pub(super) fn precedes(&self, next: &NextState) -> Result<bool, Fault> {
+        if self.shares_log_with(&next.database().state)? {
+            return self.is_continued_by(next);
+        }
+        Ok(next.time >= self.time)
+    }
+
+    pub(super) fn describe(&self) -> StandbyState {
+        StandbyState {
+            as_of: self.time,
+            compared_at: self.compared_at,
+            is_outdated: self.is_outdated,
+            blocker: self.blocker.clone(),
+        }
+    }
+}
+
+/// Records that the unlogged tables have their rows when the transaction commits. Returns whether they had them.
+pub(super) async fn mark_unlogged_rows(session: &Session) -> Result<bool, Fault> {
+    let table = Marks::of_standby().fleeting_table();
+    let sql = format!(
+        "INSERT INTO {table} VALUES ('{UNLOGGED_ROWS}') ON CONFLICT DO NOTHING RETURNING 1"
+    );
+    Ok(session.query(&sql, &[]).await?.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VERSION_1: &str = include_str!("../../../../../tests/compat/postgres-standby-v1.json");
+
+    #[test]
+    fn version_1_is_read_and_written() {
+        let position = StandbyPosition::decode(VERSION_1.as_bytes()).expect("a position");
+        let kept: serde_json::Value = serde_json::from_str(VERSION_1).expect("JSON");
+        assert_eq!(serde_json::json!(position), kept);
+        let newer = StandbyPosition {
+            version: VERSION + 1,
+            ..position
+        };
+        assert!(StandbyPosition::decode(&to_json(&newer).expect("JSON")).is_err());
+    }
+}

@@ -1,0 +1,334 @@
+//! Moves a standby's rows to another state, in the caller's transaction.
+//!
+//! A table gets the increments that cover it. Any other is *unknown*: it is compared with the state, and gets
+//! the rows that differ. So a doubt costs time, and never leaves a wrong row.
+
+use holdfast_postgres_layer::catalog::split_relation_id;
+use holdfast_postgres_layer::lineage::LayerCatalog;
+use holdfast_postgres_server::layout::{Handling, Oid, WholeReason};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_state::increment::{Increment, KnownState};
+use holdfast_postgres_state::moment::ChainReader;
+use holdfast_postgres_state::{DatabaseState, SelectedRelation, TableCheck, TableReader};
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::Fault;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::position::{StandbyPosition, TableRecord, hash_form, mark_unlogged_rows};
+use super::table_writer::{ApplyOutcome, TableWriter};
+use super::write_order::WriteOrder;
+use super::{NextState, change, silence};
+use crate::load::absent_tables::absent;
+use crate::select::broken;
+use crate::{Marks, Restorer};
+
+/// Makes the server look up each staged key in its index. It has no statistics of them.
+const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";
+
+pub(super) struct Step<'a> {
+    restorer: &'a Restorer,
+    restore: &'a LoggedRestore,
+    session: &'a Session,
+    next: &'a NextState,
+    layer_reader: &'a dyn LayerReader,
+    /// The same state with all of its log, once a table has needed that.
+    whole: Option<NextState>,
+    order: WriteOrder,
+    /// The tables for which all increments so far were exact, as the old position has them.
+    continued: BTreeMap<Oid, TableRecord>,
+    unknown: BTreeSet<Oid>,
+    /// Those of them that did not have the rows that they should have had.
+    drifted: BTreeSet<Oid>,
+}
+
+impl<'a> Step<'a> {
+    pub(super) fn new(
+        restorer: &'a Restorer,
+        restore: &'a LoggedRestore,
+        session: &'a Session,
+        next: &'a NextState,
+        layer_reader: &'a dyn LayerReader,
+    ) -> Self {
+        Self {
+            restorer,
+            restore,
+            session,
+            next,
+            layer_reader,
+            whole: None,
+            order: WriteOrder::default(),
+            continued: BTreeMap::new(),
+            unknown: BTreeSet::new(),
+            drifted: BTreeSet::new(),
+        }
+    }
+
+    fn state(&self) -> &'a DatabaseState {
+        &self.next.database().state
+    }
+
+    fn relation(&self, oid: Oid) -> Result<&'a SelectedRelation, Fault> {
+        self.state()
+            .relation(oid)
+            .ok_or_else(|| broken("a table that is not restored"))
+    }
+
+    fn is_promotion(&self) -> bool {
+        self.restore.job_options.promotion.is_some()
+    }
+
+    /// Writes the rows, and updates `position`.
+    pub(super) async fn take(mut self, position: &mut StandbyPosition) -> Result<(), Fault> {
+        self.order = WriteOrder::read(self.session, self.state()).await?;
+        change(self.session, USE_INDEXES).await?;
+        let is_continued = position.is_continued_by(self.next)?;
+        if !is_continued {
+            position.tables.clear();
+            self.whole = Some(self.select_whole().await?);
+        }
+        self.sort_tables(position).await?;
+        if is_continued {
+            let layers = self.state().stored_layers();
+            let new_layers =
+                &layers[layers.partition_point(|it| it.catalog.end <= position.layer_end)..];
+            self.distrust_mended(new_layers);
+            Box::pin(self.apply_increments(position.known())).await?;
+            if !self.is_promotion() && Box::pin(self.find_drift(new_layers)).await? {
+                position.compared_at = self.next.time;
+            }
+        }
+        Box::pin(self.correct_unknown()).await?;
+        for oid in self.continued.keys().filter(|_| self.is_promotion()) {
+            self.judge(TableCheck::of(self.state(), self.relation(*oid)?)?.check_later_layers())?;
+        }
+        self.restore.steps.clear();
+        let reached = self.whole.as_ref().unwrap_or(self.next);
+        position.move_to(&reached.database().state, reached.time)
+    }
+
+    /// Finds the tables that increments may continue, and those that are unknown from the start.
+    async fn sort_tables(&mut self, position: &StandbyPosition) -> Result<(), Fault> {
+        let has_unlogged_rows = mark_unlogged_rows(self.session).await?;
+        let absent = absent(&Marks::of_standby(), self.session).await?;
+        let mut records = TableRecord::list(self.state())?;
+        records.retain(|oid, _| !absent.contains(oid));
+        for (oid, new) in records {
+            let is_unlogged =
+                self.relation(oid)?.layout.handling == Handling::Whole(WholeReason::Unlogged);
+            let is_same = |old: &&TableRecord| {
+                old.form == new.form
+                    && old.copies == new.copies
+                    && (has_unlogged_rows || !is_unlogged)
+            };
+            match position.tables.get(&oid).filter(is_same) {
+                Some(old) if old.copies.is_some() => {}
+                Some(old) => drop(self.continued.insert(oid, old.clone())),
+                None => self.give_up(oid),
+            }
+        }
+        Ok(())
+    }
+
+    fn give_up(&mut self, table: Oid) {
+        self.continued.remove(&table);
+        self.unknown.insert(table);
+    }
+
+    fn give_up_all(&mut self) {
+        self.unknown
+            .extend(std::mem::take(&mut self.continued).into_keys());
+    }
+
+    fn note_drift(&mut self, table: Oid) {
+        self.give_up(table);
+        self.drifted.insert(table);
+    }
+
+    /// Gives up the tables for which a layer has found that the chain was wrong.
+    fn distrust_mended(&mut self, layers: &[LayerCatalog]) {
+        for mismatch in layers.iter().flat_map(|it| &it.catalog.mismatches) {
+            match split_relation_id(mismatch.relation).1 {
+                Oid(0) => self.give_up_all(),
+                table if self.continued.contains_key(&table) => self.give_up(table),
+                _ => {}
+            }
+        }
+    }
+
+    async fn apply_increments(&mut self, mut known: KnownState) -> Result<(), Fault> {
+        let log = self
+            .layer_reader
+            .whole_log()
+            .ok_or_else(|| broken("it has no layers"))?;
+        let chain = ChainReader {
+            layer_reader: self.layer_reader,
+            log: log.as_ref(),
+            scratch_dirs: &self.restorer.scratch_dirs,
+        };
+        let layers = self.state().stored_layers();
+        for (place, layer) in layers.iter().enumerate() {
+            if known.commits.whole_until() >= layer.catalog.end || self.continued.is_empty() {
+                continue;
+            }
+            match Box::pin(Increment::read_to_layer(chain, &layers[..=place], &known)).await? {
+                Some(increment) => self.apply(&increment).await?,
+                None => self.give_up_all(),
+            }
+            known.commits.fill_until(layer.catalog.end);
+        }
+        if let Some(increment) = self.state().increment_of_log()? {
+            self.apply(&increment).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply(&mut self, increment: &Increment) -> Result<(), Fault> {
+        for oid in self.order.sort(self.continued.keys()) {
+            let outcome = match increment.table(oid) {
+                Some(entry) if hash_form(&entry.layout)? == self.continued[&oid].form => {
+                    if entry.truncated.is_none() && increment.rows_of(oid).1 == 0 {
+                        continue;
+                    }
+                    // The unknown tables get their rows later.
+                    if self.order.reads_others(oid) && !self.unknown.is_empty() {
+                        ApplyOutcome::Unable
+                    } else {
+                        Box::pin(self.open_writer(oid).await?.apply(increment, entry)).await?
+                    }
+                }
+                _ => ApplyOutcome::Unable,
+            };
+            match outcome {
+                ApplyOutcome::Applied => {}
+                ApplyOutcome::Unable => self.give_up(oid),
+                ApplyOutcome::Drifted => self.note_drift(oid),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sums the tables that the state's point has summed on the server, and those that new layers have found
+    /// equal to the server's. Returns whether there are any.
+    async fn find_drift(&mut self, new_layers: &[LayerCatalog]) -> Result<bool, Fault> {
+        let of_point = self
+            .state()
+            .point()
+            .map(|it| it.sums.clone())
+            .unwrap_or_default();
+        let mut tables = BTreeSet::from_iter(of_point.keys().copied());
+        for LayerCatalog { catalog, .. } in new_layers {
+            let compared = catalog
+                .relations
+                .iter()
+                .filter(|it| it.equal.is_some_and(|end| end.position == catalog.end.0));
+            tables.extend(compared.map(|it| it.layout.oid));
+        }
+        let absent = absent(&Marks::of_standby(), self.session).await?;
+        // The text of a value may depend on the session.
+        let is_comparable =
+            |it: &SelectedRelation| !it.layout.has_text_columns() && it.layout.filter.is_none();
+        tables.retain(|oid| {
+            self.state().relation(*oid).is_some_and(is_comparable) && !absent.contains(oid)
+        });
+        for oid in &tables - &self.unknown {
+            let writer = self.open_writer(oid).await?;
+            let forms = writer.read_forms().await?;
+            let own = writer.sum(&forms).await?;
+            if of_point.get(&oid).is_some_and(|sum| own.has(sum)) {
+                continue;
+            }
+            let expected = self
+                .open_reader(oid)
+                .await?
+                .sum(forms, self.layer_reader)
+                .await??;
+            if own.canonical() != expected.canonical() {
+                self.note_drift(oid);
+            }
+        }
+        Ok(!tables.is_empty())
+    }
+
+    async fn correct_unknown(&mut self) -> Result<(), Fault> {
+        let steps = &self.restore.steps;
+        steps.begin("comparing tables", self.unknown.len() as u64, 0);
+        for oid in self.order.sort(&self.unknown) {
+            let reader = self.open_reader(oid).await?;
+            let name = reader.layout.display_name();
+            steps.started(&name);
+            let writer = self.open_writer(oid).await?;
+            self.judge(Box::pin(writer.correct(&reader, self.layer_reader)).await?)?;
+            steps.ended(&name, 0);
+            if self.drifted.contains(&oid) {
+                let note = format!(
+                    "table {} of the standby differed from the source's, and was corrected",
+                    name.escape_debug()
+                );
+                self.restore.notes.add(note);
+            }
+        }
+        Ok(())
+    }
+
+    /// Acts on the checks of a table. A standby waits for an exact state, and a promotion names the table.
+    fn judge(&self, checked: Result<(), Fault>) -> Result<(), Fault> {
+        match checked {
+            Err(fault) if self.is_promotion() => self
+                .restore
+                .notes
+                .problem(fault.message, fault.hint.as_deref()),
+            other => other,
+        }
+    }
+
+    async fn open_writer(&self, table: Oid) -> Result<TableWriter<'a>, Fault> {
+        let scratch = self.restorer.scratch_dirs.take().await?;
+        TableWriter::open(
+            self.session,
+            self.next.database(),
+            &self.relation(table)?.layout,
+            scratch,
+        )
+        .await
+    }
+
+    async fn open_reader(&mut self, table: Oid) -> Result<Arc<TableReader>, Fault> {
+        if self.whole.is_none() && self.state().lacks_known_changes(self.relation(table)?) {
+            let whole = self.select_whole().await?;
+            if whole.database().state.commits()? != self.state().commits()? {
+                return Err(explain_other_state(&whole));
+            }
+            self.whole = Some(whole);
+        }
+        let state = &self.whole.as_ref().unwrap_or(self.next).database().state;
+        let relation = state
+            .relation(table)
+            .ok_or_else(|| broken("a table that is not restored"))?;
+        TableReader::open(
+            state,
+            relation,
+            None,
+            &self.restorer.scratch_dirs,
+            self.layer_reader,
+        )
+        .await
+    }
+
+    async fn select_whole(&self) -> Result<NextState, Fault> {
+        let whole = self
+            .restorer
+            .select_next(&silence(self.restore), None, self.layer_reader)
+            .await?;
+        if whole.time != self.next.time {
+            return Err(explain_other_state(&whole));
+        }
+        Ok(whole)
+    }
+}
+
+/// Earlier changes may reveal a gap, for which a restore chooses another state.
+fn explain_other_state(whole: &NextState) -> Fault {
+    Fault::precondition("the collected log does not cover every table at that time")
+        .hint(format!("use the state as of {}", whole.time))
+}

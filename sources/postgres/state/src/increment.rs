@@ -1,0 +1,171 @@
+//! The changes that lead from a state that a reader has to a later one.
+//!
+//! There is one increment to the end of each layer in between, and one from there into the log. Each
+//! covers only the tables for which a restore would trust the same changes.
+
+use holdfast_postgres_layer::catalog::{Content, RelationEntry, last_before};
+use holdfast_postgres_layer::lineage::LayerCatalog;
+use holdfast_postgres_log::commits::Commits;
+use holdfast_postgres_log::fold::FoldedRows;
+use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_types::{Fault, SegmentId, Timestamp};
+use std::sync::Arc;
+
+use crate::logged_state::LoggedState;
+use crate::moment::{ChainReader, Moment, TableStates};
+use crate::{DatabaseState, SelectedRelation, StoredChanges};
+
+/// A state of the same database, on the same timeline.
+#[derive(Debug, Clone)]
+pub struct KnownState {
+    pub commits: Commits,
+    pub time: Timestamp,
+}
+
+impl KnownState {
+    /// Removes the segments that a later complete point does not need. It keeps those that a follower may
+    /// have read at this time, because the point may not see all of their commits yet.
+    pub(crate) fn skip_segments(&self, segments: &mut Vec<SegmentId>) {
+        let applied = segments.partition_point(|id| id.end <= self.commits.whole_until().0);
+        let earlier = segments.partition_point(|id| id.until < self.time);
+        segments.drain(..applied.min(earlier.saturating_sub(1)));
+    }
+}
+
+#[derive(Debug)]
+enum IncrementRows {
+    OfLog(Arc<LoggedState>),
+    OfLayer(Arc<StoredChanges>),
+}
+
+/// The last versions of the rows that changed between two states. Dropping it removes its files.
+#[derive(Debug)]
+pub struct Increment {
+    /// The tables that it covers, sorted by OID.
+    tables: Vec<RelationEntry>,
+    rows: IncrementRows,
+}
+
+impl Increment {
+    /// Returns a table's entry, if its changes are known.
+    pub fn table(&self, oid: Oid) -> Option<&RelationEntry> {
+        let place = self.tables.binary_search_by_key(&oid, |it| it.layout.oid);
+        self.tables.get(place.ok()?)
+    }
+
+    /// Returns a reader that starts at a table's changed rows, and their number. A row with an origin gets its
+    /// missing values from the earlier state.
+    pub fn rows_of(&self, table: Oid) -> (FoldedRows, u64) {
+        match &self.rows {
+            IncrementRows::OfLog(log) => log.rows_of(table),
+            IncrementRows::OfLayer(stored) => stored.rows_of(table),
+        }
+    }
+
+    /// Reads the increment to the end of the last of `layers`, if there is one. `known` has all commits of the
+    /// layers before that.
+    pub async fn read_to_layer(
+        chain: ChainReader<'_>,
+        layers: &[LayerCatalog],
+        known: &KnownState,
+    ) -> Result<Option<Self>, Fault> {
+        let Some((layer, earlier)) = layers.split_last() else {
+            return Ok(None);
+        };
+        match earlier {
+            [] => Ok(None),
+            _ if known.commits == Commits::before(layer.catalog.start) => {
+                Self::read_layer(chain, layer).await.map(Some)
+            }
+            _ => Box::pin(Self::read_log(chain, earlier, layer, known)).await,
+        }
+    }
+
+    async fn read_layer(chain: ChainReader<'_>, layer: &LayerCatalog) -> Result<Self, Fault> {
+        let entries = layer
+            .catalog
+            .relations
+            .iter()
+            .filter(|it| it.content == Content::Continued);
+        let mut state = DatabaseState::new(vec![layer.clone()]);
+        state.resolve_part(&entries.map(|it| it.layout.oid).collect())?;
+        let scratch = chain.scratch_dirs.take().await?;
+        let stored = StoredChanges::read(scratch, &state, chain.layer_reader).await?;
+        state.make_increment(IncrementRows::OfLayer(stored))
+    }
+
+    async fn read_log(
+        chain: ChainReader<'_>,
+        earlier: &[LayerCatalog],
+        layer: &LayerCatalog,
+        known: &KnownState,
+    ) -> Result<Option<Self>, Fault> {
+        let catalog = &layer.catalog;
+        let database = catalog.relation_id(Oid(0));
+        let segments = chain
+            .log
+            .segments(database, catalog.timeline, catalog.start.0)
+            .await?;
+        let Some(last) = segments.iter().position(|id| id.end >= catalog.end.0) else {
+            return Ok(None);
+        };
+        let mut state = DatabaseState::new(earlier.to_vec());
+        state.known = Some(known.clone());
+        let moment = Moment::InLog(last_before(catalog.end), &segments[..=last]);
+        let is_continued = |table: &Layout| {
+            layer
+                .relation(table.oid)
+                .is_some_and(|it| it.content == Content::Continued)
+        };
+        let states = TableStates::select_from(chain, state, moment, &is_continued).await?;
+        states.state.increment_of_log()
+    }
+}
+
+impl DatabaseState {
+    /// Returns the transactions that the state has.
+    pub fn commits(&self) -> Result<Commits, Fault> {
+        Ok(match &self.log {
+            Some(log) => log.changes.commits.clone(),
+            None => Commits::before(self.upto.unwrap_or(self.newest()?.catalog.end)),
+        })
+    }
+
+    /// Returns the layers that the collection has, without the one that stands for the log.
+    pub fn stored_layers(&self) -> &[LayerCatalog] {
+        &self.layers[..self.layers.len() - usize::from(self.log.is_some())]
+    }
+
+    /// Returns what the log adds to those layers and the known state, if the state is in the log.
+    pub fn increment_of_log(&self) -> Result<Option<Increment>, Fault> {
+        let rows = self.log.clone().map(IncrementRows::OfLog);
+        rows.map(|it| self.make_increment(it)).transpose()
+    }
+
+    /// Whether a relation cannot be read, because only its increment was.
+    pub fn lacks_known_changes(&self, relation: &SelectedRelation) -> bool {
+        self.known.is_some() && self.log.is_some() && !relation.changes.is_empty()
+    }
+
+    pub(crate) fn known_commits(&self) -> Commits {
+        self.known
+            .as_ref()
+            .map(|it| it.commits.clone())
+            .unwrap_or_default()
+    }
+
+    fn make_increment(&self, rows: IncrementRows) -> Result<Increment, Fault> {
+        let newest = self.newest()?;
+        let entries = self
+            .relations
+            .iter()
+            .filter_map(|it| newest.relation(it.layout.oid));
+        Ok(Increment {
+            tables: entries
+                .filter(|it| !it.content.is_whole())
+                .cloned()
+                .collect(),
+            rows,
+        })
+    }
+}

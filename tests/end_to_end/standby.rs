@@ -1,0 +1,354 @@
+//! Standbys, kept and promoted by commands without a cluster.
+
+mod random;
+
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_tests::{Output, Process, eventually};
+use std::time::Duration;
+
+use crate::mishaps::scene::{Scene, assert_ends};
+use crate::ordinary::compare::differences;
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+const SHOP: &str = "CREATE ROLE app LOGIN; ALTER DATABASE shop OWNER TO app; SET ROLE app;
+    CREATE TABLE orders (id serial PRIMARY KEY, place int UNIQUE, note text);
+    ALTER TABLE orders ALTER note SET STORAGE EXTERNAL;
+    CREATE TABLE lines (id int PRIMARY KEY, order_id int REFERENCES orders ON UPDATE CASCADE ON DELETE CASCADE);
+    CREATE TABLE audit (order_id int);
+    CREATE FUNCTION add_audit() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
+        AS $$ BEGIN INSERT INTO audit VALUES (NEW.id); RETURN NULL; END $$;
+    CREATE FUNCTION wipe() RETURNS void LANGUAGE sql SECURITY DEFINER AS 'DELETE FROM audit';
+    CREATE TRIGGER audited AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION add_audit();
+    INSERT INTO orders (place, note) SELECT n, repeat(md5(n::text), 200) FROM generate_series(1, 2) n;
+    INSERT INTO lines VALUES (1, 1), (2, 2);
+    CREATE VIEW places AS SELECT id, place FROM orders GROUP BY id;
+    CREATE MATERIALIZED VIEW line_ids AS SELECT id FROM lines";
+
+const ROWS: &str = "SELECT id, place, md5(note) FROM orders ORDER BY 1; TABLE lines ORDER BY 1; TABLE audit ORDER BY 1; TABLE places ORDER BY 1";
+
+/// A followed database, and the server of its standby. The role there is no superuser.
+struct StandbyScene {
+    source: Scene,
+    follower: Process,
+    spare: Server,
+}
+
+impl StandbyScene {
+    async fn new() -> Self {
+        let source = Scene::new(SHOP);
+        let spare = Server::start(Options::default());
+        let roles = "CREATE ROLE app LOGIN; CREATE ROLE analyst LOGIN; CREATE ROLE keeper LOGIN CREATEDB IN ROLE app, analyst";
+        spare.psql("postgres", roles);
+        Self {
+            follower: source.follow().await,
+            source,
+            spare,
+        }
+    }
+
+    fn keep(&self, options: &[&str]) -> Process {
+        self.start("add", options)
+    }
+
+    fn start(&self, verb: &str, options: &[&str]) -> Process {
+        let directory = &self.source.directory;
+        let to = self.spare.dsn_as("keeper", "shop");
+        let [from, state] = ["c", verb].map(|it| directory.path(it));
+        let words = [
+            "standby",
+            verb,
+            "shop",
+            "FROM",
+            &from,
+            "--to",
+            &to,
+            "--state-dir",
+            &state,
+        ];
+        let words = words.iter().chain(options).map(ToString::to_string);
+        Process::start(verb, directory.root(), words.collect())
+    }
+
+    fn run(&self, verb: &str, options: &str) -> Output {
+        let to = self.spare.dsn_as("keeper", "shop");
+        self.source.types(&format!(
+            "holdfast standby {verb} shop FROM ./c --to '{to}' {options}"
+        ))
+    }
+
+    fn name_point(&self, name: &str) {
+        self.source
+            .types(&format!("holdfast point add {name} ./c"))
+            .assert_ok();
+    }
+
+    async fn wait_for_layer(&self) {
+        let plan = "holdfast restore FROM ./c --to $SERVER/other --as-of latest --strict --dry-run";
+        eventually("the collection has the definitions", || async {
+            self.source.wait_for_log().await;
+            (self.source.types(plan).code == 0).then_some(())
+        })
+        .await;
+    }
+
+    async fn wait_until_equal(&self, query: &str) {
+        let expected = Ok(self.source.sql(query));
+        eventually("the standby has the source's rows", || async {
+            (self.spare.try_psql("shop", query) == expected).then_some(())
+        })
+        .await;
+    }
+
+    fn assert_promoted(&self) {
+        assert_eq!(
+            differences(&self.source.server, &self.spare, "shop"),
+            [""; 0]
+        );
+        self.spare
+            .psql("shop", "SET ROLE app; INSERT INTO orders DEFAULT VALUES");
+    }
+}
+
+#[tokio::test]
+async fn a_standby_follows_and_is_promoted_without_its_source() {
+    let mut scene = StandbyScene::new().await;
+    assert_ends(&scene.run("promote", ""), 1, "no standby shop");
+    let mut keeper = scene.keep(&["--reader", "analyst"]);
+    scene.wait_until_equal(ROWS).await;
+    scene.source.sql(
+        "UPDATE orders SET id = id + 10, place = -place; UPDATE orders SET place = 3 + place; INSERT INTO orders DEFAULT VALUES",
+    );
+    scene.wait_until_equal(ROWS).await;
+    assert_eq!(
+        scene
+            .spare
+            .psql("shop", &format!("SET ROLE analyst; {ROWS}")),
+        scene.source.sql(ROWS)
+    );
+    for (role, write) in [
+        ("app", "DELETE FROM audit"),
+        ("analyst", "DELETE FROM audit"),
+        ("analyst", "SELECT wipe()"),
+    ] {
+        let written = scene.spare.try_psql(
+            "shop",
+            &format!("BEGIN READ WRITE; SET ROLE {role}; {write}"),
+        );
+        assert!(
+            written.is_err_and(|it| it.contains("permission denied")),
+            "{role}: {write}"
+        );
+    }
+
+    keeper.kill();
+    scene
+        .source
+        .sql("INSERT INTO orders DEFAULT VALUES; GRANT SELECT ON lines TO PUBLIC");
+    scene.name_point("last");
+    scene.follower.kill();
+    scene.source.server.stop();
+    assert_ends(&scene.run("promote", "--as-of last"), 0, "promoted:  shop");
+    scene.source.server.launch();
+    scene.assert_promoted();
+
+    keeper.restart();
+    assert_eq!(keeper.wait(PATIENCE), 0, "{}", keeper.log_tail());
+    assert_ends(&scene.run("create", ""), 1, "already exists");
+    assert_eq!(scene.spare.psql("shop", "SELECT count(*) FROM orders"), "5");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_delayed_standby_stops_before_the_accident() {
+    let scene = StandbyScene::new().await;
+    let _keeper = scene.keep(&["--delay", "1h"]);
+    scene.wait_until_equal(ROWS).await;
+    let first = scene.source.sql(ROWS);
+    scene.source.sql("INSERT INTO orders DEFAULT VALUES");
+    let good = scene.source.sql(ROWS);
+    scene.name_point("good");
+    scene
+        .source
+        .sql("DELETE FROM orders; DROP TABLE lines CASCADE");
+    scene.name_point("bad");
+    assert_ends(&scene.run("promote", ""), 1, "needs a time");
+    assert_ends(&scene.run("promote", "--as-of bad"), 1, "other definitions");
+    assert_eq!(scene.spare.psql("shop", ROWS), first);
+    scene.run("promote", "--as-of good").assert_ok();
+    assert_eq!(scene.spare.psql("shop", ROWS), good);
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_standby_is_rebuilt_corrects_itself_and_can_go_back() {
+    let scene = StandbyScene::new().await;
+    let mut keeper = scene.keep(&[]);
+    scene.wait_until_equal(ROWS).await;
+    scene
+        .source
+        .sql("ALTER TABLE lines ADD amount int DEFAULT 7");
+    scene.wait_until_equal(ROWS).await;
+    scene.spare.psql(
+        "shop",
+        "BEGIN READ WRITE; UPDATE orders SET note = 'drift'; COMMIT",
+    );
+    eventually("the drift is reported", || async {
+        scene.source.sql("UPDATE lines SET amount = amount + 1");
+        keeper
+            .log()
+            .contains("public.orders of the standby differed")
+            .then_some(())
+    })
+    .await;
+    scene.wait_until_equal(ROWS).await;
+    let good = scene.source.sql(ROWS);
+    scene.name_point("good");
+    scene.source.sql("DELETE FROM orders");
+    scene.wait_until_equal(ROWS).await;
+    scene.run("promote", "--as-of good").assert_ok();
+    assert_eq!(scene.spare.psql("shop", ROWS), good);
+    assert_eq!(keeper.wait(PATIENCE), 0, "{}", keeper.log_tail());
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_promotion_has_the_latest_roles_and_outlasts_the_settings_of_its_database() {
+    let scene = StandbyScene::new().await;
+    scene.spare.psql("postgres", "ALTER ROLE keeper CREATEROLE");
+    // With keys everywhere, the log needs no complete point.
+    scene.source.sql(
+        "ALTER TABLE audit ADD PRIMARY KEY (order_id); CREATE ROLE web; GRANT SELECT ON lines TO web;
+         ALTER ROLE postgres SET role = postgres; ALTER DATABASE shop SET role = app; ALTER DATABASE shop CONNECTION LIMIT 0",
+    );
+    scene.wait_for_layer().await;
+    let _keeper = scene.keep(&[]);
+    scene.wait_until_equal(ROWS).await;
+    scene.source.sql("ALTER ROLE web CONNECTION LIMIT 7");
+    scene.name_point("last");
+    scene.run("promote", "").assert_ok();
+    let limits = "SELECT rolconnlimit, datconnlimit, (SELECT count(*) FROM line_ids) FROM pg_roles, pg_database
+        WHERE rolname = 'web' AND datname = 'shop'";
+    assert_eq!(scene.spare.psql("shop", limits), "7|0|2");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_source_that_was_set_back_does_not_mix_two_histories() {
+    let mut scene = StandbyScene::new().await;
+    let server = &scene.source.server;
+    let copy_while_stopped = |line: &str| {
+        server.stop();
+        scene
+            .source
+            .types(&line.replace("$DATA", &server.data().display().to_string()))
+            .assert_ok();
+        server.launch();
+    };
+    let insert = |ids: &str| {
+        scene
+            .source
+            .sql(&format!("INSERT INTO lines SELECT generate_series({ids})"))
+    };
+    let counts = "SELECT count(*), sum(id) FROM lines";
+    copy_while_stopped("cp -a $DATA snapshot");
+    let keeper = scene.keep(&[]);
+    insert("10, 5000");
+    scene.wait_until_equal(counts).await;
+    drop(keeper);
+    scene.follower.kill();
+    copy_while_stopped("rm -r $DATA follower && cp -a snapshot $DATA");
+
+    let _follower = scene.source.follow().await;
+    insert("5001, 5100");
+    insert("10000, 30000");
+    scene.name_point("last");
+    scene.run("promote", "").assert_ok();
+    assert_eq!(scene.spare.psql("shop", counts), scene.source.sql(counts));
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn an_interrupted_promotion_is_completed_only_with_its_own_state() {
+    let scene = StandbyScene::new().await;
+    // The view's refresh waits for the test.
+    scene.source.sql(
+        "DROP TRIGGER audited ON orders; ALTER TABLE audit ADD PRIMARY KEY (order_id); SET ROLE app;
+         CREATE FUNCTION wait() RETURNS int LANGUAGE plpgsql AS $$ BEGIN
+             WHILE pg_has_role('app', 'pg_monitor', 'member') LOOP PERFORM pg_sleep(0.1); END LOOP; RETURN 1; END $$;
+         CREATE MATERIALIZED VIEW slow AS SELECT wait()",
+    );
+    scene.wait_for_layer().await;
+    scene.spare.psql("postgres", "GRANT pg_monitor TO app");
+    let keeper = scene.keep(&[]);
+    scene.wait_until_equal(ROWS).await;
+    drop(keeper);
+    let insert =
+        "WITH new AS (INSERT INTO orders DEFAULT VALUES) SELECT 'after:' || txid_current()";
+    let [first, second] = [insert; 2].map(|it| scene.source.sql(it));
+    scene.name_point("last");
+
+    let promoter = scene.start("promote", &["--as-of", &second]);
+    eventually("the database opens", || async {
+        promoter.log().contains("can be used").then_some(())
+    })
+    .await;
+    drop(promoter);
+    let release = "REVOKE pg_monitor FROM app; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'shop'";
+    scene.spare.psql("postgres", release);
+    for other in [String::new(), format!("--as-of {first}")] {
+        assert_ends(&scene.run("promote", &other), 1, "begun with another state");
+    }
+    scene
+        .run("promote", &format!("--as-of {second}"))
+        .assert_ok();
+    assert_eq!(scene.spare.psql("shop", ROWS), scene.source.sql(ROWS));
+    scene
+        .spare
+        .psql("shop", "TABLE slow; INSERT INTO orders DEFAULT VALUES");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_standby_outlives_its_dropped_database() {
+    let mut scene = StandbyScene::new().await;
+    let mut keeper = scene.keep(&[]);
+    scene.source.sql("INSERT INTO orders DEFAULT VALUES");
+    scene.wait_until_equal(ROWS).await;
+    let last = scene.source.sql(ROWS);
+    scene.follower.kill();
+    scene
+        .source
+        .server
+        .psql("postgres", "DROP DATABASE shop WITH (FORCE)");
+    scene
+        .source
+        .types("holdfast backup $SERVER/postgres INTO ./c")
+        .assert_ok();
+    scene.run("promote", "").assert_ok();
+    assert_eq!(scene.spare.psql("shop", ROWS), last);
+    assert_eq!(keeper.wait(PATIENCE), 0, "{}", keeper.log_tail());
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn columns_and_indexes_that_read_a_table_see_its_rows() {
+    let scene = StandbyScene::new().await;
+    scene.source.sql(
+        "SET ROLE app; CREATE FUNCTION name_of(int) RETURNS text IMMUTABLE LANGUAGE plpgsql
+             AS 'BEGIN RETURN (SELECT name FROM public.names WHERE id = $1); END';
+         CREATE TABLE stored (id int PRIMARY KEY, name text GENERATED ALWAYS AS (name_of(id)) STORED);
+         CREATE TABLE indexed (id int PRIMARY KEY); CREATE INDEX ON indexed (name_of(id));
+         CREATE TABLE names (id int PRIMARY KEY, name text)",
+    );
+    scene.wait_for_layer().await;
+    let _keeper = scene.keep(&[]);
+    let rows = "SET enable_seqscan = off; TABLE stored ORDER BY 1; SELECT count(*) FROM indexed WHERE name_of(id) = 'x'";
+    scene.wait_until_equal(rows).await;
+    for id in 1..=3 {
+        scene.source.sql(&format!(
+            "BEGIN; INSERT INTO names VALUES ({id}, 'x'); INSERT INTO stored VALUES ({id}); INSERT INTO indexed VALUES ({id}); COMMIT"
+        ));
+        scene.wait_until_equal(rows).await;
+    }
+}

@@ -1,0 +1,326 @@
+//! A cluster's standby always has a state of its source, under random writes, backups, DDL and kills.
+//!
+//! Each writer has its own schema, and ends each transaction by storing a digest of its tables.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_postgres_testing::{Options, Server, Version};
+use holdfast_tests::{Cluster, Shape, eventually, register_servers};
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{RngExt, SeedableRng};
+use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use crate::exactness::seeds;
+use crate::ordinary::compare::differences;
+
+const WRITERS: u64 = 2;
+/// It is shorter than a step.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+const SHAPE: Shape = Shape {
+    coordinators: 1,
+    zones: 1,
+    workers_per_zone: 1,
+    slots: 4,
+};
+
+/// `KEYLESS` stands for what follows the columns of a table that may lack a key.
+const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'glad');
+    CREATE TABLE parents (id int PRIMARY KEY, place int UNIQUE, moods mood[], note text, twice int GENERATED ALWAYS AS (2 * place) STORED);
+    ALTER TABLE parents ALTER note SET STORAGE EXTERNAL;
+    CREATE TABLE children (id serial PRIMARY KEY, parent int REFERENCES parents ON UPDATE CASCADE ON DELETE CASCADE);
+    CREATE TABLE parts (id serial, side bool, PRIMARY KEY (side, id)) PARTITION BY LIST (side);
+    CREATE TABLE near PARTITION OF parts FOR VALUES IN (true);
+    CREATE TABLE far PARTITION OF parts FOR VALUES IN (false);
+    CREATE TABLE tags (n int KEYLESS);
+    ALTER TABLE tags REPLICA IDENTITY FULL;
+    CREATE TABLE visits (n int KEYLESS);
+    CREATE VIEW digest AS SELECT md5(string_agg(x, ' ' ORDER BY x COLLATE \"C\")) FROM (
+        SELECT t::text FROM parents t UNION ALL SELECT t::text FROM children t UNION ALL SELECT t::text FROM parts t
+        UNION ALL SELECT t::text FROM tags t UNION ALL SELECT t::text FROM visits t) AS rows (x);
+    CREATE TABLE proof (step int PRIMARY KEY, digest text);
+    INSERT INTO proof VALUES (0, NULL)";
+
+/// `#` stands for a small number.
+const WRITES: [&str; 13] = [
+    "INSERT INTO parents VALUES (#, #, '{sad}', repeat(md5(random()::text), 100)) ON CONFLICT DO NOTHING",
+    "INSERT INTO parents VALUES (-#, 21 - #, NULL, repeat(md5(random()::text), 100)) ON CONFLICT DO NOTHING",
+    "UPDATE parents SET id = id + 100 WHERE abs(id) = #; UPDATE parents SET id = 100 - id WHERE id > 50",
+    "UPDATE parents SET place = -place; UPDATE parents SET place = 21 + place",
+    "UPDATE parents SET moods = '{glad,NULL}' WHERE id = #",
+    "DELETE FROM parents WHERE place = #",
+    "INSERT INTO children (parent) SELECT id FROM parents WHERE place = #",
+    "INSERT INTO parts (side) VALUES (true); UPDATE parts SET side = NOT side WHERE id % 20 = #; DELETE FROM parts WHERE id < lastval() - 50",
+    "INSERT INTO tags VALUES (#), (#) ON CONFLICT DO NOTHING",
+    "DELETE FROM tags WHERE ctid = (SELECT ctid FROM tags WHERE n = # AND n < 4 LIMIT 1)",
+    "INSERT INTO visits VALUES (#) ON CONFLICT DO NOTHING; DELETE FROM visits WHERE n = # + 1",
+    "SAVEPOINT s; DELETE FROM parents; ROLLBACK TO s",
+    "DO $$ BEGIN IF # = 1 THEN TRUNCATE parents CASCADE; END IF; END $$",
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Event {
+    Incremental,
+    Compaction,
+    Full,
+    Grant,
+    NewColumn,
+    KillWorker,
+    KillCoordinator,
+    CrashSpare,
+}
+
+fn write_randomly(server: &Server, writer: u64, seed: u64, is_over: &AtomicBool) {
+    let mut random = StdRng::seed_from_u64(seed * WRITERS + writer);
+    while !is_over.load(Ordering::Relaxed) {
+        let mut sql = format!("SET search_path = w{writer};");
+        for _ in 0..20 {
+            let [first, second] = [(); 2].map(|()| {
+                let write = WRITES.choose(&mut random).expect("a write");
+                write.replace('#', &random.random_range(1..=20).to_string())
+            });
+            let proof = "UPDATE proof SET step = step + 1, digest = (TABLE digest)";
+            write!(
+                sql,
+                "BEGIN; {first}; {second}; {proof}; SELECT pg_sleep(0.08); COMMIT;"
+            )
+            .expect("a string");
+        }
+        server.psql("shop", &sql);
+    }
+}
+
+/// Returns the number of transactions that a database has, if it can be read. Its rows must fit them.
+fn count_steps(server: &Server, occasion: &str) -> Option<u64> {
+    let proofs = (0..WRITERS).map(|it| {
+        format!(
+            "SELECT step, digest IS NOT DISTINCT FROM (TABLE w{it}.digest) AS fits FROM w{it}.proof"
+        )
+    });
+    let sql = format!(
+        "SELECT sum(step), bool_and(fits) FROM ({}) p",
+        Vec::from_iter(proofs).join(" UNION ALL ")
+    );
+    let answer = server.try_psql("shop", &sql).ok()?;
+    assert!(answer.ends_with("|t"), "{occasion}: wrong rows at {answer}");
+    answer.split('|').next()?.parse().ok()
+}
+
+struct World {
+    cluster: Cluster,
+    source: &'static Server,
+    spare: Server,
+    /// The options of each backup.
+    options: Vec<String>,
+}
+
+impl World {
+    async fn start(seed: u64) -> Self {
+        let source = Server::start(Options::default()).keep_for_test();
+        source.psql("postgres", "CREATE DATABASE shop; CREATE ROLE app LOGIN");
+        source.psql("shop", "CREATE TABLE still (id int PRIMARY KEY); INSERT INTO still SELECT generate_series(1, 50000)");
+        // With keys everywhere, the states are not those of complete points.
+        let tables = TABLES.replace(
+            "KEYLESS",
+            if seed.is_multiple_of(2) {
+                "PRIMARY KEY"
+            } else {
+                ""
+            },
+        );
+        for writer in 0..WRITERS {
+            source.psql(
+                "shop",
+                &format!("CREATE SCHEMA w{writer}; SET search_path = w{writer}; {tables}"),
+            );
+        }
+        let spare = Server::start(Version::requested().map_or_else(Options::default, Options::of));
+        spare.psql("postgres", "CREATE ROLE app LOGIN");
+        let cluster = Cluster::start(SHAPE).await;
+        register_servers(&cluster, "live", &[("m0", source, 0)]).await;
+        register_servers(&cluster, "spare", &[("m0", &spare, 0)]).await;
+        let passphrase = cluster.directory().join("passphrase");
+        std::fs::write(&passphrase, "correct horse battery staple").expect("a file");
+        Self {
+            options: vec![format!("--passphrase-file={}", passphrase.display())],
+            cluster,
+            source,
+            spare,
+        }
+    }
+
+    /// Runs a command with the collection's key. `$C` stands for the collection.
+    fn try_command(&self, line: &str) -> holdfast_tests::Output {
+        let line = line.replace("$C", &self.cluster.collection());
+        let words = line
+            .split(' ')
+            .chain(self.options.iter().map(String::as_str));
+        self.cluster.command(&Vec::from_iter(words))
+    }
+
+    /// The follower's own incremental may be in the way.
+    async fn back_up(&self, options: &str) {
+        let line = format!("backup live INTO $C --database shop --recovery-point 2s{options}");
+        eventually("a backup succeeds", || async {
+            (self.try_command(&line).code == 0).then_some(())
+        })
+        .await;
+    }
+
+    async fn cause(&mut self, event: Event) {
+        match event {
+            Event::Incremental => self.back_up(" --append").await,
+            Event::Compaction => {
+                self.back_up(" --append").await;
+                self.back_up(" --append").await;
+                self.try_command("backups compact $C").assert_ok();
+            }
+            Event::Full => self.back_up("").await,
+            Event::Grant => drop(
+                self.source
+                    .psql("shop", "GRANT SELECT ON w0.parents TO app"),
+            ),
+            Event::NewColumn => drop(
+                self.source
+                    .psql("shop", "ALTER TABLE w1.proof ADD added int DEFAULT 7"),
+            ),
+            Event::KillWorker => {
+                self.cluster.workers[0].kill();
+                self.cluster.workers[0].restart();
+            }
+            Event::KillCoordinator => {
+                self.cluster.coordinators[0].kill();
+                self.cluster.coordinators[0].restart();
+            }
+            Event::CrashSpare => {
+                self.spare.kill();
+                self.spare.launch();
+            }
+        }
+    }
+
+    async fn print_status(&self, occasion: &str) {
+        let listed = self
+            .cluster
+            .client()
+            .list_jobs(v1::ListJobsRequest::default())
+            .await;
+        for job in listed
+            .unwrap_or_default()
+            .jobs
+            .iter()
+            .filter(|it| !it.has_ended())
+        {
+            println!(
+                "{occasion}: {} {}: {}",
+                job.kind, job.id, job.running_status
+            );
+        }
+    }
+
+    /// Checks the standby until it has the source's present state. Returns what changes if it is loaded again.
+    async fn watch(&self, occasion: &str) -> String {
+        let steps =
+            Vec::from_iter((0..WRITERS).map(|it| format!("(SELECT step FROM w{it}.proof)")));
+        let present: u64 = self
+            .source
+            .psql("shop", &format!("SELECT {}", steps.join("+")))
+            .parse()
+            .expect("a number");
+        eventually(occasion, || async {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            self.print_status(occasion).await;
+            count_steps(&self.spare, occasion).filter(|it| *it >= present)?;
+            self.spare
+                .try_psql("shop", "SELECT xmin FROM still WHERE id = 1")
+                .ok()
+        })
+        .await
+    }
+}
+
+async fn follow_events(seed: u64) {
+    let mut world = World::start(seed).await;
+    let is_over = Arc::new(AtomicBool::new(false));
+    let writers = Vec::from_iter((0..WRITERS).map(|writer| {
+        let (source, is_over) = (world.source, Arc::clone(&is_over));
+        tokio::task::spawn_blocking(move || write_randomly(source, writer, seed, &is_over))
+    }));
+    let stop = StopWriters(is_over);
+    world.back_up("").await;
+    world
+        .try_command("standby add shop FROM $C --into-source spare")
+        .assert_ok();
+    let mut loaded = world.watch("the start").await;
+    let mut events = [
+        Event::Incremental,
+        Event::Compaction,
+        Event::Full,
+        Event::Grant,
+        Event::NewColumn,
+        Event::KillWorker,
+        Event::KillCoordinator,
+        Event::CrashSpare,
+    ];
+    events.shuffle(&mut StdRng::seed_from_u64(seed));
+    for event in events {
+        let occasion = format!("seed {seed}, after {event:?}");
+        world.cause(event).await;
+        world.watch(&occasion).await;
+        let before = std::mem::replace(&mut loaded, world.watch(&occasion).await);
+        assert_eq!(loaded != before, event == Event::NewColumn, "{occasion}");
+    }
+    drop(stop);
+    for writer in writers {
+        writer.await.expect("no write fails");
+    }
+    world.watch("the end").await;
+    let metrics = world.cluster.metrics(0).expect("metrics");
+    assert!(
+        metrics.contains("holdfast_standby_lag_seconds{"),
+        "{metrics}"
+    );
+    world.try_command("point add last $C").assert_ok();
+    world
+        .try_command("standby promote shop FROM $C --into-source spare")
+        .assert_ok();
+    assert_eq!(
+        differences(world.source, &world.spare, "shop"),
+        [""; 0],
+        "seed {seed}"
+    );
+
+    // A comparison would hide a wrong step.
+    let jobs = world
+        .cluster
+        .client()
+        .list_jobs(v1::ListJobsRequest::default())
+        .await
+        .expect("jobs")
+        .jobs;
+    let notes = Vec::from_iter(jobs.iter().flat_map(|job| &job.notes));
+    assert!(
+        !notes.iter().any(|it| it.contains("differed")),
+        "seed {seed}: {notes:?}"
+    );
+}
+
+/// Stops the writers even if the test fails.
+struct StopWriters(Arc<AtomicBool>);
+
+impl Drop for StopWriters {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn every_step_is_a_state_of_the_source_whatever_is_killed() {
+    for seed in seeds() {
+        follow_events(seed).await;
+    }
+}

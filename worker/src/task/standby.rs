@@ -1,0 +1,205 @@
+//! The last task of a job that keeps or promotes a standby. The standby itself knows its position, so the task
+//! has no checkpoints.
+
+mod chain_watch;
+
+use holdfast_proto::v1;
+use holdfast_source::{LoggedRestore, StandbyStep};
+use holdfast_types::standby::Standby;
+use holdfast_types::{
+    ErrorCode, Fallback, Fault, Hlc, MAX_NOTE_BYTES, Millis, RestoreSpec, TimeRequest, Timestamp,
+};
+use std::time::Duration;
+
+use self::chain_watch::ChainWatch;
+use super::context::TaskContext;
+use super::halt::Halt;
+use super::logged::layer_reader::restore_of;
+use super::logged::notes::{noting, send_notes};
+use super::restore::plan::restore_member;
+use crate::bounds::LOGGED_DEADLINE;
+
+const KEEPING: &str = "keeping the standby current";
+
+/// The wait after an error.
+const BACKOFF: Duration = Duration::from_secs(3);
+
+/// Offers the chain's states to the source, until the standby is promoted or a newer job has it. It never gives
+/// up on an error, because a later state may not have it.
+pub(crate) async fn keep(
+    context: &TaskContext,
+    spec: &RestoreSpec,
+    standby: &Standby,
+    member: u32,
+) -> Result<(), Halt> {
+    let source = context.logged(spec.kind, member)?;
+    let (restore, first) = restore_of(context, spec, member).await?;
+    let notes = &restore.notes;
+    let mut status = v1::StandbyStatus::default();
+    let doing = "opening the standby";
+    let sum = loop {
+        let opening = context.write(
+            doing,
+            LOGGED_DEADLINE,
+            source.finish_restore(&restore, &first),
+        );
+        match noting(context, notes, doing, opening).await {
+            Err(Halt::Failed(fault)) if fault.is_retryable() => {
+                back_off(context, &mut status, &fault).await?
+            }
+            other => break other?,
+        }
+    };
+
+    let clock = &context.shared.env.clock;
+    let mut chain = ChainWatch::new(
+        context.collection().await?,
+        spec,
+        &restore_member(spec, member)?.from,
+    );
+    let end = loop {
+        let began = clock.monotonic();
+        let limit = match standby.delay {
+            Millis(0) => Timestamp::MAX,
+            // The database may be younger than the delay.
+            delay => clock
+                .now()
+                .minus(delay)
+                .max(spec.as_of.time().unwrap_or_default()),
+        };
+        let stepping = async {
+            let state = match chain.find_state(limit).await {
+                Ok(state) => state,
+                // The job's first state moves nothing, but shows whether the job is still needed.
+                Err(fault) => {
+                    let step = source.advance_standby(&restore, &first).await;
+                    return step
+                        .ok()
+                        .filter(|it| !matches!(it, StandbyStep::Kept(_)))
+                        .ok_or(fault);
+                }
+            };
+            let restore = describe_state(&restore, state.time_in_log());
+            source
+                .advance_standby(&restore, &first.move_to(state.layers, state.run))
+                .await
+        };
+        // The server rolls an abandoned step back, so a stop need not wait for it.
+        let stepping = context.read(KEEPING, LOGGED_DEADLINE, Box::pin(stepping));
+        match noting(context, notes, KEEPING, stepping).await {
+            Ok(StandbyStep::Kept(state)) => {
+                status = v1::StandbyStatus {
+                    as_of: state.as_of.to_string(),
+                    compared_at: state.compared_at.to_string(),
+                    hindrance: String::new(),
+                    blocker: state.blocker.map(shorten).unwrap_or_default(),
+                    outdated: state.is_outdated,
+                    at_chain_end: chain.is_at_end(),
+                };
+                context.activity.show_standby(status.clone());
+                pause(
+                    context,
+                    (began + chain.interval()).saturating_sub(clock.monotonic()),
+                )
+                .await?;
+            }
+            Ok(StandbyStep::TakenOver(job)) => break format!("job {job} keeps the standby now"),
+            Ok(StandbyStep::Promoted) => break "the standby was promoted".to_owned(),
+            Ok(StandbyStep::Dropped) => break "the standby was dropped".to_owned(),
+            Err(Halt::Failed(fault)) => {
+                restore.steps.clear();
+                status.at_chain_end = chain.is_at_end();
+                back_off(context, &mut status, &fault).await?;
+            }
+            Err(halt) => return Err(halt),
+        }
+    };
+    notes.add(end);
+    send_notes(context, notes).await?;
+    context.report_done(Some(sum)).await
+}
+
+/// Promotes to the job's state, unless the standby has passed it, or an earlier promotion has chosen another.
+pub(crate) async fn promote_latest(
+    context: &TaskContext,
+    spec: &RestoreSpec,
+    member: u32,
+) -> Result<(), Halt> {
+    let source = context.logged(spec.kind, member)?;
+    let (restore, first) = restore_of(context, spec, member).await?;
+    let mut chain = ChainWatch::new(
+        context.collection().await?,
+        spec,
+        &restore_member(spec, member)?.from,
+    );
+    let promoting = async {
+        loop {
+            let reached = source.read_standby_time(&restore, &first).await?;
+            let promoted = match reached {
+                None => source.finish_restore(&restore, &first).await,
+                Some(time) => {
+                    let state = chain.find_state(time).await?;
+                    let later = describe_state(&restore, state.time_in_log());
+                    source
+                        .finish_restore(&later, &first.move_to(state.layers, state.run))
+                        .await
+                }
+            };
+            let is_overtaken = promoted
+                .as_ref()
+                .is_err_and(|it| it.code == ErrorCode::NotCovered)
+                && source.read_standby_time(&restore, &first).await? != reached;
+            if !is_overtaken {
+                return promoted;
+            }
+        }
+    };
+    let doing = "promoting the standby";
+    let promoting = context.write(doing, LOGGED_DEADLINE, Box::pin(promoting));
+    let sum = noting(context, &restore.notes, doing, promoting).await?;
+    context.report_done(Some(sum)).await
+}
+
+/// Describes the restore of the last whole state until a time in the log, or of the end of the layers.
+fn describe_state(first: &LoggedRestore, time: Option<Timestamp>) -> LoggedRestore {
+    let mut restore = first.clone();
+    restore.as_of = time.map(|it| Hlc::at(it).into());
+    restore.job_options.log_point = None;
+    restore.job_options.fallback = Some(Fallback {
+        points: Vec::new(),
+        recovery_point: first
+            .job_options
+            .fallback
+            .as_ref()
+            .map_or(Millis(0), |it| it.recovery_point),
+        request: TimeRequest::Latest,
+    });
+    restore
+}
+
+fn shorten(mut text: String) -> String {
+    text.truncate(text.floor_char_boundary(MAX_NOTE_BYTES));
+    text
+}
+
+async fn back_off(
+    context: &TaskContext,
+    status: &mut v1::StandbyStatus,
+    fault: &Fault,
+) -> Result<(), Halt> {
+    let cause = fault
+        .message
+        .strip_prefix(KEEPING)
+        .and_then(|it| it.strip_prefix(": "));
+    status.hindrance = shorten(cause.unwrap_or(&fault.message).to_owned());
+    context.activity.show_standby(status.clone());
+    pause(context, BACKOFF).await
+}
+
+async fn pause(context: &TaskContext, time: Duration) -> Result<(), Halt> {
+    context
+        .stop
+        .run_until_cancelled(tokio::time::sleep(time))
+        .await
+        .ok_or(Halt::Stopped)
+}
