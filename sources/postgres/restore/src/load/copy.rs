@@ -298,13 +298,17 @@ impl LoadTarget {
 /// may object to a database whose checks are still missing.
 async fn drop_quietly(session: &Session, table: &str, context: &str) -> Result<(), Fault> {
     let drop = format!("DROP TABLE {table}");
-    let quiet = format!(
-        "SET LOCAL session_replication_role = replica; {drop}; SET LOCAL session_replication_role = DEFAULT"
-    );
-    if event_triggers::exist(session).await?
-        && try_in_savepoint(session, context, &quiet).await?.is_none()
-    {
-        return Ok(());
+    if event_triggers::exist(session).await? {
+        let before: String = session
+            .query_one("SHOW session_replication_role", &[])
+            .await?
+            .get(0);
+        let quiet = format!(
+            "SET LOCAL session_replication_role = replica; {drop}; SET LOCAL session_replication_role = {before}"
+        );
+        if try_in_savepoint(session, context, &quiet).await?.is_none() {
+            return Ok(());
+        }
     }
     run(session, context, &drop).await
 }

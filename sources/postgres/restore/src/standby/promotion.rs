@@ -219,7 +219,7 @@ impl Restorer {
                 next.time
             );
             let hint = format!(
-                "promote it as of {}, let `standby create` rebuild it first, or restore the database",
+                "promote it as of {}, let `standby add` rebuild it first, or restore the database",
                 old.time
             );
             return Err(Fault::precondition(message).hint(hint));
