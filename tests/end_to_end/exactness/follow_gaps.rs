@@ -412,11 +412,12 @@ async fn a_lost_segment_refuses_restores_and_ends_the_chain() {
     let released = format!("SELECT ({SLOT})::pg_lsn >= '{end}'");
     let is_released = || async { (scene.server.psql("postgres", &released) == "t").then_some(()) };
     eventually("the slot has released the change", is_released).await;
-    let aside = log.with_extension("lost");
-    let moved = std::process::Command::new("mv")
-        .args([&log, &aside])
+    // Without its directory, an upload would fail, and the follower would find the gap first.
+    let removed = std::process::Command::new("bash")
+        .args(["-O", "globstar", "-c", "rm ./**/*.hfl"])
+        .current_dir(log)
         .status();
-    assert!(moved.expect("mv starts").success());
+    assert!(removed.expect("bash starts").success());
     let time = scene
         .run("UPDATE orders SET state = 'kept' WHERE id = 1")
         .await;
