@@ -34,7 +34,7 @@ pub use backups::{
     BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, NamedChainArgs, RemoveArgs,
     VerifyArgs,
 };
-pub use bench::{BenchCommand, FollowBenchArgs};
+pub use bench::{BenchCommand, FollowBenchArgs, StandbyBenchArgs};
 pub use calendar::CalendarArgs;
 pub use cert::{CertCommand, IssueArgs};
 pub use changes::{ChangesArgs, ScopeArgs, UndoArgs};
@@ -61,7 +61,7 @@ pub use notify::{ChannelArgs, NotifyCommand};
 pub use point::{CreatePointArgs, PointCommand};
 pub use protect::{ProtectArgs, UnprotectArgs};
 pub use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
-pub use standby::{StandbyArgs, StandbyCommand};
+pub use standby::{CutoverArgs, StandbyArgs, StandbyCommand};
 pub use store::StoreArgs;
 pub use times::RestoreTime;
 pub use user::{UserArgs, UserCommand};

@@ -146,19 +146,22 @@ impl OwnCluster {
     pub(crate) async fn create(
         &self,
         context: &Context,
-        server: &ServerAddress,
+        servers: &[&ServerAddress],
         into: &str,
         pg_tools: Option<&str>,
     ) -> Result<(), Fault> {
         roles::make_directory(&context.env, &self.directory).await?;
         roles::make_key(&context.env, &self.path(KEY_FILE)).await?;
-        let dsn = server.dsn()?;
-        let files = [
-            dsn.root_certificates,
-            dsn.client_certificate,
-            dsn.client_key.map(|it| it.expose().to_owned()),
-            dsn.password_file,
-        ];
+        let mut files = Vec::new();
+        for server in servers {
+            let dsn = server.dsn()?;
+            files.extend([
+                dsn.root_certificates,
+                dsn.client_certificate,
+                dsn.client_key.map(|it| it.expose().to_owned()),
+                dsn.password_file,
+            ]);
+        }
         let files = Vec::from_iter(files.into_iter().flatten().filter(|it| it.starts_with('/')));
         let directories = match into.parse::<Reference>()? {
             Reference::Store(uri) if uri.scheme() == Scheme::File => {

@@ -6,6 +6,7 @@ mod followed;
 mod logged;
 mod points;
 mod removal;
+mod standby;
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_client::{ControlApi, v1};
@@ -108,6 +109,7 @@ impl<'a> Audit<'a> {
         self.restore_reported().await?;
         self.restore_copies().await?;
         self.restore_points().await?;
+        self.check_standby()?;
         self.check_removals().await
     }
 

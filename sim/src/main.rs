@@ -26,6 +26,7 @@ mod script;
 mod seeds;
 mod sim_env;
 mod stage;
+mod standby_operator;
 mod steps;
 mod store;
 mod summary;

@@ -19,6 +19,7 @@ mod point;
 mod rows;
 mod server;
 mod settle;
+mod standby;
 pub(crate) mod workload;
 
 pub(crate) use client::ModelFactory;
@@ -26,4 +27,5 @@ pub(crate) use earlier_state::EarlierState;
 pub(crate) use merge::{UNKNOWN_IN_LAYER, UNKNOWN_IN_LOG};
 pub(crate) use rows::{ModelRow, ModelRows};
 pub(crate) use server::{ModelDatabase, ModelServer};
+pub(crate) use standby::STANDBY;
 pub(crate) use workload::ServerWorkload;

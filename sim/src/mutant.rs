@@ -52,6 +52,8 @@ pub(crate) enum Mutant {
     LaterPoint,
     /// A restore uses no complete point.
     IgnoresPoints,
+    /// The job that rebuilds a standby moves its position, and not its rows.
+    StandbySkipsStep,
     /// Production code sweeps without checking the manifest.
     SweepsAnything,
     /// Production code drops pending effects when the leader changes.
@@ -96,6 +98,7 @@ impl Mutant {
             | Self::PointByPosition
             | Self::LaterPoint
             | Self::IgnoresPoints
+            | Self::StandbySkipsStep
             | Self::LostSegments
             | Self::ReleasesLogEarly
             | Self::IgnoresCollectedLog => true,
@@ -132,6 +135,7 @@ impl Mutant {
             | Self::PointByPosition
             | Self::LaterPoint
             | Self::IgnoresPoints => Some(Scenario::Points),
+            Self::StandbySkipsStep => Some(Scenario::Standby),
             // This only matters if the job must continue after the early confirmation, which is
             // rare for short jobs.
             Self::ConfirmsEarly => Some(Scenario::LeaderLost),

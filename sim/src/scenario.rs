@@ -82,6 +82,9 @@ pub(crate) enum Scenario {
     /// Workers and leaders crash while collections are copied, and written to. What a copy lists is
     /// restored from it.
     Copies,
+    /// The faults of `follow` hit a standby, while chains begin and expire. It takes each step once, and is
+    /// promoted.
+    Standby,
 }
 
 /// Returns an offset into the chaos stage.
@@ -99,7 +102,10 @@ impl Scenario {
 
     /// Returns whether the scenario tests followers of the log-based source.
     pub(crate) fn has_followers(self) -> bool {
-        matches!(self, Self::Follow | Self::Spool | Self::Points)
+        matches!(
+            self,
+            Self::Follow | Self::Spool | Self::Points | Self::Standby
+        )
     }
 
     /// Overrides the seed's parameters as the scenario requires.
@@ -154,7 +160,10 @@ impl Scenario {
             config.log_source = true;
             config.commit_interval = config.commit_interval.min(Duration::from_millis(40));
         }
-        if self == Self::Points {
+        if self == Self::Standby {
+            config.members.truncate(1);
+        }
+        if matches!(self, Self::Points | Self::Standby) {
             config.log_source = true;
             // With more commits, nearly every snapshot would be far behind the log.
             config.commit_interval = Duration::from_millis(100);
@@ -211,7 +220,7 @@ impl Scenario {
                     acts.push((at(turn + 5), FaultAction::LoseFollowersDisk(down)));
                 }
             }
-            Self::Follow | Self::Points | Self::Copies => {
+            Self::Follow | Self::Points | Self::Copies | Self::Standby => {
                 let host = worker(config.members[0], config.zones[0]);
                 acts.push((at(8), FaultAction::HoldBusiestWorker(at(5))));
                 acts.push((at(15), FaultAction::CrashLeader(at(3))));
@@ -383,6 +392,7 @@ impl Scenario {
                 met("reported commits restored")
             }
             Self::Points => met("complete points compared"),
+            Self::Standby => met("standby steps compared"),
             Self::Copies => met("copied layers restored"),
             Self::LostDisk => met("disks lost"),
             Self::FullDisks | Self::Clocks => Ok(()),

@@ -126,6 +126,7 @@ impl Script {
         tokio::try_join!(
             work,
             watcher.watch(),
+            self.keep_standby(),
             membership_operator,
             schedule_operator
         )?;
@@ -311,7 +312,12 @@ impl Script {
         }
         let work = async {
             self.end_all().await?;
-            self.serve().await
+            let healed = self.env.clock.now();
+            self.serve().await?;
+            if self.has_standby() {
+                self.promote_standby(healed).await?;
+            }
+            Ok(())
         };
         tokio::try_join!(work, schedule_operator::have_fresh_backups(self))?;
         schedule_operator::run_each_and_drop(self).await?;
@@ -322,7 +328,7 @@ impl Script {
     }
 
     /// Resumes paused jobs and waits for every job to end. A follower is cancelled once it has
-    /// reached its recovery point.
+    /// reached its recovery point, and a standby goes on.
     async fn end_all(&self) -> Result<(), Failure> {
         let operator = self.operator("eve");
         loop {
@@ -333,7 +339,9 @@ impl Script {
                 .oracle
                 .jobs()
                 .into_iter()
-                .filter(|job| !is_terminal(job))
+                .filter(|job| {
+                    !is_terminal(job) && (job.standby.is_none() || job.state != "running")
+                })
                 .collect();
             if polled.is_ok() && unfinished.is_empty() {
                 return Ok(());

@@ -4,6 +4,8 @@
 //! `cargo xtask applications` installs each application, and names its directory in
 //! `HOLDFAST_APPLICATION`.
 
+mod standby;
+
 use crate::ordinary::compare::differences;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::{Process, TestDirectory, backup_line, eventually, run, type_line};
@@ -66,43 +68,69 @@ const APPLICATIONS: [Application; 5] = [
     },
 ];
 
-#[tokio::test]
-#[ignore = "needs an application, which `cargo xtask applications` installs"]
-async fn an_application_migrates_without_an_error_and_comes_back_equal() {
-    let files = std::env::var("HOLDFAST_APPLICATION");
-    let files = files.expect("HOLDFAST_APPLICATION names an application's directory");
-    let is_named = |application: &&Application| Path::new(&files).ends_with(application.name);
-    let application = APPLICATIONS.iter().find(is_named).expect("a known name");
-    let source = start_server();
-    let directory = TestDirectory::create();
-    let create = format!("CREATE DATABASE {DATABASE} OWNER app TEMPLATE template0 LOCALE 'C'");
-    source.psql("postgres", &create);
-    let run_script = |script: &str| {
-        let port = source.port();
+/// An application with its server, before its migration.
+struct Installation {
+    application: &'static Application,
+    files: String,
+    source: Server,
+    directory: TestDirectory,
+}
+
+impl Installation {
+    fn prepare() -> Self {
+        let files = std::env::var("HOLDFAST_APPLICATION");
+        let files = files.expect("HOLDFAST_APPLICATION names an application's directory");
+        let is_named = |application: &&Application| Path::new(&files).ends_with(application.name);
+        let installation = Self {
+            application: APPLICATIONS.iter().find(is_named).expect("a known name"),
+            files,
+            source: start_server(),
+            directory: TestDirectory::create(),
+        };
+        let create = format!("CREATE DATABASE {DATABASE} OWNER app TEMPLATE template0 LOCALE 'C'");
+        installation.source.psql("postgres", &create);
+        installation.run(installation.application.prepare);
+        installation
+    }
+
+    fn run(&self, script: &str) {
+        let (files, port) = (&self.files, self.source.port());
         let variables = format!(
             "FILES='{files}' PATH='{files}/bin':\"$PATH\" \
              PGHOST=127.0.0.1 PGPORT={port} PGUSER=app PGDATABASE={DATABASE}"
         );
         let script = format!("set -e\nexport {variables}\n{script}");
-        type_line(directory.root(), &script).assert_ok();
-    };
-    run_script(application.prepare);
-    let before = count_tables(&source);
-    let mut follower = start_follower(&source, &directory);
-    wait_for_whole_state(&source, &directory).await;
+        type_line(self.directory.root(), &script).assert_ok();
+    }
+
+    fn migrate(&self) {
+        self.run(self.application.migrate);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs an application, which `cargo xtask applications` installs"]
+async fn an_application_migrates_without_an_error_and_comes_back_equal() {
+    let installation = Installation::prepare();
+    let Installation {
+        source, directory, ..
+    } = &installation;
+    let before = count_tables(source);
+    let mut follower = start_follower(source, directory);
+    wait_for_whole_state(source, directory).await;
 
     let began = Instant::now();
     let logged = source.log().len();
-    run_script(application.migrate);
+    installation.migrate();
     let took = began.elapsed();
     let log = source.log();
     // An application may ignore an error, or try again.
     let errors = log[logged..].lines();
     let errors: Vec<_> = errors.filter(|it| it.starts_with("app ERROR")).collect();
     assert!(errors.is_empty(), "{errors:#?}");
-    let after = count_tables(&source);
+    let after = count_tables(source);
     assert!(after > before, "the migration has created no table");
-    wait_for_whole_state(&source, &directory).await;
+    wait_for_whole_state(source, directory).await;
     let lag = began.elapsed().saturating_sub(took);
     assert!(follower.is_running());
     follower.kill();
@@ -112,7 +140,7 @@ async fn an_application_migrates_without_an_error_and_comes_back_equal() {
     let to = copy.dsn("postgres");
     run(&["restore", &from, "--to", &to, "--as-of", "latest"]).assert_ok();
     assert_eq!(count_tables(&copy), after);
-    assert_equal(&source, &copy);
+    assert_equal(source, &copy);
     eprintln!("from {before} to {after} tables in {took:.1?}; restorable {lag:.1?} later");
 }
 
@@ -139,10 +167,14 @@ fn count_tables(server: &Server) -> u32 {
     server.psql(DATABASE, query).parse().expect("a number")
 }
 
+fn read_clock(source: &Server) -> Timestamp {
+    let clock = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";
+    Timestamp::from_micros(source.psql(DATABASE, clock).parse().expect("a number"))
+}
+
 /// Waits until the collection restores the whole database as of the present or later.
 async fn wait_for_whole_state(source: &Server, directory: &TestDirectory) {
-    let clock = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";
-    let now = Timestamp::from_micros(source.psql(DATABASE, clock).parse().expect("a number"));
+    let now = read_clock(source);
     eventually("a whole state reaches the present", || async {
         let shown = run(&["backups", "show", &directory.collection(), "--json"]);
         let shown = (shown.code == 0).then(|| shown.json())?;

@@ -115,3 +115,30 @@ fn following_is_measured_and_nothing_is_left() {
     assert!(is_positive(&followed["incremental_seconds"]), "{followed}");
     assert_eq!(server.psql("postgres", LEFT).trim(), "");
 }
+
+#[test]
+#[ignore = "long"]
+fn a_standby_is_measured_and_nothing_is_left() {
+    let servers = [(); 2].map(|()| Server::start(Options::default()));
+    let [from, to] = servers.each_ref().map(|it| it.dsn("postgres"));
+    let output = run(&[
+        "bench",
+        "standby",
+        "--server",
+        &from,
+        "--to",
+        &to,
+        "--json",
+        "--seconds=2",
+        "--scale=1",
+        "--rate=50",
+    ]);
+    output.assert_ok();
+    let figures = output.json();
+    for name in ["lag_p99", "standby_cpu", "promotion", "cutover_pause"] {
+        assert!(figures[name].as_f64() > Some(0.0), "{figures}");
+    }
+    for server in &servers {
+        assert_eq!(server.psql("postgres", LEFT).trim(), "");
+    }
+}

@@ -1,10 +1,15 @@
 //! Standbys, kept and promoted by commands without a cluster.
 
+mod cutover;
 mod random;
+mod schema_changes;
 
-use holdfast_postgres_testing::{Options, Server};
+use holdfast_env::Env;
+use holdfast_postgres::server::session::{Purpose, Session};
+use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_tests::{Output, Process, eventually};
-use std::time::Duration;
+use holdfast_types::Timestamp;
+use std::time::{Duration, Instant};
 
 use crate::mishaps::scene::{Scene, assert_ends};
 use crate::ordinary::compare::differences;
@@ -26,6 +31,24 @@ const SHOP: &str = "CREATE ROLE app LOGIN; ALTER DATABASE shop OWNER TO app; SET
     CREATE MATERIALIZED VIEW line_ids AS SELECT id FROM lines";
 
 const ROWS: &str = "SELECT id, place, md5(note) FROM orders ORDER BY 1; TABLE lines ORDER BY 1; TABLE audit ORDER BY 1; TABLE places ORDER BY 1";
+
+/// Waits until a standby has reached a time.
+pub(crate) async fn wait_for_time(
+    server: &Server,
+    standby: &str,
+    time: Timestamp,
+    keeper: &Process,
+) {
+    let sql = format!(
+        "SELECT (note::json ->> 'time')::int8 >= {} FROM holdfast_standby.marks WHERE mark = 'position'",
+        time.as_micros()
+    );
+    let deadline = Instant::now() + PATIENCE;
+    while server.try_psql(standby, &sql).as_deref() != Ok("t") {
+        assert!(Instant::now() < deadline, "{}", keeper.log_tail());
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
 
 /// A followed database, and the server of its standby. The role there is no superuser.
 struct StandbyScene {
@@ -100,6 +123,19 @@ impl StandbyScene {
         .await;
     }
 
+    /// Waits until the chain has an incremental.
+    async fn wait_for_incremental(&self) {
+        eventually("the follower takes an incremental", || async {
+            let shown = self.source.types("holdfast backups show ./c --json").json();
+            (shown["layers"].as_array()?.len() > 1).then_some(())
+        })
+        .await;
+    }
+
+    async fn wait_for_present(&self, keeper: &Process) {
+        wait_for_time(&self.spare, "shop", self.source.now(), keeper).await;
+    }
+
     fn assert_promoted(&self) {
         assert_eq!(
             differences(&self.source.server, &self.spare, "shop"),
@@ -144,7 +180,7 @@ async fn a_standby_follows_and_is_promoted_without_its_source() {
     keeper.kill();
     scene
         .source
-        .sql("INSERT INTO orders DEFAULT VALUES; GRANT SELECT ON lines TO PUBLIC");
+        .sql("INSERT INTO orders DEFAULT VALUES; GRANT SELECT ON lines TO PUBLIC; ALTER TABLE lines ADD amount int NOT NULL DEFAULT 7");
     scene.name_point("last");
     scene.follower.kill();
     scene.source.server.stop();
@@ -173,7 +209,6 @@ async fn a_delayed_standby_stops_before_the_accident() {
         .sql("DELETE FROM orders; DROP TABLE lines CASCADE");
     scene.name_point("bad");
     assert_ends(&scene.run("promote", ""), 1, "needs a time");
-    assert_ends(&scene.run("promote", "--as-of bad"), 1, "other definitions");
     assert_eq!(scene.spare.psql("shop", ROWS), first);
     scene.run("promote", "--as-of good").assert_ok();
     assert_eq!(scene.spare.psql("shop", ROWS), good);
@@ -185,10 +220,16 @@ async fn a_standby_is_rebuilt_corrects_itself_and_can_go_back() {
     let scene = StandbyScene::new().await;
     let mut keeper = scene.keep(&[]);
     scene.wait_until_equal(ROWS).await;
+    // No dump shows this comment.
     scene
         .source
-        .sql("ALTER TABLE lines ADD amount int DEFAULT 7");
+        .sql("ALTER TABLE lines ADD amount int DEFAULT 7; COMMENT ON SCHEMA public IS NULL");
     scene.wait_until_equal(ROWS).await;
+    assert!(
+        keeper.log().contains("cannot be changed in place"),
+        "{}",
+        keeper.log()
+    );
     scene.spare.psql(
         "shop",
         "BEGIN READ WRITE; UPDATE orders SET note = 'drift'; COMMIT",
@@ -351,4 +392,77 @@ async fn columns_and_indexes_that_read_a_table_see_its_rows() {
         ));
         scene.wait_until_equal(rows).await;
     }
+    scene
+        .source
+        .sql("UPDATE names SET name = 'y'; REINDEX TABLE indexed");
+    scene.name_point("last");
+    scene.run("promote", "--as-of last").assert_ok();
+    assert_eq!(scene.spare.psql("shop", rows), scene.source.sql(rows));
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_rejected_row_is_named_and_stops_no_other() {
+    let scene = StandbyScene::new().await;
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    scene.source.sql(
+        "CREATE ROLE early; CREATE ROLE never; SET ROLE app; CREATE TABLE roles (name regrole);
+         INSERT INTO roles VALUES ('app'), ('early'), ('never'); INSERT INTO orders DEFAULT VALUES",
+    );
+    scene.wait_until_equal(ROWS).await;
+    eventually("the status names the table", || async {
+        keeper
+            .log()
+            .contains("rejects rows of table public.roles")
+            .then_some(())
+    })
+    .await;
+    scene.spare.psql("postgres", "CREATE ROLE early");
+    assert_ends(
+        &scene.run("promote", ""),
+        8,
+        "public.roles lacks 1 of its rows",
+    );
+    assert_eq!(
+        scene
+            .spare
+            .psql("shop", "SELECT name::text FROM roles ORDER BY 1"),
+        "app\nearly"
+    );
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_session_that_came_in_during_the_promotion_does_not_stay_read_only() {
+    let scene = StandbyScene::new().await;
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    // This holds the promotion up once the owner has its database.
+    let reader = connect(&scene.spare, "shop").await;
+    reader
+        .batch_execute("BEGIN; TABLE lines")
+        .await
+        .expect("a lock");
+    scene.name_point("last");
+    let mut promoter = scene.start("promote", &["--as-of", "last"]);
+    let owner = "SELECT datdba::regrole FROM pg_database WHERE datname = 'shop'";
+    eventually("the owner can connect", || async {
+        (scene.spare.psql("postgres", owner) == "app").then_some(())
+    })
+    .await;
+    let dsn = scene
+        .spare
+        .dsn_as("app", "shop")
+        .parse()
+        .expect("an address");
+    let early = Session::connect(&Env::system(), &dsn, Purpose::Control)
+        .await
+        .expect("a session");
+    reader
+        .batch_execute("ROLLBACK")
+        .await
+        .expect("the lock is released");
+    assert_eq!(promoter.wait(PATIENCE), 0, "{}", promoter.log());
+    assert!(early.execute("SELECT 1").await.is_err());
 }

@@ -34,6 +34,9 @@ async fn run(context: &Context, command: BenchCommand) -> Result<Exit, Fault> {
         BenchCommand::Follow(arguments) => {
             Box::pin(postgres::follow::run(context, arguments)).await
         }
+        BenchCommand::Standby(arguments) => {
+            Box::pin(postgres::standby::run(context, arguments)).await
+        }
         BenchCommand::Kills {
             rounds,
             size_mib,

@@ -15,6 +15,7 @@ mod program;
 mod report;
 mod server;
 mod small;
+pub(super) mod standby;
 
 use holdfast_types::{ByteCount, ErrorCode, Fault};
 use std::path::Path;

@@ -17,6 +17,8 @@ pub enum BenchCommand {
     },
     /// Measure the lag and the cost of following a PostgreSQL server's log under pgbench
     Follow(FollowBenchArgs),
+    /// Measure a standby under pgbench: its lag, its server's CPU, a promotion and a cutover
+    Standby(StandbyBenchArgs),
     /// Kill leaders and workers with kill -9 during backups, and measure a job's idle time and
     /// repeated work
     Kills {
@@ -129,6 +131,32 @@ pub struct FollowBenchArgs {
     #[arg(long)]
     pub points: bool,
     /// The directory for the WAL and the collections. Default: a temporary directory
+    #[arg(long, value_name = "DIR")]
+    pub directory: Option<String>,
+}
+
+/// The options of `holdfast bench standby`.
+#[derive(Debug, Args)]
+pub struct StandbyBenchArgs {
+    /// The source: a server on this machine, with a superuser that needs no password
+    #[arg(long, value_name = "postgres://ROLE@HOST/DATABASE")]
+    pub server: RawAddress,
+    /// Another such server, for the standby
+    #[arg(long, value_name = "postgres://ROLE@HOST/DATABASE")]
+    pub to: RawAddress,
+    /// The duration of each load
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    pub seconds: u32,
+    /// The scale factor of pgbench; 70 is 1 GiB
+    #[arg(long, default_value_t = 70, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub scale: u32,
+    /// The transactions in a second
+    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
+    pub rate: u32,
+    /// Leave out the subscription and the cutover, which each copy the database again
+    #[arg(long)]
+    pub only_promotion: bool,
+    /// The directory for the backups. Default: a temporary directory
     #[arg(long, value_name = "DIR")]
     pub directory: Option<String>,
 }

@@ -28,6 +28,13 @@ pub struct ProtectArgs {
     /// The registered source that gets the scratch databases of those tests
     #[arg(long, value_name = "SOURCE")]
     pub prove_into: Option<String>,
+    /// Also keep a standby of the database on this server. A database in the address is its name
+    #[arg(
+        long,
+        value_name = "postgres://ROLE@HOST/DATABASE",
+        conflicts_with = "detach"
+    )]
+    pub standby: Option<RawAddress>,
     /// Accept a collection whose backups have other keys or contents, or are not encrypted
     #[arg(long)]
     pub ignore_existing_backups: bool,

@@ -1,6 +1,8 @@
 //! Arguments of `standby`.
 
 use clap::{ArgGroup, Args, Subcommand, ValueHint};
+use holdfast_types::{Fault, parse_interval};
+use std::time::Duration;
 
 use super::help::CLUSTER;
 use super::times::{self, RestoreTime};
@@ -28,9 +30,48 @@ pub enum StandbyCommand {
         #[command(flatten)]
         standby: StandbyArgs,
     },
+    /// Move a live database to its standby without losing a commit; there is no way back
+    #[command(
+        mut_group("server", |group| group.multiple(true)),
+        mut_arg("to", |to| to.required(true).help("The standby's server. A database in it is the standby's name")),
+        mut_arg("detach", |detach| detach.hide(true))
+    )]
+    Cutover {
+        #[command(flatten)]
+        cutover: CutoverArgs,
+        #[command(flatten)]
+        standby: StandbyArgs,
+    },
     /// List the standbys that a cluster keeps
     #[command(alias = "ls")]
     List,
+}
+
+#[derive(Debug, Args)]
+pub struct CutoverArgs {
+    /// The server to leave, with a role that owns the database
+    #[arg(long, value_name = "postgres://ROLE@HOST")]
+    pub old: RawAddress,
+    /// How long writes may wait before the cutover gives up
+    #[arg(long, value_name = "TIME", default_value = "1min", value_parser = read_pause)]
+    pub max_pause: Duration,
+    /// The size of the tables that are compared while writes wait, the smallest first
+    #[arg(long, value_name = "MIB", default_value_t = 128)]
+    pub compare_mib: u32,
+    /// Only check, and show the plan
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Ask nothing
+    #[arg(long, short = 'y')]
+    pub yes: bool,
+}
+
+fn read_pause(text: &str) -> Result<Duration, Fault> {
+    let micros = parse_interval(text).and_then(|it| u64::try_from(it).ok());
+    let pause = micros
+        .map(Duration::from_micros)
+        .filter(|it| (1..=24 * 3600).contains(&it.as_secs()));
+    pause.ok_or_else(|| Fault::invalid("write a time between 1s and 24h"))
 }
 
 /// What names a standby and its collection.

@@ -5,6 +5,7 @@ mod first_runs;
 mod passphrase;
 mod plan;
 mod report;
+mod standby;
 
 use holdfast_client::setup::{keep_store, test_store};
 use holdfast_client::{ControlApi, SourceState, v1};
@@ -37,8 +38,12 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
             return Ok(Exit::Ok);
         }
         let pg_tools = arguments.pg_tools.as_deref();
-        new.create(context, &plan.server, &plan.into, pg_tools)
-            .await?;
+        let servers = Vec::from_iter(
+            [&plan.server]
+                .into_iter()
+                .chain(plan.standby.as_ref().map(|it| &it.server)),
+        );
+        new.create(context, &servers, &plan.into, pg_tools).await?;
     }
     let context = match &own {
         Some(own) => Box::pin(start_own(context, &plan, own, new.is_some())).await?,
@@ -55,7 +60,8 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
         exit = first_runs::follow(&context, &api, name).await;
     }
     let mut state = "is scheduled";
-    if is_waiting && exit == Ok(Exit::Ok) {
+    let has_backup = is_waiting && exit == Ok(Exit::Ok);
+    if has_backup {
         state = match first_runs::check_health(&context, &api, name).await? {
             SourceState::Protected => "is protected",
             // This command has just seen a backup, and the warnings are printed.
@@ -68,6 +74,12 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
                 "is not wholly protected"
             }
         };
+    }
+    if let Some(standby) = plan.standby.as_ref().filter(|_| has_backup) {
+        match Box::pin(standby.set_up(&context, &api, name)).await {
+            Ok(Exit::Ok) => {}
+            other => exit = other.map_err(|fault| fault.context("cannot set up the standby")),
+        }
     }
     let document = serde_json::json!({ "source": name, "collection": place_of(&plan.into), "passphrase_file": plan.key.file() });
     context.output.result(&document, || {
@@ -156,7 +168,7 @@ async fn set_up(
     plan: &mut ProtectPlan<'_>,
     is_agreed: bool,
 ) -> Result<bool, Fault> {
-    let is_new = earlier_run::register(api, plan).await?;
+    let is_new = earlier_run::register(api, &plan.protection.source, &plan.server).await?;
     let scheduling = async {
         let known = earlier_run::find_schedule(api, plan).await?;
         plan.is_repeated = known.is_some();

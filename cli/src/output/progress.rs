@@ -71,8 +71,14 @@ impl ProgressDisplay {
     /// Prints what cannot wait for the job's end.
     fn report_news(&mut self, job: &Job) {
         let is_kept = job.standby.is_some() && !job.has_ended();
-        let opened = job
-            .plain_notes()
+        // A script may wait for this line, however soon the promotion ends.
+        let notes = if is_promotion(job) {
+            Vec::from_iter(job.notes.iter().map(String::as_str))
+        } else {
+            Vec::from_iter(job.plain_notes())
+        };
+        let opened = notes
+            .into_iter()
             .filter(|note| note.starts_with(OPEN_EARLY) || is_kept);
         let mut lines = Vec::from_iter(opened.map(str::to_owned));
         lines.extend(job.problems.iter().filter(|_| is_kept).cloned());

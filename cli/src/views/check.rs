@@ -80,6 +80,22 @@ impl DryRunView {
         (Self { restore, members }, fault)
     }
 
+    /// Describes the objects that would differ or be refused.
+    pub(crate) fn list_differences(&self) -> Vec<String> {
+        let findings = self
+            .members
+            .iter()
+            .flat_map(|it| &it.check)
+            .flat_map(|it| &it.findings);
+        let lines = findings
+            .filter(|it| it.level != CheckLevel::Fine)
+            .map(|it| match &it.remedy {
+                Some(remedy) => format!("{}: {} ({remedy})", it.object, it.what),
+                None => format!("{}: {}", it.object, it.what),
+            });
+        lines.collect()
+    }
+
     /// Returns the number of findings that block the restore.
     pub(crate) fn refused(&self) -> usize {
         blocking(&self.members)

@@ -76,11 +76,13 @@ pub(super) fn standby_view(
 /// Says how current a standby is, once it is built.
 pub(super) fn describe_standby(standby: &v1::Standby) -> Option<String> {
     let status = standby.status.as_ref()?;
+    let lag = (standby.lag_seconds >= 0.0).then(|| format!("{:.0} s", standby.lag_seconds));
     let parts = [
         ("as of", &status.as_of),
+        ("lag", &lag.unwrap_or_default()),
         ("compared as of", &status.compared_at),
         ("waiting:", &status.hindrance),
-        ("a promotion would fail:", &status.blocker),
+        ("not ready for a promotion:", &status.blocker),
     ];
     let known = parts.iter().filter(|(_, text)| !text.is_empty());
     Some(Vec::from_iter(known.map(|(label, text)| format!("{label} {text}"))).join("; "))

@@ -1,6 +1,6 @@
 //! The jobs that keep and promote standbys. Both are restores of one database.
 //!
-//! One job follows one chain, with one set of definitions. The [`clock`] starts the next.
+//! One job follows one chain. The [`clock`] starts the next.
 
 pub(crate) mod clock;
 

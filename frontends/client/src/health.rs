@@ -225,13 +225,15 @@ impl Health {
         }
     }
 
-    /// Returns whether a source receives restore tests, and has no schedule of its own.
+    /// Returns whether a source receives restore tests or has a standby, and has no schedule of its own.
     fn is_scratch(&self, source: &str) -> bool {
         let mut tests = self
             .schedules
             .iter()
             .flat_map(|schedule| &schedule.restore_test);
-        tests.any(|test| test.into_source == source)
+        let standbys = crate::standbys::list_standbys(self.jobs.as_deref().unwrap_or_default());
+        (tests.any(|test| test.into_source == source)
+            || standbys.iter().any(|(job, _)| job.source == source))
             && self
                 .schedules
                 .iter()

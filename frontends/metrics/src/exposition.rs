@@ -433,7 +433,7 @@ fn standbys(jobs: &[v1::Job], page: &mut Page) {
     );
     add(
         "holdfast_standby_blocked",
-        "Whether a standby's promotion would fail",
+        "Whether a standby's promotion would fail or lack rows",
         |_, status| f64::from(!status.blocker.is_empty()),
     );
 }

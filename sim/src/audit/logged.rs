@@ -185,7 +185,7 @@ impl Audit<'_> {
         tables.map(|(_, name)| *name).collect()
     }
 
-    fn find_server(&self, source: &str, region: &str) -> Result<&ModelServer, Failure> {
+    pub(super) fn find_server(&self, source: &str, region: &str) -> Result<&ModelServer, Failure> {
         let server = self.script.servers.get(&server_address(source, region));
         server.ok_or_else(|| Failure::Harness(format!("there is no server in {region}")))
     }
@@ -296,7 +296,7 @@ impl Audit<'_> {
     }
 
     /// Encodes the rows of the model's tables as bytes, keyed by table name.
-    fn named(&self, rows: &ModelRows) -> DatabaseRows {
+    pub(super) fn named(&self, rows: &ModelRows) -> DatabaseRows {
         let bytes = |(key, row): (&u64, &ModelRow)| {
             let mut value = row.balance.to_be_bytes().to_vec();
             value.extend_from_slice(&row.ballast);

@@ -7,11 +7,11 @@ use holdfast_mvcc::MvccFactory;
 use holdfast_postgres::server::layout::{Layout, Oid};
 use holdfast_source::{
     HoldStatus, LayerReader, LayerWriter, LoadProgress, LogFollower, LoggedBackup, LoggedFollow,
-    LoggedRelation, LoggedRestore, LoggedSource, Source, SourceFactory,
+    LoggedRelation, LoggedRestore, LoggedSource, Source, SourceFactory, StandbyStep,
 };
 use holdfast_types::{
     ByteCount, ErrorCode, Fault, HoldId, JobId, KeyRange, MemberRecord, Position, Relation,
-    RowCount, RowSum, SettledDatabase, SourceKind, TableName,
+    RowCount, RowSum, SettledDatabase, SourceKind, TableName, Timestamp,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -316,6 +316,9 @@ impl LoggedSource for ModelClient {
     ) -> Result<Vec<LoggedRelation>, Fault> {
         self.server.gate().await?;
         let chain = RestoreLayers::read(self, restore, layer_reader).await?;
+        if restore.job_options.purpose().is_of_standby() {
+            return Ok(Vec::new());
+        }
         let name = chain.database();
         let is_taken = self.server.with_database(name, |database| {
             let is_taken = database.job != 0 && database.job != restore.job.0;
@@ -375,11 +378,30 @@ impl LoggedSource for ModelClient {
     async fn finish_restore(
         &self,
         restore: &LoggedRestore,
-        _: &dyn LayerReader,
+        layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
+        if restore.job_options.purpose().is_of_standby() {
+            self.finish_standby(restore, layer_reader).await?;
+        }
         self.server.gate().await?;
         self.server.publish(restore.job);
         Ok(RowSum::default())
+    }
+
+    async fn advance_standby(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<StandbyStep, Fault> {
+        self.move_standby(restore, layer_reader).await
+    }
+
+    async fn read_standby_time(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Option<Timestamp>, Fault> {
+        self.find_later_time(restore, layer_reader).await
     }
 
     async fn discard_restore(&self, job: JobId) -> Result<(), Fault> {

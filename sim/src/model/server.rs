@@ -18,6 +18,7 @@ use super::earlier_state::EarlierState;
 use super::heap::Heap;
 use super::log::{LogRecord, Write, apply, set_columns};
 use super::rows::ModelRows;
+use super::standby::ModelStandby;
 use crate::trace;
 
 /// A replication slot.
@@ -42,6 +43,7 @@ pub(crate) struct ModelDatabase {
     pub(crate) is_published: bool,
     /// The restore job.
     pub(crate) job: u64,
+    pub(crate) standby: ModelStandby,
 }
 
 /// A model server. Clones share its state, which outlives every process that uses it.

@@ -22,8 +22,10 @@ pub struct StandbyState {
     pub as_of: Timestamp,
     /// The last such time at which some of its tables were compared.
     pub compared_at: Timestamp,
-    /// Whether it cannot move on, because later states have other definitions.
+    /// Whether it cannot move on, because its definitions cannot be changed in place.
     pub is_outdated: bool,
-    /// What would make a promotion fail.
+    /// What would make a promotion fail, or lack rows.
     pub blocker: Option<String>,
+    /// Whether a cutover waits for its next step.
+    pub is_awaited: bool,
 }

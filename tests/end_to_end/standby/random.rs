@@ -18,7 +18,7 @@ use crate::ordinary::compare::differences;
 
 const WRITERS: u64 = 2;
 /// It is shorter than a step.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 const SHAPE: Shape = Shape {
     coordinators: 1,
@@ -38,14 +38,17 @@ const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'glad');
     CREATE TABLE tags (n int KEYLESS);
     ALTER TABLE tags REPLICA IDENTITY FULL;
     CREATE TABLE visits (n int KEYLESS);
+    INSERT INTO visits SELECT generate_series(100, 900);
+    CREATE FUNCTION has_tag(int) RETURNS bool IMMUTABLE RETURN EXISTS (SELECT FROM tags WHERE n = $1);
+    CREATE TABLE tagged (n serial PRIMARY KEY, is_known bool GENERATED ALWAYS AS (has_tag(-n)) STORED);
     CREATE VIEW digest AS SELECT md5(string_agg(x, ' ' ORDER BY x COLLATE \"C\")) FROM (
         SELECT t::text FROM parents t UNION ALL SELECT t::text FROM children t UNION ALL SELECT t::text FROM parts t
-        UNION ALL SELECT t::text FROM tags t UNION ALL SELECT t::text FROM visits t) AS rows (x);
+        UNION ALL SELECT t::text FROM tags t UNION ALL SELECT t::text FROM visits t UNION ALL SELECT t::text FROM tagged t) AS rows (x);
     CREATE TABLE proof (step int PRIMARY KEY, digest text);
-    INSERT INTO proof VALUES (0, NULL)";
+    INSERT INTO proof VALUES (0, (TABLE digest))";
 
 /// `#` stands for a small number.
-const WRITES: [&str; 13] = [
+const WRITES: [&str; 15] = [
     "INSERT INTO parents VALUES (#, #, '{sad}', repeat(md5(random()::text), 100)) ON CONFLICT DO NOTHING",
     "INSERT INTO parents VALUES (-#, 21 - #, NULL, repeat(md5(random()::text), 100)) ON CONFLICT DO NOTHING",
     "UPDATE parents SET id = id + 100 WHERE abs(id) = #; UPDATE parents SET id = 100 - id WHERE id > 50",
@@ -57,6 +60,8 @@ const WRITES: [&str; 13] = [
     "INSERT INTO tags VALUES (#), (#) ON CONFLICT DO NOTHING",
     "DELETE FROM tags WHERE ctid = (SELECT ctid FROM tags WHERE n = # AND n < 4 LIMIT 1)",
     "INSERT INTO visits VALUES (#) ON CONFLICT DO NOTHING; DELETE FROM visits WHERE n = # + 1",
+    "DELETE FROM visits WHERE # < 3 AND n = (SELECT max(n) FROM visits)",
+    "INSERT INTO tags VALUES (-nextval('tagged_n_seq')); INSERT INTO tagged VALUES (lastval())",
     "SAVEPOINT s; DELETE FROM parents; ROLLBACK TO s",
     "DO $$ BEGIN IF # = 1 THEN TRUNCATE parents CASCADE; END IF; END $$",
 ];
@@ -68,6 +73,8 @@ enum Event {
     Full,
     Grant,
     NewColumn,
+    NewType,
+    Rebuild,
     KillWorker,
     KillCoordinator,
     CrashSpare,
@@ -97,11 +104,12 @@ fn write_randomly(server: &Server, writer: u64, seed: u64, is_over: &AtomicBool)
 fn count_steps(server: &Server, occasion: &str) -> Option<u64> {
     let proofs = (0..WRITERS).map(|it| {
         format!(
-            "SELECT step, digest IS NOT DISTINCT FROM (TABLE w{it}.digest) AS fits FROM w{it}.proof"
+            "SELECT max(step) AS step, bool_and(proof IS NOT NULL AND digest = (TABLE w{it}.digest)) IS TRUE AS fits FROM w{it}.proof"
         )
     });
+    // A step may commit between the snapshot and the query.
     let sql = format!(
-        "SELECT sum(step), bool_and(fits) FROM ({}) p",
+        "BEGIN ISOLATION LEVEL REPEATABLE READ; DO 'BEGIN PERFORM pg_sleep(0.5); END'; SELECT sum(step), bool_and(fits) FROM ({}) p",
         Vec::from_iter(proofs).join(" UNION ALL ")
     );
     let answer = server.try_psql("shop", &sql).ok()?;
@@ -187,6 +195,11 @@ impl World {
                 self.source
                     .psql("shop", "ALTER TABLE w1.proof ADD added int DEFAULT 7"),
             ),
+            Event::NewType => drop(
+                self.source
+                    .psql("shop", "ALTER TABLE w0.proof ALTER step TYPE bigint"),
+            ),
+            Event::Rebuild => drop(self.source.psql("shop", "COMMENT ON SCHEMA public IS NULL")),
             Event::KillWorker => {
                 self.cluster.workers[0].kill();
                 self.cluster.workers[0].restart();
@@ -261,6 +274,8 @@ async fn follow_events(seed: u64) {
         Event::Full,
         Event::Grant,
         Event::NewColumn,
+        Event::NewType,
+        Event::Rebuild,
         Event::KillWorker,
         Event::KillCoordinator,
         Event::CrashSpare,
@@ -271,7 +286,7 @@ async fn follow_events(seed: u64) {
         world.cause(event).await;
         world.watch(&occasion).await;
         let before = std::mem::replace(&mut loaded, world.watch(&occasion).await);
-        assert_eq!(loaded != before, event == Event::NewColumn, "{occasion}");
+        assert_eq!(loaded != before, event == Event::Rebuild, "{occasion}");
     }
     drop(stop);
     for writer in writers {

@@ -7,6 +7,7 @@ mod accepted;
 mod loads;
 mod peer;
 pub(crate) mod queries;
+mod standby;
 mod transactions;
 
 use holdfast_postgres_testing::Server;
@@ -19,7 +20,7 @@ use crate::coverage::{Coverage, Tally};
 use crate::finding::{Finding, FindingKind};
 use crate::group::Group;
 use crate::play::mark::{Mark, Truth};
-use crate::program::{self, Output, Program};
+use crate::program::{self, Invocation, Output, Program};
 use crate::script::{Reader, Script};
 use crate::servers;
 use crate::state::{Difference, ObjectName, Part, State};
@@ -38,6 +39,8 @@ pub(crate) struct Checker<'a> {
     source: &'a Server,
     directory: &'a Path,
     collection: PathBuf,
+    /// The command that keeps the standby.
+    keeper: Option<Invocation>,
     /// The server that gets the restores. The first check starts it.
     target: Option<Server>,
     /// The number of databases and files that checks have made.
@@ -88,6 +91,7 @@ impl<'a> Checker<'a> {
             source,
             directory,
             collection,
+            keeper: None,
             target: None,
             results: 0,
             broken_groups: BTreeSet::new(),
@@ -142,6 +146,8 @@ impl<'a> Checker<'a> {
         self.start_target()?;
         let read = |checker: &mut Self, excluded: &BTreeSet<Group>| match reader {
             Reader::Query | Reader::Grouped => checker.query(reader, mark, excluded),
+            Reader::Standby => checker.read_standby(mark),
+            Reader::Promotion => checker.promote_standby(mark),
             Reader::Verify => checker.verify(mark),
             _ => checker.load(reader, mark, excluded),
         };
@@ -186,7 +192,12 @@ impl<'a> Checker<'a> {
             }
             failures += usize::from(!complaints.is_empty());
             findings.extend(complaints);
-            if reading.state.is_some() || excluded.len() == count || failures == FAILURES {
+            let is_whole = matches!(reader, Reader::Standby | Reader::Promotion);
+            if reading.state.is_some()
+                || is_whole
+                || excluded.len() == count
+                || failures == FAILURES
+            {
                 break;
             }
         }
@@ -227,7 +238,7 @@ impl<'a> Checker<'a> {
             .map_or("backup".to_owned(), |it| it.to_string());
         self.coverage
             .count(Tally::Comparisons, &format!("{reader} at {moment}"), tables);
-        if reader == Reader::Restore {
+        if matches!(reader, Reader::Restore | Reader::Promotion) {
             self.coverage.histories = self.coverage.histories.max(tables);
         }
     }
@@ -288,7 +299,7 @@ fn is_compared(
     match (reader, object.part) {
         (Reader::Verify | Reader::Changes, _) => false,
         (Reader::Query | Reader::Grouped, part) => part == Part::Answer,
-        (Reader::Tables | Reader::Undo, part) => part == Part::Rows,
+        (Reader::Tables | Reader::Undo | Reader::Standby, part) => part == Part::Rows,
         // Only `pg_restore --create` applies them.
         (Reader::Export | Reader::Plain, Part::Settings) => false,
         // Sequences ignore snapshots, so a reader may give a value of another time.

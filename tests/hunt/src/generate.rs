@@ -10,6 +10,7 @@ mod history;
 mod ingredients;
 mod picker;
 mod rows;
+mod standby;
 mod timeline;
 mod types;
 mod values;
@@ -42,6 +43,8 @@ pub(crate) struct Limits {
     pub(crate) groups: u32,
     /// Whether only this machine's release of PostgreSQL is used.
     pub(crate) is_local: bool,
+    /// Whether a standby takes the place of the other readers.
+    pub(crate) has_standby: bool,
 }
 
 /// Returns the script of a seed, and what it reaches.
@@ -89,6 +92,9 @@ pub(crate) fn generate(seed: u64, limits: Limits) -> Result<(Script, Coverage)> 
     let mut script = author.rehearsal.finish();
     // Large tables are read in page ranges, scanned after DDL, and carried by points.
     script.setup.small_bytes = (seed % 2 == 1).then(|| "0".to_owned());
+    if limits.has_standby {
+        script = standby::replace_checks(&script, seed);
+    }
     coverage.note_script(&script, &commands);
     Ok((script, coverage))
 }

@@ -65,6 +65,9 @@ struct Arguments {
     /// Use only this machine's PostgreSQL, and install no other release
     #[arg(long, global = true)]
     local: bool,
+    /// Read each seed through a standby and its promotion, instead of the other readers
+    #[arg(long, global = true)]
+    standby: bool,
     /// Print each of Holdfast's steps with its time, and all that it complains of
     #[arg(long, global = true)]
     trace: bool,
@@ -126,6 +129,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
     let limits = Limits {
         groups: arguments.groups.get(),
         is_local: arguments.local,
+        has_standby: arguments.standby,
     };
     let program = || find_program(arguments);
     match &arguments.command {

@@ -2,7 +2,7 @@
 
 pub(crate) mod application;
 mod cluster;
-mod directory;
+pub(crate) mod directory;
 pub(crate) mod mark;
 
 use holdfast_postgres_testing::Server;
@@ -170,11 +170,15 @@ impl Play<'_> {
                 self.await_edge("a snapshot is taken", |it| Ok(it.cluster.is_dump_waiting()))?
             }
             Event::AwaitJobs => self.await_jobs()?,
-            Event::Kill => self.cluster.kill(),
+            Event::Kill => {
+                self.cluster.kill();
+                self.checker.kill_standby()?;
+            }
             Event::Crash | Event::Failover => {
                 self.await_jobs()?;
                 servers::restart(self.source, event)?;
                 self.application.reconnect(self.source)?;
+                self.checker.crash_standby()?;
             }
         }
         Ok(())
@@ -354,7 +358,10 @@ impl Play<'_> {
         self.await_jobs()?;
         let commits = self.application.commits;
         let mark = self.marks.get(name);
-        let mark = mark.filter(|it| it.address != Some(Address::Latest) || it.commits == commits);
+        let mark = mark.filter(|it| {
+            it.commits == commits
+                || it.address != Some(Address::Latest) && reader != Reader::Standby
+        });
         let mark = mark.filter(|it| !self.is_broken || !it.needs_log());
         let earlier = self
             .marks

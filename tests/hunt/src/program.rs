@@ -5,6 +5,7 @@ use serde_json::Value;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{Read, Seek, Write};
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -94,6 +95,8 @@ pub(crate) struct Invocation {
     child: Child,
     stdout: File,
     stderr: File,
+    /// The bytes of `stderr` that were read while it ran.
+    read_errors: u64,
     started: Instant,
 }
 
@@ -115,6 +118,7 @@ impl Invocation {
             child,
             stdout,
             stderr,
+            read_errors: 0,
             started: Instant::now(),
         })
     }
@@ -125,7 +129,20 @@ impl Invocation {
 
     /// Whether the command has ended, or has run for too long.
     pub(crate) fn is_over(&mut self) -> Result<bool> {
-        Ok(self.child.try_wait()?.is_some() || self.started.elapsed() > DEADLINE)
+        Ok(self.has_ended()? || self.started.elapsed() > DEADLINE)
+    }
+
+    pub(crate) fn has_ended(&mut self) -> Result<bool> {
+        Ok(self.child.try_wait()?.is_some())
+    }
+
+    /// Returns what it has printed there since the last call.
+    pub(crate) fn read_new_errors(&mut self) -> Result<String> {
+        let end = self.stderr.metadata()?.len();
+        let start = std::mem::replace(&mut self.read_errors, end);
+        let mut bytes = vec![0; usize::try_from(end - start)?];
+        self.stderr.read_exact_at(&mut bytes, start)?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     pub(crate) fn wait(mut self) -> Result<Output> {

@@ -119,6 +119,10 @@ pub(crate) enum Reader {
     Query,
     /// Queries the rows of tables, grouped by their keys.
     Grouped,
+    /// Reads the tables of a standby, which the first such check starts. The mark must be the present state.
+    Standby,
+    /// Promotes that standby.
+    Promotion,
     /// Verifies the chain.
     Verify,
     /// Lists the transaction between the mark and the one before it.

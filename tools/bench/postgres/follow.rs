@@ -167,7 +167,7 @@ async fn measure(
     Ok(figures)
 }
 
-async fn wait_until(is_done: impl Fn() -> bool) -> Result<(), Fault> {
+pub(super) async fn wait_until(is_done: impl Fn() -> bool) -> Result<(), Fault> {
     let waiting = async {
         while !is_done() {
             tokio::time::sleep(POLL).await;
@@ -292,7 +292,7 @@ fn instants(start: Timestamp, end: Timestamp) -> impl Iterator<Item = Timestamp>
 }
 
 /// Returns a percentile of sorted times, in seconds.
-fn percentile(sorted: &[Millis], percent: usize) -> f64 {
+pub(super) fn percentile(sorted: &[Millis], percent: usize) -> f64 {
     sorted
         .get(sorted.len() * percent / 100)
         .map_or(0, |it| it.0) as f64

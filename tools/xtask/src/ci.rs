@@ -215,6 +215,12 @@ fn run_long_checks(steps: &mut Steps, root: &Path) -> Result<()> {
     )?;
     steps.run("exactness", exactness::run_for_ci)?;
     hunt(steps, root, "hunt scripts", "replay")?;
+    hunt(
+        steps,
+        root,
+        "hunt with a standby",
+        "--standby --groups 40 --seeds 6",
+    )?;
     hunt(steps, root, "hunt mutants", "mutants --local --groups 40")?;
     steps.command(
         "hunt",

@@ -21,6 +21,9 @@ use crate::bounds::LOGGED_DEADLINE;
 
 const KEEPING: &str = "keeping the standby current";
 
+/// The interval between two looks at the chain during a cutover.
+const AWAITED_INTERVAL: Duration = Duration::from_millis(250);
+
 /// The wait after an error.
 const BACKOFF: Duration = Duration::from_secs(3);
 
@@ -97,9 +100,14 @@ pub(crate) async fn keep(
                     at_chain_end: chain.is_at_end(),
                 };
                 context.activity.show_standby(status.clone());
+                let interval = if state.is_awaited {
+                    AWAITED_INTERVAL
+                } else {
+                    chain.interval()
+                };
                 pause(
                     context,
-                    (began + chain.interval()).saturating_sub(clock.monotonic()),
+                    (began + interval).saturating_sub(clock.monotonic()),
                 )
                 .await?;
             }

@@ -2,6 +2,7 @@
 
 use holdfast_client::setup::ExistingBackups;
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, v1};
+use holdfast_postgres_local::server_address::ServerAddress;
 use holdfast_postgres_local::server_address::is_same_login;
 use holdfast_types::{Age, Fault, MemberName, ScheduledLayer};
 
@@ -11,8 +12,11 @@ use crate::commands::place_of;
 use crate::context::Context;
 
 /// Registers the source, unless the cluster has it. Returns whether it is new.
-pub(super) async fn register(api: &dyn ControlApi, plan: &ProtectPlan<'_>) -> Result<bool, Fault> {
-    let name = &plan.protection.source;
+pub(super) async fn register(
+    api: &dyn ControlApi,
+    name: &str,
+    server: &ServerAddress,
+) -> Result<bool, Fault> {
     if let Some(known) = api
         .list_sources()
         .await?
@@ -23,7 +27,7 @@ pub(super) async fn register(api: &dyn ControlApi, plan: &ProtectPlan<'_>) -> Re
         let is_same = known
             .members
             .iter()
-            .any(|it| is_same_login(&it.address, &plan.server.address));
+            .any(|it| is_same_login(&it.address, &server.address));
         return is_same.then_some(false).ok_or_else(|| {
                 Fault::precondition(format!("source {name} already is another server or role"))
                     .hint(format!(
@@ -31,10 +35,10 @@ pub(super) async fn register(api: &dyn ControlApi, plan: &ProtectPlan<'_>) -> Re
                     ))
             });
     }
-    let member = MemberAddress::nowhere(ONLY_MEMBER.parse::<MemberName>()?, plan.server.clone());
+    let member = MemberAddress::nowhere(ONLY_MEMBER.parse::<MemberName>()?, server.clone());
     let request = v1::RegisterSourceRequest {
-        name: name.clone(),
-        kind: plan.server.kind.to_string(),
+        name: name.to_owned(),
+        kind: server.kind.to_string(),
         members: vec![member.wire()],
     };
     api.register_source(request).await.map(|_| true)
@@ -88,6 +92,7 @@ pub(super) fn names_changes(arguments: &ProtectArgs) -> bool {
         &arguments.recovery_point,
     ];
     settings.iter().any(|it| it.is_some())
+        || arguments.standby.is_some()
         || arguments.heartbeat.is_some()
         || arguments.notify.is_some()
 }

@@ -7,6 +7,7 @@ use holdfast_types::{Age, Fault, SourceName};
 
 use super::passphrase::KeyChoice;
 use super::report::{report_missing, report_plan};
+use super::standby::PlannedStandby;
 use crate::args::{CollectionArg, ProtectArgs, RawAddress};
 use crate::commands::typed_collection;
 use crate::context::Context;
@@ -21,6 +22,7 @@ pub(super) struct ProtectPlan<'a> {
     pub(super) into: String,
     pub(super) key: KeyChoice,
     pub(super) alarms: Alarms,
+    pub(super) standby: Option<PlannedStandby>,
     /// Whether the cluster had the schedule before this command.
     pub(super) is_repeated: bool,
 }
@@ -64,6 +66,7 @@ impl<'a> ProtectPlan<'a> {
         alarms.check()?;
         Ok(Self {
             arguments,
+            standby: PlannedStandby::read(context, arguments, &protection).await?,
             server: server.with_absolute_paths(),
             protection,
             into,

@@ -6,6 +6,7 @@ use holdfast_types::{Fault, count_of};
 use serde_json::{Map, json};
 
 use super::plan::ProtectPlan;
+use super::standby::PlannedStandby;
 use crate::commands::typed_collection;
 use crate::context::Context;
 use crate::views::sheet;
@@ -34,6 +35,13 @@ pub(super) fn report_plan(
         retention,
         ("older backups", existing.describe(protection.takes_up)),
         test,
+        (
+            "standby",
+            plan.standby
+                .as_ref()
+                .map(PlannedStandby::describe)
+                .unwrap_or_default(),
+        ),
         ("rights", review.describe_rights().to_owned()),
         ("encryption", plan.key.describe()),
         ("alarms", plan.alarms.describe().to_owned()),

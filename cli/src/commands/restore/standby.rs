@@ -1,5 +1,7 @@
 //! `holdfast standby`.
 
+mod cutover;
+
 use holdfast_client::standbys::list_standbys;
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
@@ -7,7 +9,7 @@ use holdfast_types::{Fault, JobState, printable};
 
 use super::destination::TO_CONNECT;
 use super::{RestoreInvocation, read_invocation};
-use crate::args::StandbyCommand;
+use crate::args::{RestoreArgs, StandbyCommand};
 use crate::commands::backup::announce;
 use crate::commands::place_of;
 use crate::context::Context;
@@ -45,6 +47,9 @@ impl StandbyAction {
 pub(crate) async fn run(context: &Context, command: StandbyCommand) -> Result<Exit, Fault> {
     let (action, arguments) = match command {
         StandbyCommand::List => return list(context).await,
+        StandbyCommand::Cutover { cutover, standby } => {
+            return Box::pin(cutover::run(context, cutover, standby.into_restore(None))).await;
+        }
         StandbyCommand::Promote { as_of, standby } => {
             (StandbyAction::Promote, standby.into_restore(as_of))
         }
@@ -97,14 +102,8 @@ async fn run_by_cluster(
     )
 }
 
-/// Runs the jobs in this process.
-async fn run_here(
-    context: &Context,
-    action: &StandbyAction,
-    mut request: RestoreInvocation,
-    mut server: ServerAddress,
-) -> Result<Exit, Fault> {
-    let arguments = &mut request.arguments;
+/// Takes the standby's name from its server's address, and returns an address outside it.
+fn split_address(arguments: &mut RestoreArgs, server: ServerAddress) -> ServerAddress {
     if arguments.new_db_name.is_none() {
         arguments.new_db_name = server
             .database
@@ -112,8 +111,20 @@ async fn run_here(
             .filter(|it| !TO_CONNECT.contains(&it.as_str()));
     }
     if server.database.is_some() && server.database == arguments.new_db_name {
-        server = server.with_database(MAINTENANCE);
+        return server.with_database(MAINTENANCE);
     }
+    server
+}
+
+/// Runs the jobs in this process.
+async fn run_here(
+    context: &Context,
+    action: &StandbyAction,
+    mut request: RestoreInvocation,
+    server: ServerAddress,
+) -> Result<Exit, Fault> {
+    let arguments = &mut request.arguments;
+    let server = split_address(arguments, server);
     let (mut one_shot, is_resumable) = match action {
         // The standby has the progress of a promotion, and another time must not resume an earlier one.
         StandbyAction::Promote => (

@@ -1,4 +1,4 @@
-//! The standby clock starts the next job of a standby that needs other definitions, or another chain.
+//! The standby clock starts the next job of a standby that needs a rebuild, or another chain.
 //!
 //! The earlier job runs until the next has taken over. So a failed rebuild is tried again, and the chain
 //! that the standby needs is in use throughout.

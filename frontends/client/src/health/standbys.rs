@@ -20,7 +20,7 @@ impl Health {
                 why if lag > TOLERANCE_SECONDS => format!("is {lag:.0} s behind: {why}"),
                 why if status.as_of.is_empty() => format!("is not kept current: {why}"),
                 _ if !status.blocker.is_empty() => {
-                    format!("cannot be promoted: {}", status.blocker)
+                    format!("is not ready for a promotion: {}", status.blocker)
                 }
                 _ => continue,
             };

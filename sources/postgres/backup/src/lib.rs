@@ -53,12 +53,13 @@ use holdfast_postgres_restore::Restorer;
 use holdfast_postgres_schema::{self as schema, DumpExclusions, DumpTool};
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
-use holdfast_postgres_server::session::{Purpose, Session};
+use holdfast_postgres_server::session::{Purpose, Session, sql_state};
 use holdfast_postgres_server::throttle::MemberThrottle;
 use holdfast_types::{ErrorCode, Fault, HoldId};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio_postgres::error::SqlState;
 
 use follow::idle::ActivityWatch;
 use follow::seats::Seats;
@@ -289,7 +290,7 @@ impl PostgresMember {
 /// The fallback databases from which to list the others.
 const FALLBACK_DATABASES: [&str; 2] = ["postgres", "template1"];
 
-/// Opens a session in the address's database. If that does not exist, falls back to one that almost
+/// Opens a session in the address's database. If that is gone or closed, falls back to one that almost
 /// every server has. Any database can list all the others.
 async fn any_database(member: &PostgresMember) -> Result<Session, Fault> {
     let mut outcome = Session::connect(&member.env, &member.dsn, Purpose::Control).await;
@@ -299,6 +300,8 @@ async fn any_database(member: &PostgresMember) -> Result<Session, Fault> {
     {
         match &outcome {
             Err(fault) if fault.code == ErrorCode::NotFound => {}
+            Err(fault)
+                if sql_state(fault) == Some(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.code()) => {}
             _ => break,
         }
         // Keep the first error, which describes the problem with the address.

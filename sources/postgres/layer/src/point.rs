@@ -76,7 +76,7 @@ pub struct ScannedTable {
 }
 
 /// Some ranges of a table under one snapshot. See [`crate::scanned_rows`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableCopy {
     /// The number of times that copies were merged into this one.
     pub level: u8,
@@ -89,7 +89,7 @@ pub struct TableCopy {
 }
 
 /// A part of an object, which several copies may share.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Piece {
     pub object: u32,
     pub bytes: Range<usize>,

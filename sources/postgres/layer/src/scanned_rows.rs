@@ -131,6 +131,12 @@ pub struct LiveRows {
 }
 
 impl LiveRows {
+    /// Whether the newer copies keep the row that the current one has at an address.
+    pub fn is_live(&self, address: Address) -> bool {
+        let allowed = self.allowed.get(&address.range());
+        allowed.is_none_or(|allowed| allowed.contains(address))
+    }
+
     /// Takes the next bytes of the current copy, and passes each live row to `found`.
     ///
     /// # Errors
@@ -149,8 +155,7 @@ impl LiveRows {
             match kind {
                 ROW => {
                     let address = Address(take(&mut body).ok_or_else(malformed)?);
-                    let allowed = self.allowed.get(&address.range());
-                    if allowed.is_none_or(|allowed| allowed.contains(address)) {
+                    if self.is_live(address) {
                         self.count += 1;
                         found(address, body)?;
                     }

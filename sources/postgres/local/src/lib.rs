@@ -12,5 +12,6 @@ pub use holdfast_postgres::export::{
     Contents, QueryColumn, QueryResult, ScratchDatabase, ScratchProgress,
 };
 pub use holdfast_postgres::log::hold::PREFIX as HOLD_PREFIX;
+pub use holdfast_postgres::restore::{Cutover, CutoverLimits, CutoverPlan};
 pub use open_server::{OpenServer, PasswordPrompt};
 pub use private_server::PrivateServer;

@@ -15,7 +15,7 @@ use tokio_postgres::types::Type;
 use crate::fold::{FoldEntry, Op};
 
 /// The bytes before the value in the binary form of an array with one element.
-const ARRAY_HEADER: usize = 24;
+pub const ARRAY_HEADER: usize = 24;
 
 /// The value of an added column in the rows that are older than it. Without one, that is null.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub struct AddedValue {
 }
 
 /// Whether the binary form of one type is also that of a type which replaces it without a rewrite.
-pub(crate) fn keeps_form(then: Oid, now: Oid) -> bool {
+pub fn keeps_form(then: Oid, now: Oid) -> bool {
     let is_text = |oid: Oid| [Type::TEXT.oid(), Type::VARCHAR.oid()].contains(&oid.0);
     then == now || is_text(then) && is_text(now)
 }

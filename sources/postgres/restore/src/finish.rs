@@ -1,7 +1,7 @@
 //! The end of a restore. It builds the objects that follow the rows, verifies the loaded data, and
 //! publishes.
 
-mod comparison;
+pub(crate) mod comparison;
 pub(crate) mod duplicates;
 pub(crate) mod indexes;
 pub(crate) mod matviews;

@@ -2,20 +2,26 @@
 //!
 //! 1. An ordinary restore loads it, with only its early [`definitions`]. [`opening`] gives it its name.
 //! 2. Each [`step`] is one transaction that writes rows, and the standby's [`position`].
-//! 3. A [`promotion`] takes a last step, and adds the late definitions.
+//! 3. A [`promotion`] takes a last step, and adds the late definitions. A [`cutover`] may precede it.
 //!
-//! If the early definitions change, another job repeats the first part beside the standby.
+//! A step may include a [`schema_change`]. If that fails, another job repeats the first part beside the standby.
 //!
 //! # Concurrency
 //! Whoever changes a standby first locks its position, and decides from that what is left to do. So no
 //! step is repeated or skipped. A job stops once the position names a newer one.
 
 mod access;
+pub(crate) mod cutover;
 mod definitions;
 mod opening;
 mod position;
 mod promotion;
+mod readers;
+mod rejected_rows;
+mod schema_change;
+mod source_objects;
 mod step;
+mod table_changes;
 mod table_comparison;
 mod table_writer;
 mod write_order;
@@ -27,7 +33,10 @@ use holdfast_postgres_state::increment::KnownState;
 use holdfast_source::{LayerReader, LoggedRestore, Notes, StandbyStep};
 use holdfast_types::{ErrorCode, Fault, Position, Target, Timestamp};
 
+use self::cutover::signal::Signal;
 use self::position::StandbyPosition;
+use self::readers::OldSnapshots;
+use self::schema_change::{NeedsRebuild, SchemaChange};
 use self::step::Step;
 use crate::select::{SelectedDatabase, Selection, broken};
 use crate::{DatabaseRestore, Marks, RestoreName, Restorer, TargetFacts};
@@ -39,6 +48,8 @@ struct NextState {
     /// It has exactly one database.
     selection: Selection,
     time: Timestamp,
+    /// Whether it is that of an LSN, and so later than `time`.
+    is_undated: bool,
 }
 
 impl NextState {
@@ -110,13 +121,14 @@ impl Restorer {
         else {
             return Ok(StandbyStep::Promoted);
         };
+        let is_awaited = Signal::Hurry.is_raised(&session).await?;
         drop(session);
         if old.job != restore.job {
             return Ok(StandbyStep::TakenOver(old.job));
         }
         let offered = find_offered(restore, layer_reader);
         if old.is_outdated || offered <= old.offered {
-            return Ok(StandbyStep::Kept(old.describe()));
+            return Ok(StandbyStep::Kept(old.describe(is_awaited)));
         }
 
         let quiet = silence(restore);
@@ -124,20 +136,63 @@ impl Restorer {
             .select_next(&quiet, Some(old.known()), layer_reader)
             .await?;
         old.check_origin(next.database())?;
-        let mut new = old.clone();
-        new.offered = offered;
-        let is_later = old.precedes(&next)?;
-        if is_later {
-            Box::pin(self.check_definitions(&quiet, &next, &mut new, layer_reader)).await?;
-        }
+        let mut position = old;
         let session = self.enter_for_step(restore, next.database()).await?;
-        old.begin_change(&session).await?;
-        if is_later && !new.is_outdated {
-            Box::pin(Step::new(self, restore, &session, &next, layer_reader).take(&mut new))
-                .await?;
+        position.begin_change(&session).await?;
+        if Signal::Stay.is_raised(&session).await? {
+            return Ok(StandbyStep::Kept(position.describe(false)));
         }
-        new.commit(&session).await?;
-        Ok(StandbyStep::Kept(new.describe()))
+        let mut snapshots = OldSnapshots::Right;
+        if position.precedes(&next)? {
+            match Box::pin(self.take_step(restore, &session, &next, &mut position, layer_reader))
+                .await
+            {
+                Err(fault) if fault.cause.get::<NeedsRebuild>().is_some() => {
+                    change(&session, "ROLLBACK").await?;
+                    position.begin_change(&session).await?;
+                    position.is_outdated = true;
+                    restore.steps.clear();
+                    restore.notes.add(fault.message);
+                }
+                other => {
+                    snapshots = other?;
+                    Box::pin(self.find_blocker(&quiet, &next, &mut position, layer_reader)).await?;
+                }
+            }
+        }
+        position.offered = offered;
+        readers::commit(&self.target, &session, &position, snapshots).await?;
+        Ok(StandbyStep::Kept(position.describe(is_awaited)))
+    }
+
+    /// Moves the definitions and the rows to a state. The session holds the position's lock.
+    async fn take_step(
+        &self,
+        restore: &LoggedRestore,
+        session: &Session,
+        next: &NextState,
+        position: &mut StandbyPosition,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<OldSnapshots, Fault> {
+        let catalog = &next.database().newest()?.catalog;
+        if position.checked_schema != catalog.schema {
+            let target = TargetFacts::read(&self.target.maintenance().await?).await?;
+            let definitions = self
+                .definitions(restore, next.database(), &target, layer_reader)
+                .await?;
+            if definitions.hash_early(catalog)? != position.early_definitions {
+                let step = SchemaChange {
+                    restorer: self,
+                    restore,
+                    session,
+                    next,
+                    definitions,
+                };
+                return Box::pin(step.take(position, layer_reader)).await;
+            }
+        }
+        Box::pin(Step::new(self, restore, session, next, layer_reader).take(position)).await?;
+        Ok(OldSnapshots::Right)
     }
 
     /// See [`holdfast_source::LoggedSource::read_standby_time`].
@@ -194,30 +249,23 @@ impl Restorer {
         };
         Ok(NextState {
             time: find_time(restore, database)?,
+            is_undated: database.earlier_time.is_none()
+                && matches!(restore.as_of, Some(Position::Lsn(_))),
             selection,
         })
     }
 
-    /// Records whether a state's definitions outdate the standby, or would block its promotion.
-    async fn check_definitions(
+    /// Records what would block the promotion of a state. A known cause may have been removed since.
+    async fn find_blocker(
         &self,
         restore: &LoggedRestore,
         next: &NextState,
         position: &mut StandbyPosition,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let database = next.database();
-        let schema = &database.newest()?.catalog.schema;
-        if position.checked_schema == *schema {
-            return Ok(());
-        }
-        let maintenance = self.target.maintenance().await?;
-        let target = TargetFacts::read(&maintenance).await?;
-        let definitions = self
-            .definitions(restore, database, &target, layer_reader)
-            .await?;
-        position.is_outdated = definitions.hash_early() != position.early_definitions;
-        if !position.is_outdated {
+        let schema = &next.database().newest()?.catalog.schema;
+        if position.checked_schema != *schema || position.blocker.is_some() {
+            let maintenance = self.target.maintenance().await?;
             let plan =
                 Box::pin(self.plan(restore, &next.selection, &maintenance, layer_reader)).await?;
             position.blocker = plan.refuse().err().map(|fault| fault.message);

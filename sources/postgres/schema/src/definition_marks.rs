@@ -82,7 +82,7 @@ impl DefinitionMark {
 
     /// Whether the definition was unchanged throughout. `TRUNCATE`, `REFRESH` and `REINDEX` also
     /// write `pg_class` rows, but change only the file.
-    fn is_same(self, then: Self) -> bool {
+    pub fn is_same(self, then: Self) -> bool {
         self.0 == then.0 && (self.1 == then.1 || self.has_new_file(then))
     }
 }

@@ -81,6 +81,11 @@ pub struct Step {
 }
 
 impl Step {
+    /// Returns the step that creates one entry.
+    pub fn of(entry: &Entry, options: &PlanOptions) -> Self {
+        step(entry, options, "", &entry.definition)
+    }
+
     /// Returns the SQL for creating the object manually, on one line.
     #[must_use]
     pub fn manual_sql(&self) -> String {
@@ -330,7 +335,7 @@ fn ordered(entry: &Entry, options: &PlanOptions) -> OrderedStep {
 
 /// Returns the SQL for creating an entry manually, on one line.
 pub fn manual_sql(entry: &Entry, options: &PlanOptions) -> String {
-    step(entry, options, "", &entry.definition).manual_sql()
+    Step::of(entry, options).manual_sql()
 }
 
 /// Builds the step for an entry: the settings that pg_restore would apply, the definition and the

@@ -9,6 +9,7 @@ use holdfast_postgres_log::commits::Commits;
 use holdfast_postgres_log::fold::FoldedRows;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_types::{Fault, SegmentId, Timestamp};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::logged_state::LoggedState;
@@ -44,6 +45,8 @@ pub struct Increment {
     /// The tables that it covers, sorted by OID.
     tables: Vec<RelationEntry>,
     rows: IncrementRows,
+    /// See [`Self::read_overlapping`].
+    pub overlaps: bool,
 }
 
 impl Increment {
@@ -75,18 +78,46 @@ impl Increment {
         match earlier {
             [] => Ok(None),
             _ if known.commits == Commits::before(layer.catalog.start) => {
-                Self::read_layer(chain, layer).await.map(Some)
+                Self::read_layer(chain, layer, |_| true).await.map(Some)
             }
             _ => Box::pin(Self::read_log(chain, earlier, layer, known)).await,
         }
     }
 
-    async fn read_layer(chain: ChainReader<'_>, layer: &LayerCatalog) -> Result<Self, Fault> {
+    /// Reads all of a layer's changes of some tables, for a state inside its window. Writing a last version twice
+    /// does no harm. But a scan does not show a row that came and went, so the reader must count the result.
+    pub async fn read_overlapping(
+        chain: ChainReader<'_>,
+        layer: &LayerCatalog,
+        known: &KnownState,
+        tables: &BTreeSet<Oid>,
+    ) -> Result<Option<Self>, Fault> {
+        let is_wanted = |it: &RelationEntry| {
+            tables.contains(&it.layout.oid)
+                && it.layout.is_tracked()
+                && it.rows.is_some()
+                && it.content.continues()
+        };
+        if known.commits.end > layer.catalog.end || !layer.catalog.relations.iter().any(is_wanted) {
+            return Ok(None);
+        }
+        let increment = Self::read_layer(chain, layer, is_wanted).await?;
+        Ok(Some(Self {
+            overlaps: true,
+            ..increment
+        }))
+    }
+
+    async fn read_layer(
+        chain: ChainReader<'_>,
+        layer: &LayerCatalog,
+        is_wanted: impl Fn(&RelationEntry) -> bool,
+    ) -> Result<Self, Fault> {
         let entries = layer
             .catalog
             .relations
             .iter()
-            .filter(|it| it.content == Content::Continued);
+            .filter(|it| it.content.continues() && is_wanted(it));
         let mut state = DatabaseState::new(vec![layer.clone()]);
         state.resolve_part(&entries.map(|it| it.layout.oid).collect())?;
         let scratch = chain.scratch_dirs.take().await?;
@@ -166,6 +197,7 @@ impl DatabaseState {
                 .cloned()
                 .collect(),
             rows,
+            overlaps: false,
         })
     }
 }

@@ -15,6 +15,7 @@ pub mod quiet_period;
 mod relation_changes;
 pub mod segment;
 mod stored_changes;
+pub mod table_copies;
 mod table_reader;
 
 use bytes::Bytes;

@@ -166,8 +166,8 @@ pub struct RestoredPoint {
     pub contents: PointContents,
     /// See [`PointDetails::doubted`].
     pub doubted: BTreeSet<Oid>,
-    /// The objects that were read last, with their numbers.
-    cached: Mutex<VecDeque<(u32, Bytes)>>,
+    /// The objects that were read last, with their names.
+    cached: Mutex<VecDeque<(String, Bytes)>>,
 }
 
 /// What orders the rows of a scanned table.
@@ -200,7 +200,9 @@ impl RestoredPoint {
         let mut live = LiveRows::default();
         for copy in table.copies.iter().rev() {
             for piece in &copy.pieces {
-                let bytes = self.read_piece(piece, layer_reader).await?;
+                let bytes = self
+                    .read_piece(piece, &self.contents.objects, layer_reader)
+                    .await?;
                 let work = move || {
                     let put = |address, row: &[u8]| {
                         fold.put(make_entry(relation, columns, order, address, row)?)
@@ -221,22 +223,19 @@ impl RestoredPoint {
         .hint("restore an earlier time"))
     }
 
-    async fn read_piece(
+    pub(crate) async fn read_piece(
         &self,
         piece: &Piece,
+        names: &BTreeMap<u32, String>,
         layer_reader: &dyn LayerReader,
     ) -> Result<Bytes, Fault> {
         let malformed = || Fault::corrupted("a complete point names rows that it does not have");
-        let object = match self.find_cached(piece.object) {
+        let name = names.get(&piece.object).ok_or_else(malformed)?;
+        let object = match self.find_cached(name) {
             Some(object) => object,
             None => {
-                let name = self
-                    .contents
-                    .objects
-                    .get(&piece.object)
-                    .ok_or_else(malformed)?;
                 let object = layer_reader.blob(POINT_LAYER, name).await?;
-                self.cache(piece.object, object.clone());
+                self.cache(name, object.clone());
                 object
             }
         };
@@ -244,15 +243,15 @@ impl RestoredPoint {
         Ok(object.slice_ref(bytes))
     }
 
-    fn find_cached(&self, number: u32) -> Option<Bytes> {
+    fn find_cached(&self, name: &str) -> Option<Bytes> {
         let cached = self.cached.lock();
-        let found = cached.iter().find(|(own, _)| *own == number);
+        let found = cached.iter().find(|(own, _)| own == name);
         found.map(|(_, object)| object.clone())
     }
 
-    fn cache(&self, number: u32, object: Bytes) {
+    fn cache(&self, name: &str, object: Bytes) {
         let mut cached = self.cached.lock();
-        cached.push_back((number, object));
+        cached.push_back((name.to_owned(), object));
         let mut bytes: usize = cached.iter().map(|(_, object)| object.len()).sum();
         while bytes > CACHED_BYTES
             && let Some((_, oldest)) = cached.pop_front()

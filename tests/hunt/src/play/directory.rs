@@ -9,8 +9,12 @@ use crate::Result;
 /// The file that has the process id of the cluster while that runs.
 pub(super) const PID_FILE: &str = "cluster.pid";
 
+/// The same for the command that keeps a standby.
+pub(crate) const KEEPER_PID_FILE: &str = "keeper.pid";
+
 /// Waits for its input to close, and then cleans up.
-const GUARD: &str = r#"cat; kill -s KILL -- "-$(cat "$1/$2")"; rm -rf "$1""#;
+const GUARD: &str =
+    r#"cat; for file in "$1"/*.pid; do kill -s KILL -- "-$(cat "$file")"; done; rm -rf "$1""#;
 
 #[derive(Debug)]
 pub(super) struct PlayDirectory {
@@ -24,10 +28,7 @@ impl PlayDirectory {
             .prefix("holdfast-hunt-")
             .tempdir()?;
         let mut guard = Command::new("sh");
-        guard
-            .args(["-c", GUARD, "guard"])
-            .arg(directory.path())
-            .arg(PID_FILE);
+        guard.args(["-c", GUARD, "guard"]).arg(directory.path());
         // In a process group of its own, it outlives Ctrl-C.
         guard
             .process_group(0)

@@ -67,6 +67,8 @@ impl Keyword for Reader {
         (Self::Plain, "plain"),
         (Self::Query, "query"),
         (Self::Grouped, "grouped"),
+        (Self::Standby, "standby"),
+        (Self::Promotion, "promotion"),
         (Self::Verify, "verify"),
         (Self::Changes, "changes"),
         (Self::Undo, "undo"),

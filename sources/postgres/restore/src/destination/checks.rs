@@ -125,6 +125,11 @@ impl Removal {
 }
 
 impl Marks {
+    /// Builds the statement after which a check that is left rejects rows.
+    pub(crate) fn keep_checks_statement(&self) -> String {
+        self.once(RETRIED) + &self.once(RETRIED_NESTED)
+    }
+
     /// Whether a failed load has found that no check is left to remove for such a violation.
     pub(crate) async fn are_checks_deferred(
         &self,

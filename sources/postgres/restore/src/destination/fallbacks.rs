@@ -2,6 +2,7 @@
 //! the way that it arose at the source. Otherwise it is left out, the restore continues, and a
 //! problem names it with the statement that creates it.
 
+use super::marks::Marks;
 use super::progress::RestoreProgress;
 use super::work_database::WorkDatabase;
 use crate::finish::duplicates::{build, count_shared_keys};
@@ -453,6 +454,16 @@ impl WorkDatabase {
         }
         Ok(())
     }
+}
+
+/// Describes all recorded rejections.
+pub(crate) async fn list_problems(marks: &Marks, session: &Session) -> Result<Vec<String>, Fault> {
+    let notes = marks.notes(session, REFUSED).await?;
+    Ok(notes
+        .iter()
+        .filter_map(|(_, note)| note.split(SEPARATOR).next())
+        .map(str::to_owned)
+        .collect())
 }
 
 /// Reports a rejection with the severity that its mark's prefix indicates.

@@ -32,6 +32,19 @@ impl RestoreName {
         }
     }
 
+    /// Creates the names for a database in which a change of the standby with this OID is rehearsed.
+    pub(crate) fn of_rehearsal(job: JobId, standby: u32, nonce: u32) -> Self {
+        Self {
+            base: format!("{HIDDEN}{job}_{nonce:x}_for{standby}"),
+            test_mark: None,
+        }
+    }
+
+    /// Returns the regular expression of all such names of a standby.
+    pub(crate) fn match_rehearsals(standby: u32) -> String {
+        format!("^{HIDDEN}[0-9]+_[0-9a-f]+_for{standby}$")
+    }
+
     /// Creates the names for a database of a restore test.
     #[must_use]
     pub(crate) fn of_test(job: JobId, number: u32, mark: ScratchMark) -> Self {

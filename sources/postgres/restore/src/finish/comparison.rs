@@ -191,8 +191,11 @@ fn is_summed(session: &Session, layout: &Layout, target: &LoadTarget, loaded: &R
 /// Whether the server sends a column's values exactly as it received them. It drops a leading
 /// newline from XML.
 fn reads_back_unchanged(column: &Column) -> bool {
-    let is_xml = [Type::XML.oid(), Type::XML_ARRAY.oid()].contains(&column.type_oid.0);
-    !column.as_text && column.type_oid < FIRST_USER_OID && !is_xml
+    !column.as_text && column.type_oid < FIRST_USER_OID && !is_xml(column)
+}
+
+pub(crate) fn is_xml(column: &Column) -> bool {
+    [Type::XML.oid(), Type::XML_ARRAY.oid()].contains(&column.type_oid.0)
 }
 
 /// Counts the rows of a table that can have come from the load. Returns `None` if they cannot be

@@ -32,7 +32,7 @@ JOIN pg_catalog.pg_depend AS d ON (d.classid, d.objid, d.objsubid) = (own.class,
 
 /// The same for their indexes.
 const OF_INDEXES: &str = "
-SELECT n.nspname, c.relname FROM pg_catalog.pg_index AS i
+SELECT n.nspname, c.relname, i.indexrelid::pg_catalog.regclass FROM pg_catalog.pg_index AS i
 JOIN pg_catalog.pg_class AS c ON c.oid = i.indrelid JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 JOIN pg_catalog.pg_depend AS d ON (d.classid, d.objid) = (c.tableoid, i.indexrelid)";
 
@@ -67,6 +67,19 @@ pub(crate) async fn find_tables_with_reading_indexes(
     session: &Session,
 ) -> Result<BTreeSet<(String, String)>, Fault> {
     find_dependent(session, OF_INDEXES).await
+}
+
+/// Returns those of their indexes whose functions also have the name of a table or view in them.
+pub(crate) async fn find_indexes_that_name_tables(
+    session: &Session,
+) -> Result<BTreeSet<String>, Fault> {
+    let sql = format!(
+        "{OF_INDEXES}{ON_READING_FUNCTION} AND c.relkind = 'r' AND EXISTS (SELECT FROM pg_catalog.pg_class AS t \
+         WHERE t.oid >= 16384 AND t.relkind IN ('r', 'p', 'v') AND lower(t.relname) = ANY \
+         (regexp_split_to_array(lower(coalesce(pg_catalog.pg_get_function_sqlbody(p.oid), p.prosrc)), '[^[:alnum:]_]+')))"
+    );
+    let rows = query_rows(session, "cannot list the functions of tables", &sql).await?;
+    Ok(rows.iter().map(|row| row.text(2)).collect())
 }
 
 async fn find_dependent(

@@ -60,6 +60,10 @@ pub(super) async fn restrict(session: &Session) -> Result<(), Fault> {
         "COMMENT ON DATABASE {database} IS '{COMMENT}'; ALTER DATABASE {database} SET default_transaction_read_only = on"
     );
     change(session, &sql).await?;
+    restrict_functions(session).await
+}
+
+pub(super) async fn restrict_functions(session: &Session) -> Result<(), Fault> {
     change_each(session, DEFINER_FUNCTIONS, |it| {
         format!("REVOKE EXECUTE ON ROUTINE {it} FROM PUBLIC;")
     })
@@ -76,6 +80,10 @@ pub(super) async fn release(session: &Session) -> Result<(), Fault> {
         ),
     )
     .await?;
+    release_functions(session).await
+}
+
+pub(super) async fn release_functions(session: &Session) -> Result<(), Fault> {
     change_each(session, DEFINER_FUNCTIONS, |it| {
         format!("GRANT EXECUTE ON ROUTINE {it} TO PUBLIC;")
     })
@@ -103,15 +111,14 @@ pub(super) async fn replace_reader(
     if old == new {
         return Ok(());
     }
-    if let Some(role) = old
-        && crate::plan::roles(session).await?.contains(role)
-    {
+    let roles = crate::plan::roles(session).await?;
+    if let Some(role) = old.filter(|it| roles.contains(*it)) {
         change_each(session, READER_PRIVILEGES, |it| {
             format!("REVOKE {it} FROM {};", quote(role))
         })
         .await?;
     }
-    if let Some(role) = new {
+    if let Some(role) = new.filter(|it| roles.contains(*it)) {
         change_each(session, READER_PRIVILEGES, |it| {
             format!("GRANT {it} TO {};", quote(role))
         })

@@ -3,21 +3,25 @@
 //! Without the late ones nothing fires, the tables do not depend on each other, and the application's roles
 //! have no rights.
 
+use holdfast_postgres_layer::catalog::{DatabaseCatalog, to_json};
 use holdfast_postgres_schema::pg_dump::text;
 use holdfast_postgres_schema::{Entry, Kind, Ownership, Plan, Step, owner_statement, write_owner};
 use holdfast_types::Fault;
 
 use super::position::hash;
+use super::source_objects::SourceObjects;
 use crate::plan::definitions::DatabaseSchema;
 
 /// The extensions that run jobs in their database.
 const ACTIVE_EXTENSIONS: [&str; 2] = ["pg_cron", "timescaledb"];
 
-fn is_early(entry: &Entry) -> bool {
+pub(super) fn is_early(entry: &Entry) -> bool {
     match entry.kind() {
         Kind::Session | Kind::Database | Kind::Rows => false,
         Kind::ForeignKey | Kind::EventTrigger | Kind::Publication | Kind::Subscription => false,
         Kind::Rights | Kind::Remark => false,
+        // From version 18, rows may violate a `NOT NULL`.
+        Kind::Constraint => !entry.definition.trim_end().ends_with(" NOT VALID;"),
         _ => match entry.label.as_str() {
             // A check is only apart from its table if rows may violate it, or if it reads that table.
             "CHECK CONSTRAINT" | "POLICY" | "ROW SECURITY" | "TRIGGER" | "USER MAPPING" => false,
@@ -28,6 +32,13 @@ fn is_early(entry: &Entry) -> bool {
     }
 }
 
+/// Returns all that a restore takes from an entry, except for its owner.
+pub(super) fn describe_entry(entry: &Entry) -> String {
+    let storage =
+        [&entry.tablespace, &entry.access_method].map(|it| it.as_deref().unwrap_or_default());
+    format!("{}\0{}\0", entry.definition, storage.join("\0"))
+}
+
 impl DatabaseSchema {
     /// Leaves out the late definitions, and all owners.
     pub(crate) fn keep_early(&mut self) {
@@ -35,16 +46,21 @@ impl DatabaseSchema {
         self.options.owners = false;
     }
 
-    pub(super) fn hash_early(&self) -> String {
-        let describe = |entry: &Entry| {
-            let storage = [&entry.tablespace, &entry.access_method]
-                .map(|it| it.as_deref().unwrap_or_default());
-            format!("{}\0{}\0", entry.definition, storage.join("\0"))
-        };
+    pub(super) fn list_objects(&self, catalog: &DatabaseCatalog) -> SourceObjects {
+        SourceObjects::of(&self.archive.entries, catalog)
+    }
+
+    /// Returns what is equal for two states if a step between them changes no definition.
+    pub(super) fn hash_early(&self, catalog: &DatabaseCatalog) -> Result<String, Fault> {
         let early = self.archive.entries.iter().filter(|it| is_early(it));
-        let mut texts = Vec::from_iter(early.map(describe));
+        let mut texts = Vec::from_iter(early.map(describe_entry));
         texts.sort();
-        hash(texts.concat().as_bytes())
+        let public = (catalog.facts.has_public, catalog.facts.has_public_comment);
+        Ok(hash(&to_json(&(
+            texts,
+            public,
+            self.list_objects(catalog),
+        ))?))
     }
 
     /// Refuses a database that would change by itself.

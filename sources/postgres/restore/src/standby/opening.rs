@@ -8,6 +8,7 @@ use holdfast_types::standby::Standby;
 use holdfast_types::{Fault, Millis, RowSum};
 
 use super::position::{StandbyPosition, mark_unlogged_rows};
+use super::readers::check_reader;
 use super::{access, change, find_name, find_time, is_standby, silence};
 use crate::finish::publish::end_sessions;
 use crate::select::{SelectedDatabase, broken};
@@ -44,6 +45,12 @@ fn name_former(hidden: &str) -> String {
     format!("{hidden}_former")
 }
 
+/// Renames the marks of problems, because the entries of a later schema have other numbers.
+pub(super) async fn set_problems_apart(session: &Session) -> Result<(), Fault> {
+    let table = Marks::of_standby().table();
+    change(session, &format!("UPDATE {table} SET mark = mark || '/early' WHERE mark ~ '^problem/' AND mark !~ '/early$'")).await
+}
+
 impl Restorer {
     /// Whether a job must load a database, because there is no standby or its definitions are outdated.
     pub(crate) async fn needs_new_standby(
@@ -57,6 +64,9 @@ impl Restorer {
         let maintenance = self.target.maintenance().await?;
         let target = TargetFacts::read(&maintenance).await?;
         check_roles(standby, &target, &maintenance.info().user)?;
+        if let Some(reader) = &standby.reader {
+            check_reader(&maintenance, reader).await?;
+        }
         let mut without_rows = silence(restore);
         without_rows.options.schema_only = true;
         let next = self.select_next(&without_rows, None, layer_reader).await?;
@@ -83,7 +93,9 @@ impl Restorer {
             return Err(Fault::precondition(message).hint("drop it, or choose another name"));
         };
         position.check_origin(database)?;
-        Ok(next.time >= position.time && definitions.hash_early() != position.early_definitions)
+        Ok(position.is_outdated
+            && next.time >= position.time
+            && definitions.hash_early(&database.newest()?.catalog)? != position.early_definitions)
     }
 
     /// Publishes the database that the job has loaded, if any. Then makes the standby the job's own.
@@ -118,6 +130,13 @@ impl Restorer {
         self.forget(restore.job);
         restore.steps.clear();
         let maintenance = self.target.maintenance().await?;
+        if let Err(fault) = self.tool(maintenance.info().major()).await {
+            let hint = fault.hint.unwrap_or_default();
+            restore.notes.add(format!(
+                "each schema change will rebuild the standby: {}; {hint}",
+                fault.message
+            ));
+        }
         let former = name_former(hidden.database());
         if self.target.has_database(&maintenance, &former).await? {
             self.target.drop_hidden(&maintenance, &former).await?;
@@ -157,22 +176,23 @@ impl Restorer {
         new.work_db.after(&steps.after, limits, &reporter).await?;
         new.fill(&steps, &[], limits, &reporter).await?;
 
-        // The entries of a later schema have other numbers.
         let marks = Marks::of_standby();
         let sql = format!(
-            "BEGIN; ALTER SCHEMA {} RENAME TO {}; DELETE FROM {table} WHERE mark ~ '^(entry|part|noted)/'; \
-             UPDATE {table} SET mark = mark || '/early' WHERE mark ~ '^problem/'",
+            "BEGIN; ALTER SCHEMA {} RENAME TO {}; DELETE FROM {table} WHERE mark ~ '^(entry|part|noted)/'",
             quote(new.marks().schema()),
             quote(marks.schema()),
             table = marks.table()
         );
         change(&session, &sql).await?;
+        set_problems_apart(&session).await?;
         mark_unlogged_rows(&session).await?;
         access::restrict(&session).await?;
         let mut position = StandbyPosition::default();
         position.move_to(&database.state, find_time(restore, database)?)?;
         position.compared_at = position.time;
-        position.early_definitions = definitions.hash_early();
+        let catalog = &database.newest()?.catalog;
+        position.early_definitions = definitions.hash_early(catalog)?;
+        definitions.list_objects(catalog).store(&session).await?;
         position.commit(&session).await?;
         Ok(sum)
     }

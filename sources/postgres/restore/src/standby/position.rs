@@ -3,15 +3,17 @@
 use holdfast_postgres_layer::catalog::{from_json, to_json};
 use holdfast_postgres_log::commits::Commits;
 use holdfast_postgres_server::identifier::literal;
-use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_server::layout::{FileNode, Oid, WalPosition};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_state::DatabaseState;
 use holdfast_postgres_state::increment::KnownState;
+use holdfast_postgres_state::table_copies::TableCopies;
 use holdfast_source::StandbyState;
 use holdfast_types::{Digest, Fault, JobId, Lsn, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+use super::source_objects::SourceTable;
 use super::{NextState, change};
 use crate::Marks;
 use crate::select::SelectedDatabase;
@@ -36,8 +38,8 @@ pub(super) struct StandbyPosition {
     /// The LSN that the promotion was asked for, if any. Its time is then only that of a layer.
     pub(super) promoted_lsn: Option<Lsn>,
 
-    system_id: u64,
-    database: Oid,
+    pub(super) system_id: u64,
+    pub(super) database: Oid,
     timeline: u32,
     pub(super) commits: Commits,
     pub(super) time: Timestamp,
@@ -54,16 +56,19 @@ pub(super) struct StandbyPosition {
     pub(super) checked_schema: String,
     pub(super) is_outdated: bool,
     pub(super) blocker: Option<String>,
+    /// Which of the source's rows it lacks.
+    pub(super) shortfall: Option<String>,
 }
 
 /// Which of the source's tables a table of the standby has the rows of.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TableRecord {
-    /// See [`hash_form`].
+    /// The hash of its [`SourceTable`].
     pub(super) form: String,
-    /// If a complete point has scanned it, the hash of those copies.
+    pub(super) file: FileNode,
+    /// Those of a complete point that has scanned it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) copies: Option<String>,
+    pub(super) copies: Option<TableCopies>,
 }
 
 pub(super) fn hash(bytes: &[u8]) -> String {
@@ -74,41 +79,16 @@ pub(super) fn hash(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// Hashes a table's names and columns. Two tables or columns may swap their names, and leave the schema's text.
-pub(super) fn hash_form(table: &Layout) -> Result<String, Fault> {
-    let columns = Vec::from_iter(
-        table
-            .columns
-            .iter()
-            .map(|it| (it.attnum, &it.name, it.type_oid)),
-    );
-    Ok(hash(&to_json(&(
-        &table.schema,
-        &table.name,
-        columns,
-        &table.key,
-    ))?))
-}
-
 impl TableRecord {
     pub(super) fn list(state: &DatabaseState) -> Result<BTreeMap<Oid, Self>, Fault> {
         let mut records = BTreeMap::new();
         for relation in &state.relations {
             let layout = &relation.layout;
-            let mut copies = None;
-            if let Some(point) = state.point().filter(|_| relation.changes.is_empty()) {
-                let table = point.contents.tables.get(&layout.oid);
-                let pieces = table
-                    .iter()
-                    .flat_map(|it| &it.copies)
-                    .flat_map(|it| &it.pieces);
-                let objects =
-                    Vec::from_iter(pieces.map(|it| point.contents.objects.get(&it.object)));
-                copies = Some(hash(&to_json(&(table, objects))?));
-            }
+            let point = state.point().filter(|_| relation.changes.is_empty());
             let record = Self {
-                form: hash_form(layout)?,
-                copies,
+                form: SourceTable::of(layout).hash()?,
+                file: layout.file_node,
+                copies: point.map(|it| it.list_copies(layout.oid)),
             };
             records.insert(layout.oid, record);
         }
@@ -138,7 +118,7 @@ impl StandbyPosition {
     }
 
     /// Begins a transaction that holds the position's lock, and returns the position.
-    async fn lock(session: &Session) -> Result<Option<Self>, Fault> {
+    pub(super) async fn lock(session: &Session) -> Result<Option<Self>, Fault> {
         let table = Marks::of_standby().table();
         change(
             session,
@@ -242,7 +222,7 @@ impl StandbyPosition {
         let state = &next.database().state;
         let is_inside_layer = state.upto.is_some() && state.log.is_none();
         Ok(self.shares_log_with(state)?
-            && next.time >= self.time
+            && (next.time >= self.time || next.is_undated)
             && !is_inside_layer
             && state.commits()?.includes(&self.commits))
     }
@@ -255,12 +235,13 @@ impl StandbyPosition {
         Ok(next.time >= self.time)
     }
 
-    pub(super) fn describe(&self) -> StandbyState {
+    pub(super) fn describe(&self, is_awaited: bool) -> StandbyState {
         StandbyState {
             as_of: self.time,
             compared_at: self.compared_at,
             is_outdated: self.is_outdated,
-            blocker: self.blocker.clone(),
+            blocker: self.blocker.clone().or_else(|| self.shortfall.clone()),
+            is_awaited,
         }
     }
 }
@@ -277,14 +258,18 @@ pub(super) async fn mark_unlogged_rows(session: &Session) -> Result<bool, Fault>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::standby::cutover::record::CutoverRecord;
+    use crate::standby::source_objects::SourceObjects;
 
     const VERSION_1: &str = include_str!("../../../../../tests/compat/postgres-standby-v1.json");
 
     #[test]
     fn version_1_is_read_and_written() {
-        let position = StandbyPosition::decode(VERSION_1.as_bytes()).expect("a position");
         let kept: serde_json::Value = serde_json::from_str(VERSION_1).expect("JSON");
-        assert_eq!(serde_json::json!(position), kept);
+        let position = StandbyPosition::decode(kept[0].to_string().as_bytes()).expect("a position");
+        let objects: SourceObjects = from_json(kept[1].to_string().as_bytes()).expect("objects");
+        let cutover: CutoverRecord = from_json(kept[2].to_string().as_bytes()).expect("a record");
+        assert_eq!(serde_json::json!([position, objects, cutover]), kept);
         let newer = StandbyPosition {
             version: VERSION + 1,
             ..position

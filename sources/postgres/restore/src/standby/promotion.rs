@@ -11,21 +11,26 @@
 use futures::FutureExt;
 use holdfast_postgres_schema::{Plan, Step as SchemaStep, sequences};
 use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::layout::{Handling, WholeReason};
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::standby::Promotion;
 use holdfast_types::{
     ErrorCode, Fault, Lsn, NEXT_STEP, OPEN_EARLY, Position, RowSum, write_time_note,
 };
 
-use super::position::StandbyPosition;
-use super::step::Step;
-use super::{NextState, access, find_name, find_offered, silence};
+use super::cutover::record::CutoverRecord;
+use super::position::{StandbyPosition, mark_unlogged_rows};
+use super::schema_change::{NeedsRebuild, drop_leftovers};
+use super::write_order::rebuild_reading_indexes;
+use super::{NextState, access, change, find_name, find_offered, readers, silence};
 use crate::begin::make_globals;
 use crate::finish::keep_existing;
-use crate::finish::publish::end_sessions;
+use crate::load::postponed_rows;
 use crate::select::SelectedDatabase;
 use crate::select::sequence_values::sequence_values;
-use crate::{DatabaseRestore, RestoreProgress, RestoreReporter, Restorer, TargetFacts};
+use crate::{
+    DatabaseDestination, DatabaseRestore, RestoreProgress, RestoreReporter, Restorer, TargetFacts,
+};
 
 /// The phases that end the second and the third part. The application may write after the first of them.
 const DEFINED: &str = "defined";
@@ -66,6 +71,46 @@ fn check_same_state(
     };
     let message = "an earlier promotion of this standby has begun with another state";
     Err(Fault::precondition(message).hint(format!("complete it: promote as of {begun}")))
+}
+
+fn advise_rebuild(fault: Fault, position: &StandbyPosition) -> Fault {
+    if fault.cause.get::<NeedsRebuild>().is_none() {
+        return fault;
+    }
+    fault.hint(format!(
+        "promote it as of {}, let `standby add` rebuild it first, or restore the database",
+        position.time
+    ))
+}
+
+/// Names the rows that the last step has left out, or that a crash has removed since.
+async fn report_missing_rows(
+    standby: &DatabaseRestore,
+    database: &SelectedDatabase,
+    reporter: &RestoreReporter,
+) -> Result<(), Fault> {
+    let session = standby.session().await?;
+    postponed_rows::report(
+        database,
+        &DatabaseDestination::New(standby.clone()),
+        &session,
+        reporter,
+    )
+    .await?;
+    // The transaction is not committed, so that a later attempt finds the same.
+    change(&session, "BEGIN").await?;
+    if mark_unlogged_rows(&session).await? {
+        return Ok(());
+    }
+    let layouts = database.state.relations.iter().map(|it| &it.layout);
+    for layout in layouts.filter(|it| it.handling == Handling::Whole(WholeReason::Unlogged)) {
+        let what = format!(
+            "unlogged table {} lost its rows when the server crashed",
+            layout.display_name().escape_debug()
+        );
+        reporter.problem(&what, Some("restore that table"))?;
+    }
+    Ok(())
 }
 
 impl Restorer {
@@ -125,7 +170,7 @@ impl Restorer {
             .await?;
         if !done.contains(&format!("phase/{DEFINED}")) {
             // A reader's locks would hold up the definitions.
-            end_sessions(&maintenance, &database.name).await?;
+            readers::end_others(&standby.session().await?).await?;
             self.add_late(restore, database, &late, &target, layer_reader)
                 .boxed()
                 .await?;
@@ -144,9 +189,14 @@ impl Restorer {
                 )
                 .boxed()
                 .await?;
+            // The owner may have connected already. Its sessions would keep the standby's settings.
+            readers::end_others(&session).await?;
             marks.flush(&session, OPENED).await?;
         }
         drop(maintenance);
+        report_missing_rows(&standby, database, &reporter)
+            .boxed()
+            .await?;
         let views = &database.newest()?.catalog.matviews;
         restore.notes.add(format!(
             "{OPEN_EARLY}database {} can be used. Still to do: filling materialised views ({}), validating checks and foreign keys ({}), creating event triggers",
@@ -184,6 +234,9 @@ impl Restorer {
         if StandbyPosition::read(&guard).await?.is_none() {
             return Ok(None);
         }
+        if let Err(fault) = readers::check_unlocked(&guard).await {
+            restore.notes.add(format!("{}: end it", fault.message));
+        }
         // The standby must not move past the state while that is selected.
         let old = StandbyPosition::seize(&guard).await?;
         let quiet = silence(restore);
@@ -209,21 +262,6 @@ impl Restorer {
         let plan =
             Box::pin(self.plan(restore, &next.selection, &maintenance, layer_reader)).await?;
         plan.refuse()?;
-        if plan
-            .databases
-            .iter()
-            .any(|it| it.definitions.hash_early() != old.early_definitions)
-        {
-            let message = format!(
-                "the database had other definitions at {} than the standby has",
-                next.time
-            );
-            let hint = format!(
-                "promote it as of {}, let `standby add` rebuild it first, or restore the database",
-                old.time
-            );
-            return Err(Fault::precondition(message).hint(hint));
-        }
         plan.note(restore)?;
         for problem in quiet
             .notes
@@ -243,14 +281,19 @@ impl Restorer {
                 "another process has changed the standby",
             ));
         }
-        Box::pin(Step::new(self, restore, &session, &next, layer_reader).take(&mut position))
-            .await?;
+        drop_leftovers(&self.target, &session).await?;
+        let stepping = self.take_step(restore, &session, &next, &mut position, layer_reader);
+        let snapshots = stepping
+            .boxed()
+            .await
+            .map_err(|fault| advise_rebuild(fault, &old))?;
+        rebuild_reading_indexes(&session, restore, &database.newest()?.catalog.facts).await?;
         access::replace_reader(&session, position.reader.take().as_deref(), None).await?;
         access::release(&session).await?;
         position.is_promoted = true;
         position.promoted_lsn = find_lsn(restore);
         position.offered = find_offered(restore, layer_reader);
-        position.commit(&session).await?;
+        readers::commit(&self.target, &session, &position, snapshots).await?;
         Ok(Some(next))
     }
 
@@ -278,6 +321,7 @@ impl Restorer {
         )
         .await?;
         let mut values = sequence_values(database, layer_reader).await?;
+        CutoverRecord::update_sequences(&session, &mut values).await?;
         if standby.has_left_out(&session).await? {
             values = keep_existing(&session, values).await?;
         }
@@ -288,6 +332,7 @@ impl Restorer {
         if restore.options.owners && !target.is_superuser {
             standby.give_to_owner(&session).await?;
         }
+        standby.indexes(late, limits, &reporter).await?;
         standby.after(late, limits, &reporter).await?;
         standby.fill(late, &[], limits, &reporter).await?;
         standby.marks().flush(&session, DEFINED).await

@@ -9,13 +9,16 @@ use holdfast_postgres_server::layout::{Handling, Oid, WholeReason};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_state::increment::{Increment, KnownState};
 use holdfast_postgres_state::moment::ChainReader;
+use holdfast_postgres_state::table_copies::TableCopies;
 use holdfast_postgres_state::{DatabaseState, SelectedRelation, TableCheck, TableReader};
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::position::{StandbyPosition, TableRecord, hash_form, mark_unlogged_rows};
+use super::position::{StandbyPosition, TableRecord, mark_unlogged_rows};
+use super::rejected_rows::RejectedRows;
+use super::table_changes::TableChanges;
 use super::table_writer::{ApplyOutcome, TableWriter};
 use super::write_order::WriteOrder;
 use super::{NextState, change, silence};
@@ -26,6 +29,8 @@ use crate::{Marks, Restorer};
 /// Makes the server look up each staged key in its index. It has no statistics of them.
 const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";
 
+const USE_ANY_PLAN: &str = "SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on; SET LOCAL enable_mergejoin = on";
+
 pub(super) struct Step<'a> {
     restorer: &'a Restorer,
     restore: &'a LoggedRestore,
@@ -35,8 +40,11 @@ pub(super) struct Step<'a> {
     /// The same state with all of its log, once a table has needed that.
     whole: Option<NextState>,
     order: WriteOrder,
-    /// The tables for which all increments so far were exact, as the old position has them.
-    continued: BTreeMap<Oid, TableRecord>,
+    /// The tables for which all increments so far were exact.
+    continued: BTreeSet<Oid>,
+    /// The scanned tables that have new copies, each with its old ones.
+    scanned: BTreeMap<Oid, TableCopies>,
+    rejected: RejectedRows,
     unknown: BTreeSet<Oid>,
     /// Those of them that did not have the rows that they should have had.
     drifted: BTreeSet<Oid>,
@@ -58,7 +66,9 @@ impl<'a> Step<'a> {
             layer_reader,
             whole: None,
             order: WriteOrder::default(),
-            continued: BTreeMap::new(),
+            continued: BTreeSet::new(),
+            scanned: BTreeMap::new(),
+            rejected: RejectedRows::default(),
             unknown: BTreeSet::new(),
             drifted: BTreeSet::new(),
         }
@@ -81,6 +91,7 @@ impl<'a> Step<'a> {
     /// Writes the rows, and updates `position`.
     pub(super) async fn take(mut self, position: &mut StandbyPosition) -> Result<(), Fault> {
         self.order = WriteOrder::read(self.session, self.state()).await?;
+        self.rejected = RejectedRows::read(self.session, self.state()).await?;
         change(self.session, USE_INDEXES).await?;
         let is_continued = position.is_continued_by(self.next)?;
         if !is_continued {
@@ -94,12 +105,25 @@ impl<'a> Step<'a> {
                 &layers[layers.partition_point(|it| it.catalog.end <= position.layer_end)..];
             self.distrust_mended(new_layers);
             Box::pin(self.apply_increments(position.known())).await?;
+            Box::pin(self.apply_copies()).await?;
+            // The cause of a rejection may be gone.
+            if self.is_promotion() || !new_layers.is_empty() {
+                self.unknown.extend(self.rejected.lacking.keys());
+            }
             if !self.is_promotion() && Box::pin(self.find_drift(new_layers)).await? {
                 position.compared_at = self.next.time;
             }
         }
         Box::pin(self.correct_unknown()).await?;
-        for oid in self.continued.keys().filter(|_| self.is_promotion()) {
+        change(self.session, USE_ANY_PLAN).await?;
+        let unread = self.state().newest()?.catalog.left_out.unread.keys().next();
+        let unread = unread.map(|it| format!("the backup could not read {}", it.escape_debug()));
+        position.shortfall = self.rejected.lacking.values().next().cloned().or(unread);
+        for oid in self
+            .continued
+            .difference(&self.unknown)
+            .filter(|_| self.is_promotion())
+        {
             self.judge(TableCheck::of(self.state(), self.relation(*oid)?)?.check_later_layers())?;
         }
         self.restore.steps.clear();
@@ -116,15 +140,22 @@ impl<'a> Step<'a> {
         for (oid, new) in records {
             let is_unlogged =
                 self.relation(oid)?.layout.handling == Handling::Whole(WholeReason::Unlogged);
-            let is_same = |old: &&TableRecord| {
-                old.form == new.form
-                    && old.copies == new.copies
-                    && (has_unlogged_rows || !is_unlogged)
-            };
-            match position.tables.get(&oid).filter(is_same) {
-                Some(old) if old.copies.is_some() => {}
-                Some(old) => drop(self.continued.insert(oid, old.clone())),
-                None => self.give_up(oid),
+            let is_same =
+                |old: &&TableRecord| old.form == new.form && (has_unlogged_rows || !is_unlogged);
+            match (
+                position
+                    .tables
+                    .get(&oid)
+                    .filter(is_same)
+                    .map(|it| &it.copies),
+                &new.copies,
+            ) {
+                (Some(None), None) => drop(self.continued.insert(oid)),
+                (Some(Some(old)), Some(new)) if old == new => {}
+                (Some(Some(old)), Some(new)) if old.count_shared(new) > 0 => {
+                    drop(self.scanned.insert(oid, old.clone()))
+                }
+                _ => self.give_up(oid),
             }
         }
         Ok(())
@@ -136,13 +167,14 @@ impl<'a> Step<'a> {
     }
 
     fn give_up_all(&mut self) {
-        self.unknown
-            .extend(std::mem::take(&mut self.continued).into_keys());
+        self.unknown.append(&mut self.continued);
     }
 
     fn note_drift(&mut self, table: Oid) {
         self.give_up(table);
-        self.drifted.insert(table);
+        if !self.rejected.concern(table) {
+            self.drifted.insert(table);
+        }
     }
 
     /// Gives up the tables for which a layer has found that the chain was wrong.
@@ -150,7 +182,7 @@ impl<'a> Step<'a> {
         for mismatch in layers.iter().flat_map(|it| &it.catalog.mismatches) {
             match split_relation_id(mismatch.relation).1 {
                 Oid(0) => self.give_up_all(),
-                table if self.continued.contains_key(&table) => self.give_up(table),
+                table if self.continued.contains(&table) => self.give_up(table),
                 _ => {}
             }
         }
@@ -171,41 +203,71 @@ impl<'a> Step<'a> {
             if known.commits.whole_until() >= layer.catalog.end || self.continued.is_empty() {
                 continue;
             }
-            match Box::pin(Increment::read_to_layer(chain, &layers[..=place], &known)).await? {
-                Some(increment) => self.apply(&increment).await?,
-                None => self.give_up_all(),
-            }
+            let exact =
+                Box::pin(Increment::read_to_layer(chain, &layers[..=place], &known)).await?;
+            let mut others = self.continued.clone();
+            others.retain(|oid| exact.as_ref().is_none_or(|it| it.table(*oid).is_none()));
+            let overlapping =
+                Box::pin(Increment::read_overlapping(chain, layer, &known, &others)).await?;
+            self.apply(&Vec::from_iter(exact.into_iter().chain(overlapping)))
+                .await?;
             known.commits.fill_until(layer.catalog.end);
         }
         if let Some(increment) = self.state().increment_of_log()? {
-            self.apply(&increment).await?;
+            self.apply(&[increment]).await?;
         }
         Ok(())
     }
 
-    async fn apply(&mut self, increment: &Increment) -> Result<(), Fault> {
-        for oid in self.order.sort(self.continued.keys()) {
-            let outcome = match increment.table(oid) {
-                Some(entry) if hash_form(&entry.layout)? == self.continued[&oid].form => {
-                    if entry.truncated.is_none() && increment.rows_of(oid).1 == 0 {
-                        continue;
-                    }
-                    // The unknown tables get their rows later.
-                    if self.order.reads_others(oid) && !self.unknown.is_empty() {
-                        ApplyOutcome::Unable
-                    } else {
-                        Box::pin(self.open_writer(oid).await?.apply(increment, entry)).await?
-                    }
+    /// Gives each table the one of some increments that covers it.
+    async fn apply(&mut self, increments: &[Increment]) -> Result<(), Fault> {
+        for oid in self.order.sort(&self.continued) {
+            let layout = &self.relation(oid)?.layout;
+            let outcome = match increments
+                .iter()
+                .find_map(|it| TableChanges::find(it, layout, self.state()))
+            {
+                Some(changes) if changes.is_empty() => continue,
+                Some(changes) if self.can_change(oid) => {
+                    Box::pin(self.open_writer(oid).await?.apply(&changes)).await?
                 }
                 _ => ApplyOutcome::Unable,
             };
-            match outcome {
-                ApplyOutcome::Applied => {}
-                ApplyOutcome::Unable => self.give_up(oid),
-                ApplyOutcome::Drifted => self.note_drift(oid),
-            }
+            self.record(oid, outcome);
         }
         Ok(())
+    }
+
+    async fn apply_copies(&mut self) -> Result<(), Fault> {
+        for oid in self.order.sort(self.scanned.keys()) {
+            let outcome = match self.scanned.remove(&oid).zip(self.state().point()) {
+                Some((old, point)) if self.can_change(oid) => {
+                    Box::pin(self.open_writer(oid).await?.apply_copies(
+                        &old,
+                        point,
+                        self.layer_reader,
+                    ))
+                    .await?
+                }
+                _ => ApplyOutcome::Unable,
+            };
+            self.record(oid, outcome);
+        }
+        Ok(())
+    }
+
+    /// Whether a table's changes can be written now. The scanned and unknown tables get their rows later.
+    fn can_change(&self, table: Oid) -> bool {
+        let is_last = self.unknown.is_empty() && self.scanned.is_empty();
+        (is_last || !self.order.reads_others(table)) && !self.rejected.mixed.contains(&table)
+    }
+
+    fn record(&mut self, table: Oid, outcome: ApplyOutcome) {
+        match outcome {
+            ApplyOutcome::Applied => {}
+            ApplyOutcome::Unable => self.give_up(table),
+            ApplyOutcome::Drifted => self.note_drift(table),
+        }
     }
 
     /// Sums the tables that the state's point has summed on the server, and those that new layers have found
@@ -229,7 +291,9 @@ impl<'a> Step<'a> {
         let is_comparable =
             |it: &SelectedRelation| !it.layout.has_text_columns() && it.layout.filter.is_none();
         tables.retain(|oid| {
-            self.state().relation(*oid).is_some_and(is_comparable) && !absent.contains(oid)
+            self.state().relation(*oid).is_some_and(is_comparable)
+                && !absent.contains(oid)
+                && !self.rejected.concern(*oid)
         });
         for oid in &tables - &self.unknown {
             let writer = self.open_writer(oid).await?;
@@ -251,9 +315,46 @@ impl<'a> Step<'a> {
     }
 
     async fn correct_unknown(&mut self) -> Result<(), Fault> {
+        if self.unknown.is_empty() {
+            return Ok(());
+        }
+        let known = std::mem::take(&mut self.rejected.lacking);
+        self.compare(&(&self.unknown - &self.rejected.mixed))
+            .await?;
+        self.rejected = RejectedRows::read(self.session, self.state()).await?;
+        if !self.rejected.mixed.is_disjoint(&self.unknown) {
+            self.reload(&self.rejected.mixed.clone()).await?;
+            self.rejected = RejectedRows::read(self.session, self.state()).await?;
+        }
+        // A promotion reports all of them as problems.
+        for (table, note) in &self.rejected.lacking {
+            if !known.contains_key(table) && !self.is_promotion() {
+                self.restore.notes.add(note.clone());
+            }
+        }
+        Ok(())
+    }
+
+    async fn reload(&mut self, tables: &BTreeSet<Oid>) -> Result<(), Fault> {
+        for oid in tables {
+            self.open_writer(*oid).await?.delete_all().await?;
+        }
+        for oid in tables {
+            let reader = self.open_reader(*oid).await?;
+            let writer = self.open_writer(*oid).await?;
+            self.judge(Box::pin(writer.load(&reader, self.layer_reader)).await?)?;
+        }
+        Ok(())
+    }
+
+    async fn compare(&mut self, tables: &BTreeSet<Oid>) -> Result<(), Fault> {
         let steps = &self.restore.steps;
-        steps.begin("comparing tables", self.unknown.len() as u64, 0);
-        for oid in self.order.sort(&self.unknown) {
+        steps.begin("comparing tables", tables.len() as u64, 0);
+        for oid in self.order.sort(tables) {
+            tracing::debug!(
+                table = self.relation(oid)?.layout.display_name(),
+                "a step compares a table"
+            );
             let reader = self.open_reader(oid).await?;
             let name = reader.layout.display_name();
             steps.started(&name);

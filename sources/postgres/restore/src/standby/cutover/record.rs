@@ -1,0 +1,83 @@
+//! How far a cutover has come. It is one of the standby's marks.
+
+use holdfast_postgres_layer::catalog::{from_json, to_json};
+use holdfast_postgres_schema::sequences::SequenceValue;
+use holdfast_postgres_server::session::Session;
+use holdfast_types::{Fault, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+use crate::Marks;
+use crate::standby::change;
+use crate::standby::position::StandbyPosition;
+
+const MARK: &str = "cutover";
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(in crate::standby) enum CutoverRecord {
+    /// The old database may be closed, but its sessions may have gone on.
+    Closing,
+    Closed {
+        /// The state of this time has all its commits.
+        time: Timestamp,
+        /// The transaction that has closed it. After another, it may have been open again.
+        version: String,
+        /// No lock stops a sequence, and an application may keep the numbers that it has drawn.
+        sequences: Vec<SequenceValue>,
+    },
+}
+
+impl CutoverRecord {
+    pub(super) async fn read(session: &Session) -> Result<Option<Self>, Fault> {
+        let note = Marks::of_standby().notes(session, MARK).await?.pop();
+        note.map(|(_, json)| from_json(json.as_bytes())).transpose()
+    }
+
+    pub(super) async fn store(&self, session: &Session) -> Result<(), Fault> {
+        let json = to_json(self)?;
+        change(
+            session,
+            &Marks::of_standby().replacing_statement(MARK, &String::from_utf8_lossy(&json)),
+        )
+        .await
+    }
+
+    pub(super) async fn remove(session: &Session) -> Result<(), Fault> {
+        change(
+            session,
+            &format!(
+                "DELETE FROM {} WHERE mark = '{MARK}'",
+                Marks::of_standby().table()
+            ),
+        )
+        .await
+    }
+
+    /// Gives sequences their last values, if the standby is promoted to the state of a cutover.
+    pub(in crate::standby) async fn update_sequences(
+        session: &Session,
+        values: &mut [SequenceValue],
+    ) -> Result<(), Fault> {
+        if let Some(Self::Closed {
+            time, sequences, ..
+        }) = Self::read(session).await?
+            && StandbyPosition::read(session)
+                .await?
+                .is_some_and(|it| it.offered == Some(time))
+        {
+            let mut last = BTreeMap::from_iter(
+                sequences
+                    .into_iter()
+                    .filter(|it| !it.is_unknown)
+                    .map(|it| (it.oid, it)),
+            );
+            for value in values {
+                if let Some(last) = last.remove(&value.oid) {
+                    *value = last;
+                }
+            }
+        }
+        Ok(())
+    }
+}

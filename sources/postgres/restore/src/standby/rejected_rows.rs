@@ -1,0 +1,107 @@
+//! The rows that a standby's server rejects, or puts into other partitions. A standby treats them as a restore
+//! does, and has the same marks for them.
+
+use futures::stream::BoxStream;
+use holdfast_postgres_layer::catalog::Partitions;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_state::{DatabaseState, RowBlock};
+use holdfast_types::Fault;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::table_writer::TableWriter;
+use crate::load::rejected_rows::{DIFFERENCES, copy_leniently};
+use crate::load::table_of;
+use crate::{Marks, copy};
+
+#[derive(Default)]
+pub(super) struct RejectedRows {
+    /// The tables that lack rows, each with a sentence that says so.
+    pub(super) lacking: BTreeMap<Oid, String>,
+    /// The partitions that may have each other's rows. They can only be loaded together.
+    pub(super) mixed: BTreeSet<Oid>,
+}
+
+impl RejectedRows {
+    pub(super) async fn read(session: &Session, state: &DatabaseState) -> Result<Self, Fault> {
+        let mut rejected = Self::default();
+        for (part, differences) in Marks::of_standby().row_differences(session).await? {
+            let Some(table) = table_of(&part).and_then(|oid| state.relation(oid)) else {
+                continue;
+            };
+            if !differences.partitions.is_empty() {
+                rejected
+                    .mixed
+                    .extend(list_siblings(state, table.layout.oid)?);
+            }
+            if let Some(reason) = differences.reason {
+                rejected.lacking.insert(
+                    table.layout.oid,
+                    format!(
+                        "the server rejects rows of table {}: {reason}",
+                        table.layout.display_name().escape_debug()
+                    ),
+                );
+            }
+        }
+        Ok(rejected)
+    }
+
+    pub(super) fn concern(&self, table: Oid) -> bool {
+        self.lacking.contains_key(&table) || self.mixed.contains(&table)
+    }
+}
+
+/// Returns all partitions with the same root.
+fn list_siblings(state: &DatabaseState, partition: Oid) -> Result<Vec<Oid>, Fault> {
+    let catalog = &state.newest()?.catalog;
+    let partitions = Partitions::new(catalog);
+    let parents = BTreeSet::from_iter(catalog.partitions.iter().map(|(_, parent)| *parent));
+    let trees = parents
+        .into_iter()
+        .map(|it| partitions.of(it))
+        .filter(|tree| tree.iter().any(|it| it.layout.oid == partition));
+    Ok(trees
+        .flatten()
+        .map(|it| it.layout.oid)
+        .filter(|it| state.relation(*it).is_some())
+        .collect())
+}
+
+impl TableWriter<'_> {
+    /// Inserts all rows that the table lacks, as far as the server accepts them.
+    pub(super) async fn insert_accepted<'a>(
+        &self,
+        read: impl Fn() -> BoxStream<'a, Result<RowBlock, Fault>>,
+    ) -> Result<(), Fault> {
+        let marks = Marks::of_standby();
+        let part = format!("{}/", self.layout.oid);
+        self.run(&format!(
+            "DELETE FROM {} WHERE mark LIKE '{DIFFERENCES}{part}%'",
+            marks.table()
+        ))
+        .await?;
+        if self
+            .attempt(Box::pin(copy(
+                self.session,
+                &self.target,
+                read(),
+                &self.context,
+            )))
+            .await?
+            .is_none()
+        {
+            self.run(&marks.keep_checks_statement()).await?;
+            Box::pin(copy_leniently(
+                self.session,
+                &marks,
+                &part,
+                &self.target,
+                read(),
+                &self.context,
+            ))
+            .await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,174 @@
+//! Finds the tables whose rows have come through a schema change, from the standby's own catalogs before and
+//! after it. The step compares all others.
+
+use holdfast_postgres_layer::lineage::added_values;
+use holdfast_postgres_log::carry::{ARRAY_HEADER, find_value};
+use holdfast_postgres_server::layout::{Column, FileNode, Layout, Oid};
+use holdfast_postgres_server::qualified_name::QualifiedName;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_state::DatabaseState;
+use holdfast_types::Fault;
+use std::collections::BTreeMap;
+
+use crate::standby::position::TableRecord;
+use crate::standby::readers::OldSnapshots;
+use crate::standby::source_objects::{SourceObjects, SourceTable};
+
+/// Only the columns that this transaction has written can be new.
+const COLUMNS: &str = "SELECT nspname::text, relname::text, relfilenode, attname::text, attnum,
+    CASE WHEN pg_catalog.age(a.xmin) <= 0 AND t.typsend::oid <> 0 THEN pg_catalog.anyarray_send(attmissingval) END, atthasmissing
+FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
+JOIN pg_catalog.pg_attribute a ON attrelid = c.oid JOIN pg_catalog.pg_type t ON t.oid = atttypid
+WHERE relkind = 'r' AND c.oid >= 16384 AND attnum > 0";
+
+#[derive(Default)]
+struct OwnTable {
+    file: FileNode,
+    columns: BTreeMap<String, OwnColumn>,
+}
+
+impl OwnTable {
+    fn last_column(&self) -> Option<i16> {
+        self.columns.values().map(|it| it.attnum).max()
+    }
+}
+
+struct OwnColumn {
+    attnum: i16,
+    older_rows: OlderValue,
+}
+
+/// A column's value in the rows that are older than it.
+#[derive(PartialEq, Eq)]
+enum OlderValue {
+    Null,
+    Binary(Vec<u8>),
+    Unknown,
+}
+
+pub(super) struct OwnTables(BTreeMap<QualifiedName, OwnTable>);
+
+impl OwnTables {
+    pub(super) async fn read(session: &Session) -> Result<Self, Fault> {
+        let is_converted = session.info().client_encoding != session.info().server_encoding;
+        let mut tables: BTreeMap<_, OwnTable> = BTreeMap::new();
+        for row in session.query(COLUMNS, &[]).await? {
+            let table = tables
+                .entry(QualifiedName::new(
+                    row.get::<_, &str>(0),
+                    row.get::<_, &str>(1),
+                ))
+                .or_default();
+            table.file = FileNode(row.get(2));
+            let older_rows = match row
+                .get::<_, Option<&[u8]>>(5)
+                .and_then(|it| it.get(ARRAY_HEADER..))
+            {
+                Some(value) if value.is_ascii() || !is_converted => {
+                    OlderValue::Binary(value.to_vec())
+                }
+                _ if row.get(6) => OlderValue::Unknown,
+                _ => OlderValue::Null,
+            };
+            table.columns.insert(
+                row.get(3),
+                OwnColumn {
+                    attnum: row.get(4),
+                    older_rows,
+                },
+            );
+        }
+        Ok(Self(tables))
+    }
+
+    fn find(&self, table: &SourceTable) -> Option<&OwnTable> {
+        self.0.get(&QualifiedName::new(&table.schema, &table.name))
+    }
+}
+
+pub(super) struct KeptRows<'a> {
+    /// Those before the change.
+    pub(super) objects: &'a SourceObjects,
+    pub(super) before: OwnTables,
+    pub(super) after: OwnTables,
+}
+
+impl KeptRows<'_> {
+    /// Returns the records that still hold, with the forms of a state.
+    pub(super) fn find(
+        &self,
+        records: &BTreeMap<Oid, TableRecord>,
+        state: &DatabaseState,
+    ) -> Result<BTreeMap<Oid, TableRecord>, Fault> {
+        let mut kept = BTreeMap::new();
+        for layout in state.relations.iter().map(|it| &it.layout) {
+            if let Some((record, old)) = records
+                .get(&layout.oid)
+                .zip(self.objects.tables.get(&layout.oid))
+                && record.form == old.hash()?
+                && self.has_rows(old, layout, state)
+            {
+                let form = SourceTable::of(layout).hash()?;
+                kept.insert(
+                    layout.oid,
+                    TableRecord {
+                        form,
+                        ..record.clone()
+                    },
+                );
+            }
+        }
+        Ok(kept)
+    }
+
+    fn has_rows(&self, old: &SourceTable, new: &Layout, state: &DatabaseState) -> bool {
+        let Some((before, after)) = self
+            .before
+            .find(old)
+            .zip(self.after.0.get(&new.qualified_name()))
+        else {
+            return false;
+        };
+        let added = added_values(&state.layers, new.oid).unwrap_or_default();
+        let last = before.last_column();
+        let has_values = |column: &Column, own: &OwnColumn| match old.columns.get(&column.attnum) {
+            Some(then) => before
+                .columns
+                .get(&then.name)
+                .is_some_and(|it| it.attnum == own.attnum),
+            None => {
+                let value = find_value(&added, column.attnum)
+                    .map_or(OlderValue::Null, |it| OlderValue::Binary(it.to_vec()));
+                Some(own.attnum) > last && own.older_rows == value
+            }
+        };
+        // A `regclass` may name an object that was replaced.
+        before.file == after.file
+            && !new.has_text_columns()
+            && new.columns.iter().all(|column| {
+                after
+                    .columns
+                    .get(&column.name)
+                    .is_some_and(|own| has_values(column, own))
+            })
+    }
+
+    /// Looks for a table that had another file under its name or OID, or fewer columns.
+    pub(super) fn judge_snapshots(&self, new: &SourceObjects) -> OldSnapshots {
+        let is_other = |(oid, table)| {
+            let before = self
+                .before
+                .find(self.objects.tables.get(oid).unwrap_or(table));
+            before
+                .zip(self.after.find(table))
+                .is_some_and(|(before, after)| {
+                    before.file != after.file || before.last_column() < after.last_column()
+                })
+        };
+        if new.tables.iter().any(is_other) {
+            OldSnapshots::Wrong
+        } else {
+            OldSnapshots::Right
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Which objects of the source a standby's definitions stand for. Their text does not say that: two tables or
+//! columns may swap their names, and leave it as it was.
+
+use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json, to_json};
+use holdfast_postgres_schema::{Entry, Kind};
+use holdfast_postgres_server::layout::{Column, Layout, Oid};
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+use super::change;
+use super::position::hash;
+use crate::Marks;
+
+const MARK: &str = "source objects";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SourceObjects {
+    /// The OIDs of the [alterable](is_alterable) objects, by their [titles](write_title).
+    pub(super) oids: BTreeMap<String, Oid>,
+    pub(super) tables: BTreeMap<Oid, SourceTable>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SourceTable {
+    pub(super) schema: String,
+    pub(super) name: String,
+    /// The stored columns, by their numbers.
+    pub(super) columns: BTreeMap<i16, SourceColumn>,
+    pub(super) generated: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SourceColumn {
+    pub(super) name: String,
+    pub(super) type_oid: Oid,
+    pub(super) typmod: i32,
+}
+
+/// Whether replacing an object may read rows. Any other is simply replaced when it changes.
+pub(super) fn is_alterable(entry: &Entry) -> bool {
+    matches!(
+        entry.kind(),
+        Kind::Schema | Kind::Extension | Kind::Type | Kind::Table | Kind::Index | Kind::Constraint
+    ) || matches!(
+        entry.label.as_str(),
+        "COLLATION" | "FUNCTION" | "TABLE ATTACH"
+    )
+}
+
+/// Returns what names an object in the dumps of all servers.
+pub(super) fn write_title(entry: &Entry) -> String {
+    // Only this statement has the types of an operator, and the method of a class.
+    if entry.label.starts_with("OPERATOR") {
+        return entry.drop.clone();
+    }
+    format!(
+        "{} {}.{}",
+        entry.label,
+        entry.schema.as_deref().unwrap_or_default(),
+        entry.name
+    )
+}
+
+impl SourceObjects {
+    pub(super) fn of(entries: &[Entry], catalog: &DatabaseCatalog) -> Self {
+        let tables = entries.iter().filter(|it| it.is_table());
+        let tables = BTreeMap::from_iter(tables.map(|it| ((&it.schema, &it.name), it.oid)));
+        let identify = |entry: &Entry| {
+            let oid = match entry.label.as_str() {
+                "TABLE ATTACH" => *tables.get(&(&entry.schema, &entry.name))?,
+                _ => entry.oid,
+            };
+            is_alterable(entry).then(|| (write_title(entry), oid))
+        };
+        let layouts = catalog.relations.iter().map(|it| &it.layout);
+        Self {
+            oids: entries.iter().filter_map(identify).collect(),
+            tables: layouts.map(|it| (it.oid, SourceTable::of(it))).collect(),
+        }
+    }
+
+    pub(super) async fn read(session: &Session) -> Result<Self, Fault> {
+        let note = Marks::of_standby().notes(session, MARK).await?.pop();
+        let (_, json) =
+            note.ok_or_else(|| Fault::corrupted("the standby has lost the list of its objects"))?;
+        from_json(json.as_bytes())
+    }
+
+    pub(super) async fn store(&self, session: &Session) -> Result<(), Fault> {
+        let json = to_json(self)?;
+        change(
+            session,
+            &Marks::of_standby().replacing_statement(MARK, &String::from_utf8_lossy(&json)),
+        )
+        .await
+    }
+}
+
+impl SourceTable {
+    pub(super) fn of(layout: &Layout) -> Self {
+        let describe = |column: &Column| SourceColumn {
+            name: column.name.clone(),
+            type_oid: column.type_oid,
+            typmod: column.typmod,
+        };
+        Self {
+            schema: layout.schema.clone(),
+            name: layout.name.clone(),
+            columns: layout
+                .columns
+                .iter()
+                .map(|it| (it.attnum, describe(it)))
+                .collect(),
+            generated: layout.generated.clone(),
+        }
+    }
+
+    pub(super) fn hash(&self) -> Result<String, Fault> {
+        Ok(hash(&to_json(self)?))
+    }
+}

@@ -1,0 +1,205 @@
+//! Moves a live database to its standby.
+
+use holdfast_postgres_testing::connect;
+use holdfast_tests::{Process, eventually};
+use std::process::{Command, Stdio};
+
+use super::{PATIENCE, StandbyScene};
+use crate::mishaps::scene::assert_ends;
+use crate::ordinary::compare::differences;
+
+const WRITE: &str = "INSERT INTO orders DEFAULT VALUES";
+const REOPEN: &str = "ALTER DATABASE shop ALLOW_CONNECTIONS true";
+
+impl StandbyScene {
+    fn start_cutover(&self) -> Process {
+        self.start(
+            "cutover",
+            &["--yes", "--old", &self.source.server.dsn_as("app", "shop")],
+        )
+    }
+
+    /// Starts a cutover that has its fence, and cannot go on while the standby's command is frozen.
+    async fn start_fenced(&self, keeper: &Process) -> Process {
+        let writer = connect(&self.source.server, "shop").await;
+        writer
+            .batch_execute(
+                "SET application_name = holdfast_test; BEGIN; LOCK orders IN ROW EXCLUSIVE MODE",
+            )
+            .await
+            .expect("a lock");
+        let cutover = self.start_cutover();
+        self.wait_for_session("wait_event = 'relation' AND query ~ 'SHARE ROW EXCLUSIVE'")
+            .await;
+        keeper.freeze(true);
+        writer.batch_execute("COMMIT").await.expect("a commit");
+        self.wait_for_session("state = 'idle in transaction' AND query ~ 'may_lock'")
+            .await;
+        cutover
+    }
+
+    async fn wait_for_session(&self, condition: &str) {
+        let sql = format!("SELECT count(*) FROM pg_stat_activity WHERE {condition}");
+        eventually(condition, || async {
+            (self.source.sql(&sql) == "1").then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_cutover_under_pgbench_loses_no_acknowledged_commit() {
+    let scene = StandbyScene::new().await;
+    let server = &scene.source.server;
+    let pgbench = |options: &[&str]| {
+        let mut command = Command::new(server.binaries().join("pgbench"));
+        command
+            .args(options)
+            .arg(server.dsn_as("app", "shop"))
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        command.spawn().expect("pgbench starts")
+    };
+    assert!(pgbench(&["-iq"]).wait().expect("pgbench ends").success());
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    let load = pgbench(&["-n", "-c", "8", "-R", "300", "-T", "300"]);
+    let mut cutover = scene.start_cutover();
+    assert_eq!(cutover.wait(PATIENCE), 0, "{}", cutover.log());
+
+    let output = load.wait_with_output().expect("pgbench ends");
+    let report = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let count = report
+        .lines()
+        .find_map(|it| it.strip_prefix("number of transactions actually processed: "));
+    let acknowledged: u64 = count.expect(&report).parse().expect("a number");
+    assert!(acknowledged > 0 && !report.contains("deadlock"), "{report}");
+    assert_eq!(
+        scene
+            .spare
+            .psql("shop", "SELECT count(*) FROM pgbench_history"),
+        acknowledged.to_string()
+    );
+    assert!(server.try_psql("shop", WRITE).is_err());
+    server.psql("postgres", REOPEN);
+    scene.assert_promoted();
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_old_database_goes_on_after_whatever_stops_a_cutover() {
+    let scene = StandbyScene::new().await;
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    assert_ends(&scene.run("cutover", "--old $SERVER"), 4, "add --yes");
+    assert_ends(
+        &scene.run(
+            "cutover",
+            &format!("--old '{}'", scene.spare.dsn("postgres")),
+        ),
+        4,
+        "the old server",
+    );
+
+    drop(scene.start_fenced(&keeper).await);
+    keeper.freeze(false);
+    scene.source.sql(WRITE);
+    for (server, sql, cause) in [
+        (
+            &scene.source.server,
+            "SET ROLE app; CREATE TABLE late AS SELECT 1",
+            "a definition",
+        ),
+        (
+            &scene.source.server,
+            "SET ROLE app; SELECT lo_from_bytea(0, 'late')",
+            "a large object",
+        ),
+        (
+            &scene.spare,
+            "BEGIN READ WRITE; ALTER ROLE app RENAME TO other; COMMIT",
+            "promotion begins",
+        ),
+    ] {
+        let mut cutover = scene.start_fenced(&keeper).await;
+        server.psql("shop", sql);
+        keeper.freeze(false);
+        assert_ne!(cutover.wait(PATIENCE), 0, "{}", cutover.log());
+        assert!(cutover.log().contains(cause), "{}", cutover.log());
+        scene.source.sql(WRITE);
+    }
+    scene
+        .spare
+        .psql("postgres", "ALTER ROLE other RENAME TO app");
+
+    // Once the old database is closed, the same command completes the move.
+    let cutover = scene.start_fenced(&keeper).await;
+    scene.source.sql("SELECT nextval('orders_id_seq')");
+    let reader = connect(&scene.spare, "postgres").await;
+    reader
+        .batch_execute("BEGIN; COMMENT ON DATABASE shop IS 'in the way'")
+        .await
+        .expect("a lock");
+    keeper.freeze(false);
+    eventually("the promotion begins", || async {
+        (cutover.log().matches("promotion begins").count() == 2).then_some(())
+    })
+    .await;
+    drop(cutover);
+    reader
+        .batch_execute("ROLLBACK")
+        .await
+        .expect("the lock is released");
+    assert_ends(
+        &scene.run("cutover", "--old $SERVER"),
+        0,
+        "only the promotion is left",
+    );
+    scene.source.server.psql("postgres", REOPEN);
+    assert_eq!(
+        differences(&scene.source.server, &scene.spare, "shop"),
+        [""; 0]
+    );
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn what_the_roles_cannot_lock_or_end_stops_a_cutover() {
+    let scene = StandbyScene::new().await;
+    scene.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
+    scene.source.sql("CREATE EXTENSION postgis");
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    let mut cutover = scene.start_fenced(&keeper).await;
+    scene
+        .source
+        .sql("INSERT INTO spatial_ref_sys (srid) VALUES (990001)");
+    keeper.freeze(false);
+    assert_eq!(cutover.wait(PATIENCE), 4);
+    assert!(
+        cutover.log().contains("an extension's table"),
+        "{}",
+        cutover.log()
+    );
+
+    scene.spare.psql(
+        "postgres",
+        "ALTER ROLE keeper NOSUPERUSER; REVOKE analyst FROM keeper",
+    );
+    let reader = connect(&scene.spare, "shop").await;
+    reader
+        .batch_execute("BEGIN; TABLE orders")
+        .await
+        .expect("a lock");
+    assert_ends(
+        &scene.run("cutover", "--old $SERVER --dry-run"),
+        4,
+        "has locks in the standby",
+    );
+    assert_ends(
+        &scene.run("add", "--reader analyst"),
+        1,
+        "may not disconnect",
+    );
+}

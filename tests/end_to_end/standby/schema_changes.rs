@@ -1,0 +1,176 @@
+//! A standby follows changes of definitions in place.
+
+use holdfast_postgres_testing::connect;
+use holdfast_tests::eventually;
+use std::collections::BTreeMap;
+
+use super::{ROWS, StandbyScene};
+
+/// Each paragraph is one step. A comment names the tables that it may write anew.
+const STEPS: &str = include_str!("schema_changes.sql");
+
+/// Sums all tables and views. It prefers indexes, so that a stale one shows.
+const ALL_ROWS: &str = r#"SET enable_seqscan = off;
+    SELECT oid::regclass::text COLLATE "C", md5(query_to_xml(format('SELECT sum(hashtext(to_jsonb(t)::text)) FROM %s t', oid::regclass), true, true, '')::text)
+    FROM pg_class WHERE relkind IN ('r', 'v') AND oid >= 16384 AND relnamespace::regnamespace::text !~ '^(pg_|holdfast)' ORDER BY 1"#;
+
+const DATABASES: &str = "SELECT array_agg(oid ORDER BY oid) FROM pg_database";
+
+impl StandbyScene {
+    /// Returns each table's name and its file in the standby, by its OID at the source.
+    fn list_files(&self) -> BTreeMap<String, (String, String)> {
+        let select = |column| {
+            format!("SELECT relname, {column} FROM pg_class WHERE relkind = 'r' AND oid >= 16384")
+        };
+        let (oids, files) = (
+            self.source.sql(&select("oid")),
+            self.spare.psql("shop", &select("relfilenode")),
+        );
+        let files = BTreeMap::from_iter(files.lines().filter_map(|it| it.split_once('|')));
+        let tables = oids.lines().filter_map(|it| it.split_once('|'));
+        tables
+            .map(|(name, oid)| (oid.to_owned(), (name.to_owned(), files[name].to_owned())))
+            .collect()
+    }
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn odd_changes_reload_only_the_tables_that_they_must() {
+    let scene = StandbyScene::new().await;
+    let keeper = scene.keep(&["--reader", "analyst"]);
+    scene.wait_until_equal(ROWS).await;
+    let databases = scene.spare.psql("postgres", DATABASES);
+    let mut before = scene.list_files();
+    let mut needless = Vec::new();
+    for step in STEPS.split("\n\n") {
+        let role = if step.starts_with("VACUUM") {
+            ""
+        } else {
+            "SET ROLE app;"
+        };
+        scene.source.sql(&format!("{role}{step}"));
+        scene.wait_for_present(&keeper).await;
+        assert_eq!(
+            scene
+                .spare
+                .psql("shop", &format!("SET ROLE analyst; {ALL_ROWS}")),
+            scene.source.sql(ALL_ROWS),
+            "{step}"
+        );
+        assert_eq!(
+            scene.spare.psql("postgres", DATABASES),
+            databases,
+            "{step}\n{}",
+            keeper.log_tail()
+        );
+        let after = scene.list_files();
+        for (oid, (name, file)) in &after {
+            if before.get(oid).is_some_and(|(_, old)| old != file)
+                && !step.starts_with(&format!("-- reloads: {name}\n"))
+            {
+                needless.push(format!("{name}: {step}"));
+            }
+        }
+        before = after;
+    }
+    assert_eq!(needless, [""; 0]);
+    assert!(!keeper.log().contains("differed"), "{}", keeper.log());
+    scene.name_point("last");
+    scene.run("promote", "--as-of last").assert_ok();
+    scene.assert_promoted();
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_large_table_gets_a_column_without_a_write_and_a_reader_cannot_prevent_it() {
+    let scene = StandbyScene::new().await;
+    scene.source.sql("SET ROLE app; CREATE TABLE large (id int PRIMARY KEY, filler char(1000)); INSERT INTO large SELECT generate_series(1, 20000), ''");
+    scene.wait_for_incremental().await;
+    let keeper = scene.keep(&["--reader", "analyst"]);
+    scene.wait_for_present(&keeper).await;
+    let version = "SELECT xmin FROM large WHERE id = 9";
+    let loaded = scene.spare.psql("shop", version);
+    let reader = connect(&scene.spare, "shop").await;
+    scene.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
+    reader
+        .batch_execute("BEGIN; TABLE large LIMIT 1")
+        .await
+        .expect("a lock");
+    scene.source.sql(
+        "UPDATE large SET filler = 'before' WHERE id = 1; ALTER TABLE large ADD born timestamptz NOT NULL DEFAULT now();
+         ALTER TABLE large ALTER born DROP DEFAULT; UPDATE large SET born = 'epoch' WHERE id = 2",
+    );
+    scene.wait_for_present(&keeper).await;
+    assert!(reader.batch_execute("COMMIT").await.is_err());
+    assert_eq!(
+        scene.spare.psql("shop", ALL_ROWS),
+        scene.source.sql(ALL_ROWS)
+    );
+    assert_eq!(scene.spare.psql("shop", version), loaded);
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_killed_rehearsal_leaves_nothing_and_a_promotion_goes_back_before_a_migration() {
+    let scene = StandbyScene::new().await;
+    let mut keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    let databases = scene.spare.psql("postgres", DATABASES);
+    let good = scene.source.sql(ALL_ROWS);
+    scene.name_point("good");
+    scene
+        .source
+        .sql("DROP TABLE lines CASCADE; ALTER TABLE orders DROP place CASCADE; CREATE TABLE idle (n int) PARTITION BY LIST (n)");
+    scene.wait_for_present(&keeper).await;
+    // This holds up the standby's dump.
+    let reader = connect(&scene.spare, "shop").await;
+    reader
+        .batch_execute("BEGIN READ WRITE; LOCK idle")
+        .await
+        .expect("a lock");
+    scene.source.sql("CREATE TABLE more ()");
+    eventually("a rehearsal is under way", || async {
+        (scene.spare.psql("postgres", DATABASES) != databases).then_some(())
+    })
+    .await;
+    keeper.kill();
+    reader
+        .batch_execute("ROLLBACK")
+        .await
+        .expect("the lock is released");
+    scene.run("promote", "--as-of good").assert_ok();
+    assert_eq!(scene.spare.psql("shop", ALL_ROWS), good);
+    assert_eq!(scene.spare.psql("postgres", DATABASES), databases);
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_values() {
+    let scene = StandbyScene::new().await;
+    scene.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    let reading = async {
+        let sql = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_sleep(0.1);
+            DO $$ BEGIN ASSERT (SELECT count(*) FROM lines WHERE lines IS NOT NULL) = 2; END $$; COMMIT";
+        loop {
+            if let Err(error) = connect(&scene.spare, "shop").await.batch_execute(sql).await {
+                assert!(!format!("{error:?}").contains("assertion"), "{error:?}");
+            }
+        }
+    };
+    let migrating = async {
+        for action in [
+            "ADD is_open bool NOT NULL DEFAULT true",
+            "ALTER order_id TYPE bigint",
+        ] {
+            scene.source.sql(&format!("ALTER TABLE lines {action}"));
+            scene.wait_for_present(&keeper).await;
+        }
+    };
+    tokio::select! {
+        () = reading => {}
+        () = migrating => {}
+    }
+}
