@@ -88,7 +88,7 @@ impl DryRunView {
             .flat_map(|it| &it.check)
             .flat_map(|it| &it.findings);
         let lines = findings
-            .filter(|it| it.level != CheckLevel::Fine)
+            .filter(|it| it.level != CheckLevel::Fine && !it.object.ends_with(": restore point"))
             .map(|it| match &it.remedy {
                 Some(remedy) => format!("{}: {} ({remedy})", it.object, it.what),
                 None => format!("{}: {}", it.object, it.what),

@@ -405,19 +405,20 @@ async fn a_compaction_does_not_hide_the_layer_that_the_log_continues() {
 async fn a_lost_segment_refuses_restores_and_ends_the_chain() {
     let mut scene = Scene::new("").await;
     let collection = scene.followed.world.cluster.collection();
-    let root = collection.strip_prefix("file://").expect("a directory");
-    let log = std::path::Path::new(root).join("log");
     let first = scene.run("UPDATE orders SET state = 'lost'").await;
-    let end = scene.followed.reach(first).await.position;
+    let reported = scene.followed.reach(first).await;
+    let end = &reported.position;
     let released = format!("SELECT ({SLOT})::pg_lsn >= '{end}'");
     let is_released = || async { (scene.server.psql("postgres", &released) == "t").then_some(()) };
     eventually("the slot has released the change", is_released).await;
-    // Without its directory, an upload would fail, and the follower would find the gap first.
-    let removed = std::process::Command::new("bash")
-        .args(["-O", "globstar", "-c", "rm ./**/*.hfl"])
-        .current_dir(log)
+    // If a later upload failed, the follower would find the gap first.
+    let until: Timestamp = reported.restorable_until.parse().expect("a time");
+    let mut lost = segments_in(&collection);
+    lost.retain(|(id, _)| id.until <= until);
+    let removed = std::process::Command::new("rm")
+        .args(lost.iter().map(|(_, path)| path))
         .status();
-    assert!(removed.expect("bash starts").success());
+    assert!(removed.expect("rm starts").success());
     let time = scene
         .run("UPDATE orders SET state = 'kept' WHERE id = 1")
         .await;

@@ -23,9 +23,7 @@ impl StandbyScene {
     async fn start_fenced(&self, keeper: &Process) -> Process {
         let writer = connect(&self.source.server, "shop").await;
         writer
-            .batch_execute(
-                "SET application_name = holdfast_test; BEGIN; LOCK orders IN ROW EXCLUSIVE MODE",
-            )
+            .batch_execute("BEGIN; LOCK orders IN ROW EXCLUSIVE MODE")
             .await
             .expect("a lock");
         let cutover = self.start_cutover();
@@ -189,7 +187,7 @@ async fn what_the_roles_cannot_lock_or_end_stops_a_cutover() {
     );
     let reader = connect(&scene.spare, "shop").await;
     reader
-        .batch_execute("BEGIN; TABLE orders")
+        .batch_execute("SET application_name = report; COMMIT; BEGIN; TABLE orders")
         .await
         .expect("a lock");
     assert_ends(

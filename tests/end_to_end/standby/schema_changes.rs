@@ -155,9 +155,10 @@ async fn no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_valu
         let sql = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_sleep(0.1);
             DO $$ BEGIN ASSERT (SELECT count(*) FROM lines WHERE lines IS NOT NULL) = 2; END $$; COMMIT";
         loop {
-            if let Err(error) = connect(&scene.spare, "shop").await.batch_execute(sql).await {
-                assert!(!format!("{error:?}").contains("assertion"), "{error:?}");
+            if let Err(error) = scene.spare.try_psql("shop", sql) {
+                assert!(!error.contains("assertion"), "{error}");
             }
+            tokio::task::yield_now().await;
         }
     };
     let migrating = async {

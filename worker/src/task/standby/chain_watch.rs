@@ -36,6 +36,8 @@ pub(super) struct ChainWatch<'a> {
     /// The time of the last state.
     reached: Timestamp,
     is_at_end: bool,
+    /// The number of looks since one has found a later state.
+    vain_looks: u32,
 }
 
 impl<'a> ChainWatch<'a> {
@@ -53,12 +55,18 @@ impl<'a> ChainWatch<'a> {
             interval: None,
             reached: Timestamp::default(),
             is_at_end: false,
+            vain_looks: 0,
         }
     }
 
-    /// Returns how often the chain gets a new state.
+    /// Returns the time until the next look. It is short if the last one has just missed a state that is due.
     pub(super) fn interval(&self) -> Duration {
-        self.interval.unwrap_or(FIRST_INTERVAL)
+        let interval = self.interval.unwrap_or(FIRST_INTERVAL);
+        if self.vain_looks == 1 {
+            interval / 4
+        } else {
+            interval
+        }
     }
 
     /// Whether the last look has found nothing later than the one before.
@@ -81,6 +89,11 @@ impl<'a> ChainWatch<'a> {
             .map(|it| it.ended_by().wall)
             .chain(run.segments.last().map(|it| it.until));
         self.is_at_end = times.max() <= Some(self.reached);
+        self.vain_looks = if self.is_at_end {
+            self.vain_looks.saturating_add(1)
+        } else {
+            0
+        };
         run.segments.retain(|id| id.until <= limit);
         let state = ChainState {
             layers: self.open_layers(&chain, &base.path)?,

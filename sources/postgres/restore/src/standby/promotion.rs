@@ -249,6 +249,8 @@ impl Restorer {
             check_same_state(&old, restore, &next)?;
             return Ok(Some(next));
         }
+        CutoverRecord::check_reached(&guard, find_offered(restore, layer_reader), next.time)
+            .await?;
         if next.time < old.time && restore.job_options.promotion != Some(Promotion::Named) {
             let message = format!(
                 "the standby is as of {}, and this collection ends at {}",

@@ -54,6 +54,24 @@ impl CutoverRecord {
         .await
     }
 
+    /// Refuses the earlier state to which a restore may fall back, if a cutover has asked for this one.
+    pub(in crate::standby) async fn check_reached(
+        session: &Session,
+        asked: Option<Timestamp>,
+        reached: Timestamp,
+    ) -> Result<(), Fault> {
+        match Self::read(session).await? {
+            Some(Self::Closed { time, .. }) if asked == Some(time) && reached < time => {
+                let message = format!(
+                    "the collection has the state of {reached}, and the cutover needs that of {time}"
+                );
+                Err(Fault::precondition(message)
+                    .hint("name the collection that the standby follows, and try again"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Gives sequences their last values, if the standby is promoted to the state of a cutover.
     pub(in crate::standby) async fn update_sequences(
         session: &Session,
