@@ -22,8 +22,9 @@ const STANDBY: &str = "standby";
 const CORRECTED: &str = "of the standby differed";
 const REBUILT: &str = "cannot be changed in place";
 
-/// Describes the tables of which the standby has reported rows as left out.
-const REJECTED_ROWS: &str = "SELECT format('table %s.%s lacks rows, which the server rejects: %s', t ->> 'schema', t ->> 'name', reason)
+/// Describes the tables of which the standby has left rows out, in the words of a promotion.
+const REJECTED_ROWS: &str = "SELECT format('database standby: table %s.%s lacks %s of its rows, which the server rejects: %s',
+        t ->> 'schema', t ->> 'name', d.note::json ->> 'missing', reason)
     FROM holdfast_standby.marks d, holdfast_standby.marks o,
         LATERAL (SELECT d.note::json ->> 'reason', o.note::json -> 'tables' -> split_part(d.mark, '/', 2) OFFSET 0) AS f (reason, t)
     WHERE d.mark LIKE 'differences/%' AND o.mark = 'source objects' AND reason IS NOT NULL AND t IS NOT NULL";

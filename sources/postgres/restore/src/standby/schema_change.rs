@@ -27,7 +27,7 @@ use tokio_postgres::error::SqlState;
 use self::guess::Guess;
 use self::kept_rows::OwnTables;
 use self::properties::Property;
-use self::rehearsal::{Rehearsal, Script, Setback};
+use self::rehearsal::{Rehearsal, RehearsalError, Script};
 use self::scratch_databases::ScratchDatabases;
 use self::table_change::TableChange;
 use super::opening::set_problems_apart;
@@ -220,12 +220,12 @@ impl SchemaChange<'_> {
                     );
                     (guess.find_titles(&titles), Fault::precondition(message))
                 }
-                Err(Setback::Stuck { culprit, fault }) => {
+                Err(RehearsalError::Stuck { culprit, fault }) => {
                     change(&in_twin, "ROLLBACK").await?;
                     unchanged_twin = Some(twin);
                     (BTreeSet::from([culprit]), fault)
                 }
-                Err(Setback::Failed(fault)) => return Err(fault),
+                Err(RehearsalError::Failed(fault)) => return Err(fault),
             };
             tracing::debug!(%fault, "a guess of a schema change was wrong");
             guesses += 1;

@@ -38,7 +38,7 @@ pub(super) struct Statement {
     pub(super) sql: String,
 }
 
-pub(super) enum Setback {
+pub(super) enum RehearsalError {
     /// The server rejects a statement for this object, in every order that was tried.
     Stuck {
         culprit: PairId,
@@ -47,7 +47,7 @@ pub(super) enum Setback {
     Failed(Fault),
 }
 
-impl From<Fault> for Setback {
+impl From<Fault> for RehearsalError {
     fn from(fault: Fault) -> Self {
         Self::Failed(fault)
     }
@@ -186,7 +186,7 @@ impl<'a> Rehearsal<'a> {
     }
 
     /// Changes the twin in one transaction, as the step will change the standby.
-    pub(super) async fn perform(mut self) -> Result<Script, Setback> {
+    pub(super) async fn perform(mut self) -> Result<Script, RehearsalError> {
         let wanted = Property::list(self.model).await?;
         change(self.twin, "BEGIN").await?;
         self.drop_objects().await?;
@@ -267,10 +267,10 @@ impl<'a> Rehearsal<'a> {
     }
 
     /// Fails if a statement is left for an object that cannot wait.
-    fn check_done(&self, is_due: impl Fn(&Entry) -> bool) -> Result<(), Setback> {
+    fn check_done(&self, is_due: impl Fn(&Entry) -> bool) -> Result<(), RehearsalError> {
         let mut due = self.waiting.iter().filter(|it| is_due(&it.subject.1.entry));
         let stuck = due.find_map(|it| {
-            Some(Setback::Stuck {
+            Some(RehearsalError::Stuck {
                 culprit: it.subject.0,
                 fault: it.fault.clone()?,
             })
@@ -279,12 +279,12 @@ impl<'a> Rehearsal<'a> {
     }
 
     /// Runs the statements whose names would mean other objects later.
-    async fn run_all(&mut self) -> Result<(), Setback> {
+    async fn run_all(&mut self) -> Result<(), RehearsalError> {
         self.run_waiting().await?;
         self.check_done(|_| true)
     }
 
-    async fn drop_objects(&mut self) -> Result<(), Setback> {
+    async fn drop_objects(&mut self) -> Result<(), RehearsalError> {
         let guess = self.guess;
         for subject in guess.list_dropped() {
             if let Some(sql) = write_release(subject.1) {

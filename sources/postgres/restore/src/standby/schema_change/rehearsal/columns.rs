@@ -7,7 +7,7 @@ use holdfast_types::Fault;
 use std::error::Error;
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 
-use super::{Rehearsal, Setback, read_catalog};
+use super::{Rehearsal, RehearsalError, read_catalog};
 use crate::standby::schema_change::dumped_schema::DumpedObject;
 use crate::standby::schema_change::guess::KeptObject;
 use crate::standby::schema_change::table_change::TableChange;
@@ -92,7 +92,7 @@ impl<'a> Rehearsal<'a> {
     }
 
     /// Goes through temporary names, so that columns can swap theirs.
-    pub(super) async fn rename_columns(&mut self) -> Result<(), Setback> {
+    pub(super) async fn rename_columns(&mut self) -> Result<(), RehearsalError> {
         let mut back = Vec::new();
         for (table, change) in self.list_tables() {
             if change.renamed.is_empty() {

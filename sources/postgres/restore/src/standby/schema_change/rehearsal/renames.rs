@@ -7,7 +7,7 @@ use holdfast_postgres_server::text_row::TextRow;
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
-use super::{Phase, Rehearsal, Setback, Subject, index_owners, read_catalog};
+use super::{Phase, Rehearsal, RehearsalError, Subject, index_owners, read_catalog};
 use crate::standby::schema_change::guess::{KeptObject, PairId};
 
 /// From version 18, selects the name of each `NOT NULL`.
@@ -30,7 +30,7 @@ struct Renames<'a> {
 
 impl<'a> Rehearsal<'a> {
     /// Also creates and drops schemas.
-    pub(super) async fn rename_objects(&mut self) -> Result<(), Setback> {
+    pub(super) async fn rename_objects(&mut self) -> Result<(), RehearsalError> {
         let dropped = Vec::from_iter(
             self.guess
                 .list_dropped()
