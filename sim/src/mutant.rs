@@ -52,7 +52,7 @@ pub(crate) enum Mutant {
     LaterPoint,
     /// A restore uses no complete point.
     IgnoresPoints,
-    /// The job that rebuilds a standby moves its position, and not its rows.
+    /// The job that takes a standby over moves its position, and not its rows.
     StandbySkipsStep,
     /// Production code sweeps without checking the manifest.
     SweepsAnything,

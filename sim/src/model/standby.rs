@@ -77,7 +77,9 @@ impl ModelClient {
         }
         new.end = old.end.max(chain.end());
         new.time = old.time.max(find_time(restore, layer_reader));
-        let skips = old.is_outdated && self.is(Mutant::StandbySkipsStep);
+        let skips = old.job != restore.job
+            && old.end > WalPosition::ZERO
+            && self.is(Mutant::StandbySkipsStep);
         let committing = self.change_standby(|standby| {
             if standby.position != old {
                 return Err(Fault::unavailable(
