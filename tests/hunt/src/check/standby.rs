@@ -1,5 +1,6 @@
 //! The standby of a script. It follows in the background, so its steps end anywhere in the history.
 
+use percent_encoding::percent_decode_str;
 use std::fs;
 use std::process::Command;
 use std::time::Instant;
@@ -102,7 +103,12 @@ impl Checker<'_> {
                 .map(str::to_owned),
         );
         if state.is_some() {
-            complaints.extend(Session::open(self.target(), STANDBY)?.column(REJECTED_ROWS)?);
+            let stored = Session::open(self.target(), STANDBY)?.column(REJECTED_ROWS)?;
+            complaints.extend(
+                stored
+                    .iter()
+                    .map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned()),
+            );
         } else {
             let last = lines
                 .lines()

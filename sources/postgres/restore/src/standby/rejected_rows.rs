@@ -52,6 +52,17 @@ impl RejectedRows {
     }
 }
 
+/// Returns the schemas and names that the mixed partitions had when they were loaded.
+pub(super) async fn read_mixed_names(
+    session: &Session,
+) -> Result<BTreeSet<(String, String)>, Fault> {
+    let differences = Marks::of_standby().row_differences(session).await?;
+    Ok(differences
+        .into_values()
+        .flat_map(|it| it.partitions)
+        .collect())
+}
+
 /// Returns all partitions with the same root.
 fn list_siblings(state: &DatabaseState, partition: Oid) -> Result<Vec<Oid>, Fault> {
     let catalog = &state.newest()?.catalog;

@@ -33,7 +33,8 @@ use self::table_change::TableChange;
 use super::opening::set_problems_apart;
 use super::position::StandbyPosition;
 use super::readers::{self, OldSnapshots};
-use super::source_objects::SourceObjects;
+use super::rejected_rows::read_mixed_names;
+use super::source_objects::{SourceObjects, SourceTable};
 use super::step::Step;
 use super::{NextState, access, change};
 use crate::destination::fallbacks::list_problems;
@@ -151,6 +152,12 @@ impl SchemaChange<'_> {
             after,
         };
         moved.tables = kept.find(&position.tables, &self.next.database().state)?;
+        // A partition that was dropped or detached may have had the rows of others.
+        let mixed = read_mixed_names(self.session).await?;
+        let is_mixed = |it: &SourceTable| mixed.contains(&(it.schema.clone(), it.name.clone()));
+        moved
+            .tables
+            .retain(|oid, _| !old.tables.get(oid).is_some_and(is_mixed));
         Step::new(
             self.restorer,
             self.restore,

@@ -10,8 +10,8 @@ use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::{ByteCount, Fault};
 use std::collections::BTreeSet;
 
-use crate::Marks;
 use crate::finish::comparison::is_xml;
+use crate::standby::rejected_rows::read_mixed_names;
 
 const TABLES: &str = "SELECT schemaname, tablename FROM pg_catalog.pg_tables";
 
@@ -93,8 +93,7 @@ impl Comparison {
         expected: &[TableSum],
         standby: &Session,
     ) -> Result<(), Fault> {
-        let differences = Marks::of_standby().row_differences(standby).await?;
-        let mixed = BTreeSet::from_iter(differences.into_values().flat_map(|it| it.partitions));
+        let mixed = read_mixed_names(standby).await?;
         for ((table, old), new) in self
             .compared
             .iter()
