@@ -191,8 +191,7 @@ impl Restorer {
                 return Box::pin(step.take(position, layer_reader)).await;
             }
         }
-        Box::pin(Step::new(self, restore, session, next, layer_reader).take(position)).await?;
-        Ok(OldSnapshots::Right)
+        Box::pin(Step::new(self, restore, session, next, layer_reader).take(position)).await
     }
 
     /// See [`holdfast_source::LoggedSource::read_standby_time`].

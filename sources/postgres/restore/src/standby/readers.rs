@@ -23,7 +23,7 @@ pub(super) const MAY_END: &str = "(pg_catalog.current_setting('is_superuser') = 
 const END_SESSIONS: &str = "SELECT pg_catalog.pg_terminate_backend(a.pid) FROM pg_catalog.pg_stat_activity a JOIN pg_catalog.pg_roles r ON r.oid = a.usesysid";
 
 /// What a snapshot from before a step shows after it. Definitions are not a part of snapshots.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OldSnapshots {
     /// The earlier state.
     Right,
@@ -46,12 +46,12 @@ pub(super) async fn check_reader(session: &Session, reader: &str) -> Result<(), 
 }
 
 /// Runs work in a session, and ends the sessions for whose locks it waits too long.
-pub(super) async fn overrule(
+pub(super) async fn overrule<T>(
     server: &RestoreServer,
     session: &Session,
     is_urgent: bool,
-    work: impl Future<Output = Result<(), Fault>>,
-) -> Result<(), Fault> {
+    work: impl Future<Output = Result<T, Fault>>,
+) -> Result<T, Fault> {
     let pid = read_pid(session).await?;
     let seconds = if is_urgent { 0 } else { PATIENCE.as_secs() };
     let sql = format!(
@@ -84,7 +84,8 @@ pub(super) async fn commit(
         return position.commit(session).await;
     }
     let name = &session.info().database;
-    let (gate, watcher) = (server.maintenance().await?, server.maintenance().await?);
+    let gate = server.maintenance().await?;
+    let watcher = server.maintenance().await?;
     // New connections wait behind a rename, while that waits 5 s for the step's session. It is never committed.
     let rename = format!(
         "BEGIN; ALTER DATABASE {} RENAME TO {HIDDEN}gate",

@@ -50,6 +50,23 @@ impl RejectedRows {
     pub(super) fn concern(&self, table: Oid) -> bool {
         self.lacking.contains_key(&table) || self.mixed.contains(&table)
     }
+
+    /// Returns the tables that lack rows for another reason than they did, and those that they are mixed with.
+    pub(super) fn list_new(&self, earlier: &BTreeMap<Oid, String>) -> BTreeSet<Oid> {
+        let new = self
+            .lacking
+            .iter()
+            .filter(|(table, reason)| earlier.get(table) != Some(reason));
+        self.add_mixed(new.map(|(table, _)| *table).collect())
+    }
+
+    /// Adds all mixed partitions to tables that include one.
+    pub(super) fn add_mixed(&self, mut tables: BTreeSet<Oid>) -> BTreeSet<Oid> {
+        if !tables.is_disjoint(&self.mixed) {
+            tables.extend(&self.mixed);
+        }
+        tables
+    }
 }
 
 /// Returns the schemas and names that the mixed partitions had when they were loaded.

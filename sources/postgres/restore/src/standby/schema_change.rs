@@ -158,7 +158,7 @@ impl SchemaChange<'_> {
         moved
             .tables
             .retain(|oid, _| !old.tables.get(oid).is_some_and(is_mixed));
-        Step::new(
+        let snapshots = Step::new(
             self.restorer,
             self.restore,
             self.session,
@@ -181,7 +181,7 @@ impl SchemaChange<'_> {
         new.store(self.session).await?;
         moved.early_definitions = self.definitions.hash_early(catalog)?;
         *position = moved;
-        Ok(kept.judge_snapshots(&new))
+        Ok(kept.judge_snapshots(&new).max(snapshots))
     }
 
     async fn rehearse(

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::position::{StandbyPosition, TableRecord, mark_unlogged_rows};
+use super::readers::{self, OldSnapshots};
 use super::rejected_rows::RejectedRows;
 use super::table_changes::TableChanges;
 use super::table_writer::{ApplyOutcome, TableWriter};
@@ -89,7 +90,10 @@ impl<'a> Step<'a> {
     }
 
     /// Writes the rows, and updates `position`.
-    pub(super) async fn take(mut self, position: &mut StandbyPosition) -> Result<(), Fault> {
+    pub(super) async fn take(
+        mut self,
+        position: &mut StandbyPosition,
+    ) -> Result<OldSnapshots, Fault> {
         self.order = WriteOrder::read(self.session, self.state()).await?;
         self.rejected = RejectedRows::read(self.session, self.state()).await?;
         change(self.session, USE_INDEXES).await?;
@@ -114,7 +118,7 @@ impl<'a> Step<'a> {
                 position.compared_at = self.next.time;
             }
         }
-        Box::pin(self.correct_unknown()).await?;
+        let snapshots = Box::pin(self.correct_unknown()).await?;
         change(self.session, USE_ANY_PLAN).await?;
         let unread = self.state().newest()?.catalog.left_out.unread.keys().next();
         let unread = unread.map(|it| format!("the backup could not read {}", it.escape_debug()));
@@ -128,7 +132,8 @@ impl<'a> Step<'a> {
         }
         self.restore.steps.clear();
         let reached = self.whole.as_ref().unwrap_or(self.next);
-        position.move_to(&reached.database().state, reached.time)
+        position.move_to(&reached.database().state, reached.time)?;
+        Ok(snapshots)
     }
 
     /// Finds the tables that increments may continue, and those that are unknown from the start.
@@ -314,9 +319,9 @@ impl<'a> Step<'a> {
         Ok(!tables.is_empty())
     }
 
-    async fn correct_unknown(&mut self) -> Result<(), Fault> {
+    async fn correct_unknown(&mut self) -> Result<OldSnapshots, Fault> {
         if self.unknown.is_empty() {
-            return Ok(());
+            return Ok(OldSnapshots::Right);
         }
         let known = std::mem::take(&mut self.rejected.lacking);
         self.compare(&(&self.unknown - &self.rejected.mixed))
@@ -324,26 +329,54 @@ impl<'a> Step<'a> {
         self.rejected = RejectedRows::read(self.session, self.state()).await?;
         if !self.rejected.mixed.is_disjoint(&self.unknown) {
             self.reload(&self.rejected.mixed.clone()).await?;
-            self.rejected = RejectedRows::read(self.session, self.state()).await?;
         }
+        let snapshots = Box::pin(self.renew_rejecting(&known)).await?;
         // A promotion reports all of them as problems.
         for (table, note) in &self.rejected.lacking {
             if !known.contains_key(table) && !self.is_promotion() {
                 self.restore.notes.add(note.clone());
             }
         }
-        Ok(())
+        Ok(snapshots)
+    }
+
+    /// Loads the tables into new files that reject rows for a new reason. Unlike a restore's, their indexes still
+    /// have the entries of deleted rows, and the server may fail to compare a key with those.
+    async fn renew_rejecting(
+        &mut self,
+        known: &BTreeMap<Oid, String>,
+    ) -> Result<OldSnapshots, Fault> {
+        let mut emptied = BTreeSet::new();
+        for table in self.rejected.list_new(known) {
+            let writer = self.open_writer(table).await?;
+            if readers::overrule(
+                &self.restorer.target,
+                self.session,
+                self.is_promotion(),
+                writer.truncate(),
+            )
+            .await?
+            {
+                emptied.insert(table);
+            }
+        }
+        if emptied.is_empty() {
+            return Ok(OldSnapshots::Right);
+        }
+        self.reload(&self.rejected.add_mixed(emptied)).await?;
+        Ok(OldSnapshots::Wrong)
     }
 
     async fn reload(&mut self, tables: &BTreeSet<Oid>) -> Result<(), Fault> {
         for oid in tables {
             self.open_writer(*oid).await?.delete_all().await?;
         }
-        for oid in tables {
-            let reader = self.open_reader(*oid).await?;
-            let writer = self.open_writer(*oid).await?;
+        for oid in self.order.sort(tables) {
+            let reader = self.open_reader(oid).await?;
+            let writer = self.open_writer(oid).await?;
             self.judge(Box::pin(writer.load(&reader, self.layer_reader)).await?)?;
         }
+        self.rejected = RejectedRows::read(self.session, self.state()).await?;
         Ok(())
     }
 

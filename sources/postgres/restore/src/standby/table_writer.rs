@@ -1,6 +1,4 @@
 //! Writes one table of a standby, in the transaction of a step.
-//!
-//! `TRUNCATE` is never used, because a reader with an older snapshot would see no rows.
 
 use bytes::BytesMut;
 use futures::StreamExt;
@@ -21,7 +19,9 @@ use holdfast_postgres_state::{RowBlock, new_fold};
 use holdfast_types::{ErrorCode, Fault};
 
 use crate::select::SelectedDatabase;
-use crate::{LoadTarget, LoadableValues, copy, is_rejection, set_path, without_values};
+use crate::{
+    LoadTarget, LoadableValues, copy, is_rejection, set_path, try_in_savepoint, without_values,
+};
 
 /// The temporary table for the keys or rows of a statement. Its columns are `k0`, `k1` and so on.
 pub(super) const STAGED: &str = "holdfast_staged";
@@ -170,6 +170,21 @@ impl<'a> TableWriter<'a> {
 
     pub(super) async fn delete_all(&self) -> Result<(), Fault> {
         self.run(&format!("DELETE FROM ONLY {}", self.table)).await
+    }
+
+    /// Gives the table and its indexes new files, in which older snapshots see no rows. Returns whether it could.
+    pub(super) async fn truncate(&self) -> Result<bool, Fault> {
+        // An extension's table has further rows.
+        if self.layout.filter.is_some() {
+            return Ok(false);
+        }
+        let sql = format!(
+            "SET CONSTRAINTS ALL IMMEDIATE; TRUNCATE ONLY {}",
+            self.table
+        );
+        Ok(try_in_savepoint(self.session, &self.context, &sql)
+            .await?
+            .is_none())
     }
 
     pub(super) fn write_deletion(&self, condition: &str) -> String {
