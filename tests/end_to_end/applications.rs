@@ -94,7 +94,8 @@ impl Installation {
     }
 
     fn run(&self, script: &str) {
-        let (files, port) = (&self.files, self.source.port());
+        let files = &self.files;
+        let port = self.source.port();
         let variables = format!(
             "FILES='{files}' PATH='{files}/bin':\"$PATH\" \
              PGHOST=127.0.0.1 PGPORT={port} PGUSER=app PGDATABASE={DATABASE}"

@@ -74,11 +74,10 @@ async fn a_standby_follows_the_migrations_in_place_and_is_promoted_equal_to_a_re
     let _follower = start_follower(source, directory);
     wait_for_whole_state(source, directory).await;
     let spare = start_spare();
-    let (from, to) = (directory.collection(), spare.dsn_as("keeper", DATABASE));
-    let (state, tools) = (
-        directory.path("keeper"),
-        spare.binaries().display().to_string(),
-    );
+    let from = directory.collection();
+    let to = spare.dsn_as("keeper", DATABASE);
+    let state = directory.path("keeper");
+    let tools = spare.binaries().display().to_string();
     let line = |verb| {
         [
             "standby",

@@ -22,10 +22,8 @@ impl StandbyScene {
         let select = |column| {
             format!("SELECT relname, {column} FROM pg_class WHERE relkind = 'r' AND oid >= 16384")
         };
-        let (oids, files) = (
-            self.source.sql(&select("oid")),
-            self.spare.psql("shop", &select("relfilenode")),
-        );
+        let oids = self.source.sql(&select("oid"));
+        let files = self.spare.psql("shop", &select("relfilenode"));
         let files = BTreeMap::from_iter(files.lines().filter_map(|it| it.split_once('|')));
         let tables = oids.lines().filter_map(|it| it.split_once('|'));
         tables

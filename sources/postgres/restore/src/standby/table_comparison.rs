@@ -291,7 +291,8 @@ impl TableWriter<'_> {
         let mut gone = self.start_fold("gone").await?;
         let mut digests = self.start_fold("digests").await?;
         let cancelling = self.scratch.blocking(|_| {
-            let (removed, added) = (removed.fold.finish()?, added.fold.finish()?);
+            let removed = removed.fold.finish()?;
+            let added = added.fold.finish()?;
             let mut rows = MatchedRows::new(&removed, &added);
             let nothing = Tuple::build(std::iter::empty())?;
             while let Some((key, _)) = rows.read_next(false)? {

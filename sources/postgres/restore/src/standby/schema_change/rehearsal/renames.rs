@@ -141,7 +141,8 @@ impl<'a> Rehearsal<'a> {
 
     /// Returns the keyword, the old name and the new name of an object that can be renamed.
     fn find_names(&self, kept: KeptObject<'a>) -> Option<(&'a str, &'a str, &'a str)> {
-        let (old, new) = (&kept.old.entry, &kept.new.entry);
+        let old = &kept.old.entry;
+        let new = &kept.new.entry;
         match new.label.as_str() {
             keyword @ ("COLLATION" | "DOMAIN" | "INDEX" | "TABLE" | "TYPE") => {
                 Some((keyword, &old.name, &new.name))
