@@ -136,6 +136,15 @@ impl StandbyScene {
         wait_for_time(&self.spare, "shop", self.source.now(), keeper).await;
     }
 
+    /// Waits until a promotion has given the database to its owner.
+    async fn wait_for_owner(&self) {
+        let owner = "SELECT datdba::regrole FROM pg_database WHERE datname = 'shop'";
+        eventually("the owner can connect", || async {
+            (self.spare.psql("postgres", owner) == "app").then_some(())
+        })
+        .await;
+    }
+
     fn assert_promoted(&self) {
         assert_eq!(
             differences(&self.source.server, &self.spare, "shop"),
@@ -375,26 +384,24 @@ async fn a_standby_outlives_its_dropped_database() {
 #[ignore = "long"]
 async fn columns_and_indexes_that_read_a_table_see_its_rows() {
     let scene = StandbyScene::new().await;
-    scene.source.sql(
-        "SET ROLE app; CREATE FUNCTION name_of(int) RETURNS text IMMUTABLE LANGUAGE plpgsql
-             AS 'BEGIN RETURN (SELECT name FROM public.names WHERE id = $1); END';
-         CREATE TABLE stored (id int PRIMARY KEY, name text GENERATED ALWAYS AS (name_of(id)) STORED);
-         CREATE TABLE indexed (id int PRIMARY KEY); CREATE INDEX ON indexed (name_of(id));
-         CREATE TABLE names (id int PRIMARY KEY, name text)",
-    );
+    scene.source.sql(concat!(
+        "SET ROLE app;",
+        include_str!("../../sources/postgres/tests/ordinary/functions_that_read_tables.sql")
+    ));
     scene.wait_for_layer().await;
     let _keeper = scene.keep(&[]);
-    let rows = "SET enable_seqscan = off; TABLE stored ORDER BY 1; SELECT count(*) FROM indexed WHERE name_of(id) = 'x'";
+    let rows = "SET enable_seqscan = off; TABLE bills ORDER BY 1; SELECT count(*) FROM parcels WHERE rate_of(id) = 7";
     scene.wait_until_equal(rows).await;
-    for id in 1..=3 {
+    for id in 2..=4 {
         scene.source.sql(&format!(
-            "BEGIN; INSERT INTO names VALUES ({id}, 'x'); INSERT INTO stored VALUES ({id}); INSERT INTO indexed VALUES ({id}); COMMIT"
+            r#"BEGIN; INSERT INTO "Zone Rates" VALUES ({id}, 7); INSERT INTO prices VALUES ({id});
+               INSERT INTO parcels VALUES ({id}); INSERT INTO bills VALUES ({id}); COMMIT"#
         ));
         scene.wait_until_equal(rows).await;
     }
     scene
         .source
-        .sql("UPDATE names SET name = 'y'; REINDEX TABLE indexed");
+        .sql(r#"UPDATE "Zone Rates" SET rate = 8; REINDEX TABLE parcels"#);
     scene.name_point("last");
     scene.run("promote", "--as-of last").assert_ok();
     assert_eq!(scene.spare.psql("shop", rows), scene.source.sql(rows));
@@ -446,11 +453,7 @@ async fn a_session_that_came_in_during_the_promotion_does_not_stay_read_only() {
         .expect("a lock");
     scene.name_point("last");
     let mut promoter = scene.start("promote", &["--as-of", "last"]);
-    let owner = "SELECT datdba::regrole FROM pg_database WHERE datname = 'shop'";
-    eventually("the owner can connect", || async {
-        (scene.spare.psql("postgres", owner) == "app").then_some(())
-    })
-    .await;
+    scene.wait_for_owner().await;
     let dsn = scene
         .spare
         .dsn_as("app", "shop")
@@ -465,4 +468,35 @@ async fn a_session_that_came_in_during_the_promotion_does_not_stay_read_only() {
         .expect("the lock is released");
     assert_eq!(promoter.wait(PATIENCE), 0, "{}", promoter.log());
     assert!(early.execute("SELECT 1").await.is_err());
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_promotion_names_the_unlogged_table_that_a_crash_has_emptied() {
+    let scene = StandbyScene::new().await;
+    scene
+        .source
+        .sql("SET ROLE app; CREATE UNLOGGED TABLE carts AS SELECT 1");
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    drop(keeper);
+    // This holds the promotion up after its last step.
+    let reader = connect(&scene.spare, "shop").await;
+    reader
+        .batch_execute("BEGIN; TABLE lines")
+        .await
+        .expect("a lock");
+    scene.name_point("last");
+    let promoter = scene.start("promote", &["--as-of", "last"]);
+    scene.wait_for_owner().await;
+    drop(promoter);
+    scene.spare.psql("postgres", "CHECKPOINT");
+    scene.spare.kill();
+    scene.spare.launch();
+    assert_ends(
+        &scene.run("promote", "--as-of last"),
+        8,
+        "public.carts lost its rows",
+    );
+    assert_eq!(scene.spare.psql("shop", ROWS), scene.source.sql(ROWS));
 }

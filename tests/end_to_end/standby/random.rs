@@ -39,7 +39,8 @@ const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'glad');
     ALTER TABLE tags REPLICA IDENTITY FULL;
     CREATE TABLE visits (n int KEYLESS);
     INSERT INTO visits SELECT generate_series(100, 900);
-    CREATE FUNCTION has_tag(int) RETURNS bool IMMUTABLE RETURN EXISTS (SELECT FROM tags WHERE n = $1);
+    CREATE FUNCTION count_tags(int) RETURNS int IMMUTABLE RETURN (SELECT count(*) FROM tags WHERE n = $1);
+    CREATE FUNCTION has_tag(int) RETURNS bool IMMUTABLE SET search_path FROM CURRENT LANGUAGE sql AS 'SELECT count_tags($1) > 0';
     CREATE TABLE tagged (n serial PRIMARY KEY, is_known bool GENERATED ALWAYS AS (has_tag(-n)) STORED);
     CREATE VIEW digest AS SELECT md5(string_agg(x, ' ' ORDER BY x COLLATE \"C\")) FROM (
         SELECT t::text FROM parents t UNION ALL SELECT t::text FROM children t UNION ALL SELECT t::text FROM parts t
@@ -259,7 +260,8 @@ async fn follow_events(seed: u64) {
     let mut world = World::start(seed).await;
     let is_over = Arc::new(AtomicBool::new(false));
     let writers = Vec::from_iter((0..WRITERS).map(|writer| {
-        let (source, is_over) = (world.source, Arc::clone(&is_over));
+        let source = world.source;
+        let is_over = Arc::clone(&is_over);
         tokio::task::spawn_blocking(move || write_randomly(source, writer, seed, &is_over))
     }));
     let stop = StopWriters(is_over);

@@ -27,6 +27,7 @@ use self::comparison::sum_kept;
 use self::related_objects::RelatedObjects;
 use crate::load::absent_tables::{absent, is_of_extension, is_present};
 use crate::load::postponed_rows::postponed;
+use crate::load::table_reads::TableReads;
 use crate::load::{NoProgress, OnRejection, parts_of, postponed_rows, table_of};
 use crate::plan::definitions::DatabaseSchema;
 use crate::plan::is_bare;
@@ -307,8 +308,19 @@ impl Restorer {
         let mut apart: Vec<_> = relations()
             .filter(|relation| is_apart(&relation.layout.oid))
             .collect();
+        let reads = if postponed.is_empty() {
+            TableReads::default()
+        } else {
+            TableReads::find(session).await?
+        };
         // Other rows may need those of extensions, and generated columns may need any.
-        apart.sort_by_key(|it| (!is_of_extension(it), !it.layout.generated.is_empty()));
+        apart.sort_by_cached_key(|it| {
+            (
+                !is_of_extension(it),
+                !it.layout.generated.is_empty(),
+                reads.rank(&it.layout),
+            )
+        });
         for relation in apart {
             let parts = parts_of(database, relation, layer_reader).await?;
             let is_done = |part| done.contains(&format!("part/{part}"));

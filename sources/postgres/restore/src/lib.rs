@@ -66,9 +66,9 @@ pub(crate) use load::group_copy::{TableRows, load_together};
 pub use load::large_object_writer::load_large_objects;
 pub use load::large_objects::read_chunks;
 pub use load::loadable_values::{Detour, LoadableValues};
-pub use load::postponed_rows::find_reading_tables;
 pub(crate) use load::rejected_rows::RowDifferences;
 pub use load::rejected_rows::is_check_violation;
+pub use load::table_reads::{ReadRank, TableReads};
 pub use plan::condition::{describe_misfit, enclose, try_predicate};
 pub use plan::definitions::select_definitions;
 pub use plan::{

@@ -9,6 +9,7 @@ pub(crate) mod loadable_values;
 pub(crate) mod postponed_rows;
 pub(crate) mod rejected_rows;
 mod small_tables;
+pub(crate) mod table_reads;
 
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -7,6 +7,7 @@
 use holdfast_postgres_server::layout::Oid;
 use std::collections::BTreeSet;
 
+use crate::call_graph::{CallGraph, CallNode, NodeKind};
 use crate::pg_dump::archive::Archive;
 use crate::pg_dump::entry::{Entry, EntryId, Kind};
 
@@ -19,17 +20,29 @@ pub struct LateEntries {
     pub last: BTreeSet<EntryId>,
 }
 
+fn describe_node(entry: &Entry) -> Option<CallNode<EntryId>> {
+    let name = entry.name.as_str();
+    let (kind, name) = match (entry.kind(), entry.label.as_str()) {
+        (Kind::Table | Kind::View | Kind::MaterializedView, _) => (NodeKind::Relation, name),
+        (Kind::Function, _) => (NodeKind::Function, name.split('(').next()?),
+        (_, "OPERATOR") => (NodeKind::Operator, name),
+        (_, "CAST") => (NodeKind::Operator, name.rsplit([' ', '.']).next()?),
+        _ => return None,
+    };
+    let body = (kind == NodeKind::Function).then(|| entry.definition.clone());
+    Some(CallNode {
+        kind,
+        name: name.to_owned(),
+        body: body.unwrap_or_default(),
+        needs: entry.needs.clone(),
+    })
+}
+
 impl Archive {
     /// Returns what can follow, given the tables that are not needed at once.
     pub fn find_late(&self, may_wait: impl Fn(&Entry) -> bool) -> LateEntries {
-        let bodies = self.find_computing_functions();
-        let is_read = |table: &Entry| {
-            bodies
-                .iter()
-                .any(|body| body.contains(&table.name.to_lowercase()))
-        };
-        let mut late =
-            self.ids(|entry| entry.kind() == Kind::Table && may_wait(entry) && !is_read(entry));
+        let read = self.find_read_tables();
+        let mut late = &self.ids(|entry| entry.kind() == Kind::Table && may_wait(entry)) - &read;
         loop {
             let before = late.len();
             let needed = self.find_needed_early(&late);
@@ -54,19 +67,28 @@ impl Archive {
         }
     }
 
-    /// Returns the definitions of the functions that run while rows are loaded and indexed, in lower
-    /// case. The server does not record which tables those read.
-    fn find_computing_functions(&self) -> Vec<String> {
+    /// Returns the tables that functions may read while rows are loaded and indexed.
+    fn find_read_tables(&self) -> BTreeSet<EntryId> {
         let computing = self
             .entries
             .iter()
             .filter(|it| matches!(it.kind(), Kind::Table | Kind::Index | Kind::Constraint));
-        let called = BTreeSet::from_iter(computing.flat_map(|it| &it.needs));
-        let functions = self
+        let needed = BTreeSet::from_iter(computing.flat_map(|it| &it.needs));
+        let called = self.ids(|it| {
+            needed.contains(&it.id) && (it.kind() == Kind::Function || it.label == "OPERATOR")
+        });
+        let nodes = self
             .entries
             .iter()
-            .filter(|it| it.kind() == Kind::Function && called.contains(&it.id));
-        functions.map(|it| it.definition.to_lowercase()).collect()
+            .filter_map(|it| Some((it.id, describe_node(it)?)));
+        let graph = CallGraph::new(nodes.collect());
+        // No result of these is stored by a load. Most belong to defaults.
+        let mutable =
+            self.ids(|it| it.kind() == Kind::Function && !it.definition.contains("IMMUTABLE"));
+        if graph.find_reads(&called - &mutable).is_dynamic {
+            return self.ids(Entry::is_table);
+        }
+        graph.find_reads(called).relations
     }
 
     fn ids(&self, is_wanted: impl Fn(&Entry) -> bool) -> BTreeSet<EntryId> {

@@ -1,6 +1,7 @@
 //! What a database has besides its rows: definitions, globals, sequences and large objects. pg_dump
 //! dumps the definitions, and this module turns its archive into steps for our own sessions.
 
+pub mod call_graph;
 pub mod coverage;
 pub mod definition_marks;
 mod dependents;

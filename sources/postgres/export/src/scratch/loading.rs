@@ -1,7 +1,7 @@
 //! Fills a scratch database.
 
 use holdfast_postgres_restore::{
-    LoadTarget, RestoreProgress, exists, find_reading_tables, is_check_violation, is_rejection,
+    LoadTarget, RestoreProgress, TableReads, exists, is_check_violation, is_rejection,
     load_large_objects, load_noted, prefer_fast_compression,
 };
 use holdfast_postgres_schema::Plan;
@@ -21,13 +21,7 @@ impl ScratchDatabase<'_> {
         self.load_matching(ExportedTable::is_of_extension).await
     }
 
-    /// Loads all tables. Those whose generated columns may read others come last.
     pub(super) async fn load_all_tables(&mut self) -> Result<(), Fault> {
-        let reading = find_reading_tables(&self.database.session().await?).await?;
-        self.load_matching(|table| table.layout.generated.is_empty())
-            .await?;
-        self.load_matching(|table| !reading.contains(&name_of(table)))
-            .await?;
         self.load_matching(|_| true).await
     }
 
@@ -66,12 +60,14 @@ impl ScratchDatabase<'_> {
             .tables
             .iter()
             .filter(|table| self.empty.contains(&name_of(table)) && is_wanted(table));
-        let tables = Vec::from_iter(tables);
+        let mut tables = Vec::from_iter(tables);
         if tables.is_empty() {
             return Ok(());
         }
         let session = self.database.session().await?;
         prefer_fast_compression(&session).await?;
+        let reads = TableReads::find(&session).await?;
+        tables.sort_by_cached_key(|it| (!it.layout.generated.is_empty(), reads.rank(&it.layout)));
         for table in tables {
             // A table that the server has refused was reported then.
             if exists(

@@ -11,37 +11,23 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::change;
-use crate::load::postponed_rows::{
-    find_indexes_that_name_tables, find_reading_tables, find_tables_with_reading_indexes,
-};
-use crate::{set_path, try_in_savepoint};
-
-/// What may read other tables, in the order in which a restore computes it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Reader {
-    GeneratedColumn,
-    Index,
-}
+use crate::{ReadRank, TableReads, set_path, try_in_savepoint};
 
 #[derive(Default)]
 pub(super) struct WriteOrder {
-    readers: BTreeMap<Oid, Reader>,
+    readers: BTreeMap<Oid, ReadRank>,
 }
 
 impl WriteOrder {
     pub(super) async fn read(session: &Session, state: &DatabaseState) -> Result<Self, Fault> {
-        let by_column = find_reading_tables(session).await?;
-        let by_index = find_tables_with_reading_indexes(session).await?;
-        let mut readers = BTreeMap::new();
-        for layout in state.relations.iter().map(|it| &it.layout) {
-            let name = (layout.schema.clone(), layout.name.clone());
-            if by_index.contains(&name) {
-                readers.insert(layout.oid, Reader::Index);
-            } else if by_column.contains(&name) {
-                readers.insert(layout.oid, Reader::GeneratedColumn);
-            }
-        }
-        Ok(Self { readers })
+        let reads = TableReads::find(session).await?;
+        let ranks = state
+            .relations
+            .iter()
+            .map(|it| (it.layout.oid, reads.rank(&it.layout)));
+        Ok(Self {
+            readers: ranks.filter(|(_, rank)| rank.reads_tables()).collect(),
+        })
     }
 
     pub(super) fn reads_others(&self, table: Oid) -> bool {
@@ -55,7 +41,7 @@ impl WriteOrder {
     }
 }
 
-/// Builds the indexes again whose functions name a table, as a restore would. That table may have changed since
+/// Builds the indexes again whose functions may read a table, as a restore would. That table may have changed since
 /// their entries were computed.
 pub(super) async fn rebuild_reading_indexes(
     session: &Session,
@@ -63,7 +49,14 @@ pub(super) async fn rebuild_reading_indexes(
     facts: &DatabaseFacts,
 ) -> Result<(), Fault> {
     change(session, &set_path(&application_path(facts))).await?;
-    for index in find_indexes_that_name_tables(session).await? {
+    let indexes = TableReads::find(session).await?.indexes;
+    restore.steps.begin(
+        "rebuilding indexes that may read a table",
+        indexes.len() as u64,
+        0,
+    );
+    for index in indexes {
+        restore.steps.started(&index);
         let sql = format!("REINDEX INDEX {index}");
         let context = format!(
             "index {} reads a table, and may be stale",
@@ -80,6 +73,8 @@ pub(super) async fn rebuild_reading_indexes(
                 .notes
                 .problem(hide_row_values(fault).message, Some(&sql))?;
         }
+        restore.steps.ended(&index, 0);
     }
+    restore.steps.clear();
     Ok(())
 }

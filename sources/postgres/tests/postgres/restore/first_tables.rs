@@ -243,3 +243,27 @@ async fn the_functions_of_a_late_table_run_under_the_search_path_of_its_owner() 
         "{notes:?}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_that_a_function_reads_through_others_comes_first() {
+    let server = Server::of_test();
+    let database = server.create_database("reading");
+    server.psql(
+        &database,
+        include_str!("../../ordinary/functions_that_read_tables.sql"),
+    );
+    let source = member(server, "reading");
+    let mut chain = Chain::default();
+    let target = Target::Databases(vec![database.clone()]);
+    chain.backup(&source, 4791, target, false, |_| {}).await;
+    source.release(HoldId(4791)).await.expect("released");
+    let (name, restore) = with_first(4791, &database, &["bills"]);
+    restorer(server)
+        .begin(&restore, &chain)
+        .await
+        .expect("begun");
+    assert_eq!(
+        server.psql(&name, "SELECT price, to_regclass('unread') FROM bills"),
+        "14|"
+    );
+}
