@@ -201,3 +201,37 @@ async fn what_the_roles_cannot_lock_or_end_stops_a_cutover() {
         "may not disconnect",
     );
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_large_object_stops_a_cutover_if_it_is_written_or_too_long_for_the_pause() {
+    let scene = StandbyScene::new().await;
+    scene
+        .source
+        .sql("SET ROLE app; SELECT lo_put(lo_create(7), 3000000, 'end')");
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    let mut cutover = scene.start_fenced(&keeper).await;
+    scene.source.sql("SELECT lo_put(7, 2000000, 'middle')");
+    keeper.freeze(false);
+    assert_eq!(cutover.wait(PATIENCE), 4);
+    assert!(
+        cutover.log().contains("a large object"),
+        "{}",
+        cutover.log()
+    );
+    scene.source.sql(WRITE);
+
+    // This object is a hole of a terabyte, which no point should copy.
+    scene.follower.freeze(true);
+    scene
+        .source
+        .sql("SET ROLE app; SELECT lo_put(lo_create(0), 1e12::int8, 'end')");
+    let old = scene.source.server.dsn_as("app", "shop");
+    let options = format!("--old '{old}' --max-pause 2s --dry-run");
+    assert_ends(
+        &scene.run("cutover", &options),
+        4,
+        "large objects cannot be read twice",
+    );
+}

@@ -152,7 +152,7 @@ impl Cutover {
         }
         let sessions = self.old.check().await?;
         let inside = self.old.enter(Purpose::Data).await?;
-        Fence::check(&self.old).await?;
+        Fence::check(&self.old, self.limits.pause).await?;
         let clock = &self.server.env().clock;
         let began = clock.monotonic();
         let position = self.within_pause(self.wait_for_present()).await?;
@@ -186,7 +186,7 @@ impl Cutover {
             Signal::Stay.raise(&self.session).await?;
             let position = StandbyPosition::lock(&self.session).await?;
             change(&self.session, "COMMIT").await?;
-            fence.check_held().await?;
+            fence.check_quickly().await?;
             comparison.check_tables(&self.session).await?;
             comparison.check_rows(&expected, &new).await?;
             let position = require(position.filter(|it| !it.is_promoted), &self.name)?;
@@ -209,7 +209,7 @@ impl Cutover {
     ) -> Result<Timestamp, Fault> {
         CutoverRecord::Closing.store(&self.session).await?;
         let version = self.old.close(fence.pid).await?;
-        fence.check_held().await?;
+        self.within_pause(fence.check_held()).await?;
         let sequences = sequences::capture(&fence.session, &|_| true).await?;
         CutoverRecord::Closed {
             time,

@@ -8,6 +8,7 @@ use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{
     Purpose, Session, is_lock_timeout, name_holders, sql_state,
 };
+use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,6 +41,18 @@ const SUM_EXTENSION_ROWS: &str = "SELECT format('SELECT sum(hashtextextended(con
 FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig) AND relkind = 'r'
 WHERE NOT (has_table_privilege(c.oid, 'UPDATE, DELETE, TRUNCATE') AND has_schema_privilege(relnamespace, 'USAGE')) ORDER BY c.oid";
 
+const LARGE_OBJECTS: &str = "SELECT concat(oid, ' ', xmin) FROM pg_largeobject_metadata";
+
+/// Only a superuser may see which pages of them were written.
+const PAGE_VERSIONS: &str = "SELECT concat(loid, ' ', pageno, ' ', xmin) FROM pg_largeobject";
+
+/// Another role must read them. It does so by the MiB, because no value can have more than a GiB.
+const PIECE_DIGESTS: &str = "WITH RECURSIVE pieces (oid, size, is_last, digest) AS (
+    SELECT oid, 0::int8, false, ''::bytea FROM pg_largeobject_metadata
+    UNION ALL SELECT oid, size + length(piece), length(piece) < 1 << 20, sha256(piece)
+    FROM (SELECT * FROM pieces WHERE NOT is_last) AS open, lo_get(oid, size, 1 << 20) AS piece
+) SELECT concat(oid, ' ', size, digest) FROM pieces";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Table {
     oid: Oid,
@@ -66,7 +79,23 @@ async fn list_tables(session: &Session) -> Result<Vec<Table>, Fault> {
         .collect()
 }
 
-/// What can change in spite of the locks.
+async fn sum_texts(session: &Session, query: &str) -> Result<String, Fault> {
+    let sql = format!("SELECT sum(hashtextextended(x, 0)) FROM ({query}) AS texts (x)");
+    let rows = ask_within(LONG_DEADLINE, session, "the old server", &sql).await?;
+    Ok(rows.iter().map(|row| row.text(0)).collect())
+}
+
+/// Sums the contents of all large objects, which takes as long as reading them.
+async fn sum_contents(session: &Session) -> Result<String, Fault> {
+    let query = if session.info().superuser {
+        PAGE_VERSIONS
+    } else {
+        PIECE_DIGESTS
+    };
+    sum_texts(session, query).await
+}
+
+/// What can change in spite of the locks, apart from those contents.
 #[derive(Debug)]
 struct UnlockedObjects {
     definitions: BTreeMap<ObjectKey, DefinitionMark>,
@@ -76,14 +105,6 @@ struct UnlockedObjects {
 
 impl UnlockedObjects {
     async fn read(session: &Session) -> Result<Self, Fault> {
-        let contents = if session.info().superuser {
-            "SELECT concat(loid, ' ', pageno, ' ', xmin) FROM pg_largeobject"
-        } else {
-            "SELECT concat(oid, sha256(lo_get(oid))) FROM pg_largeobject_metadata"
-        };
-        let sql = format!(
-            "SELECT sum(hashtextextended(x, 0)) FROM ({contents} UNION ALL SELECT concat(oid, ' ', xmin) FROM pg_largeobject_metadata) AS l (x)"
-        );
         let mut definitions = definition_marks::read(session).await?;
         // Closing the database changes this.
         definitions.retain(|key, _| {
@@ -103,11 +124,7 @@ impl UnlockedObjects {
                 .iter()
                 .map(|row| row.text(0))
                 .collect(),
-            large_objects: ask(session, &sql)
-                .await?
-                .iter()
-                .map(|row| row.text(0))
-                .collect(),
+            large_objects: sum_texts(session, LARGE_OBJECTS).await?,
         })
     }
 }
@@ -124,14 +141,24 @@ pub(super) struct Fence {
     pub(super) session: Session,
     pub(super) pid: i32,
     unlocked: UnlockedObjects,
+    /// The sum of the large objects' contents.
+    contents: String,
 }
 
 impl Fence {
-    /// Checks the role's privileges.
-    pub(super) async fn check(database: &OldDatabase) -> Result<(), Fault> {
+    /// Checks the role's privileges, and that the pause suffices to read the large objects twice.
+    pub(super) async fn check(database: &OldDatabase, pause: Duration) -> Result<(), Fault> {
         let session = database.enter(Purpose::Control).await?;
         list_tables(&session).await?;
-        UnlockedObjects::read(&session).await.map(drop)
+        UnlockedObjects::read(&session).await?;
+        let Ok(summed) = tokio::time::timeout(pause / 2, sum_contents(&session)).await else {
+            let message = format!(
+                "the old database's large objects cannot be read twice within {} s",
+                pause.as_secs()
+            );
+            return Err(Fault::precondition(message).hint("raise --max-pause"));
+        };
+        summed.map(drop)
     }
 
     pub(super) async fn raise(database: &OldDatabase, pause: Duration) -> Result<Self, Fault> {
@@ -147,6 +174,7 @@ impl Fence {
         let tables = list_tables(&session).await?;
         lock_tables(&session, pid, &watcher, tables.clone()).await?;
         let unlocked = UnlockedObjects::read(&session).await?;
+        let contents = sum_contents(&session).await?;
         if list_tables(&session).await? != tables {
             return Err(explain_change("a definition"));
         }
@@ -154,12 +182,23 @@ impl Fence {
             session,
             pid,
             unlocked,
+            contents,
         })
     }
 
     /// Checks that nothing has changed since it was raised. Its session would have ended with its locks.
     pub(super) async fn check_held(&self) -> Result<(), Fault> {
-        let (then, now) = (&self.unlocked, UnlockedObjects::read(&self.session).await?);
+        self.check_quickly().await?;
+        if sum_contents(&self.session).await? != self.contents {
+            return Err(explain_change("a large object"));
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::check_held`], but misses a write into an existing large object.
+    pub(super) async fn check_quickly(&self) -> Result<(), Fault> {
+        let then = &self.unlocked;
+        let now = UnlockedObjects::read(&self.session).await?;
         let mut marks = now.definitions.values().zip(then.definitions.values());
         if !now.definitions.keys().eq(then.definitions.keys())
             || !marks.all(|(now, then)| now.is_same(*then))
