@@ -4,7 +4,7 @@ use holdfast_postgres_testing::connect;
 use holdfast_tests::eventually;
 use std::collections::BTreeMap;
 
-use super::{ROWS, StandbyScene};
+use super::{PATIENCE, ROWS, StandbyScene};
 
 /// Each paragraph is one step. A comment names the tables that it may write anew.
 const STEPS: &str = include_str!("schema_changes.sql");
@@ -172,4 +172,33 @@ async fn no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_valu
         () = reading => {}
         () = migrating => {}
     }
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_promotion_goes_on_if_a_rehearsal_drops_its_own_databases_meanwhile() {
+    let scene = StandbyScene::new().await;
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    drop(keeper);
+    let run = |sql: &str| scene.spare.psql("postgres", sql);
+    let oid = run("SELECT oid FROM pg_database WHERE datname = 'shop'");
+    let [model, twin] = ["a", "b"].map(|it| format!("holdfast_restore_1_0000000{it}_for{oid}"));
+    for name in [&model, &twin] {
+        run(&format!("CREATE DATABASE {name} OWNER keeper"));
+    }
+    let holder = connect(&scene.spare, "postgres").await;
+    let lock = format!("BEGIN; COMMENT ON DATABASE {model} IS 'in the way'");
+    holder.batch_execute(&lock).await.expect("a lock");
+    let mut promoter = scene.start("promote", &[]);
+    eventually("the promotion has listed both", || async {
+        (run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1").then_some(())
+    })
+    .await;
+    run(&format!("DROP DATABASE {twin}"));
+    holder
+        .batch_execute("ROLLBACK")
+        .await
+        .expect("the lock is released");
+    assert_eq!(promoter.wait(PATIENCE), 0, "{}", promoter.log());
 }

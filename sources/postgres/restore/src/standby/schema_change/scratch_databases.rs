@@ -4,7 +4,9 @@ use futures::FutureExt;
 use holdfast_postgres_schema::{
     Archive, DumpOptions, DumpTool, Lookups, Plan, PlanOptions, dump, expressions,
 };
+use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::run;
 use holdfast_types::Fault;
 
 use super::SchemaChange;
@@ -29,7 +31,13 @@ async fn read_database_oid(session: &Session) -> Result<u32, Fault> {
     Ok(session.query_one(sql, &[]).await?.get(0))
 }
 
-/// Drops the databases of interrupted rehearsals. The session holds the position's lock, so none is in use.
+/// It is one statement, because a promotion and the step that it has ended may both be doing this.
+async fn drop_database(session: &Session, name: &str) -> Result<(), Fault> {
+    let sql = format!("DROP DATABASE IF EXISTS {} WITH (FORCE)", quote(name));
+    run(session, "cannot drop the database of a rehearsal", &sql).await
+}
+
+/// Drops the databases of interrupted rehearsals. The session holds the position's lock, so none is needed.
 pub(in crate::standby) async fn drop_leftovers(
     server: &RestoreServer,
     session: &Session,
@@ -37,9 +45,7 @@ pub(in crate::standby) async fn drop_leftovers(
     let pattern = RestoreName::match_rehearsals(read_database_oid(session).await?);
     let sql = "SELECT datname::text FROM pg_catalog.pg_database WHERE datname ~ $1 AND pg_catalog.pg_has_role(datdba, 'USAGE')";
     for row in session.query(sql, &[&pattern]).await? {
-        server
-            .drop_hidden(&server.maintenance().await?, row.get(0))
-            .await?;
+        drop_database(&server.maintenance().await?, row.get(0)).await?;
     }
     Ok(())
 }
@@ -153,12 +159,9 @@ impl<'a> ScratchDatabases<'a> {
     }
 
     pub(super) async fn drop_all(self) -> Result<(), Fault> {
-        let server = &self.step.restorer.target;
-        let session = server.maintenance().await?;
+        let session = self.step.restorer.target.maintenance().await?;
         for name in &self.names {
-            if server.has_database(&session, name).await? {
-                server.drop_hidden(&session, name).await?;
-            }
+            drop_database(&session, name).await?;
         }
         Ok(())
     }
