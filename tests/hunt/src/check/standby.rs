@@ -23,12 +23,14 @@ const STANDBY: &str = "standby";
 const CORRECTED: &str = "of the standby differed";
 const REBUILT: &str = "cannot be changed in place";
 
-/// Describes the tables of which the standby has left rows out, in the words of a promotion.
-const REJECTED_ROWS: &str = "SELECT format('database standby: table %s.%s lacks %s of its rows, which the server rejects: %s',
+/// Describes the tables that the standby has left out, or rows of which, in the words of a promotion.
+const LEFT_OUT: &str = "SELECT format('database standby: table %s.%s lacks %s of its rows, which the server rejects: %s',
         t ->> 'schema', t ->> 'name', d.note::json ->> 'missing', reason)
     FROM holdfast_standby.marks d, holdfast_standby.marks o,
         LATERAL (SELECT d.note::json ->> 'reason', o.note::json -> 'tables' -> split_part(d.mark, '/', 2) OFFSET 0) AS f (reason, t)
-    WHERE d.mark LIKE 'differences/%' AND o.mark = 'source objects' AND reason IS NOT NULL AND t IS NOT NULL";
+    WHERE d.mark LIKE 'differences/%' AND o.mark = 'source objects' AND reason IS NOT NULL AND t IS NOT NULL
+    UNION ALL SELECT 'database standby: ' || regexp_replace(note, '(\u{1f}|%1F).*', '') FROM holdfast_standby.marks
+    WHERE mark LIKE 'problem/%' AND note ~ '^table .* is missing: '";
 
 impl Checker<'_> {
     fn prepare_standby(&self, verb: &str) -> Command {
@@ -65,14 +67,17 @@ impl Checker<'_> {
     }
 
     /// Returns the standby's state, once it has passed a mark. A rebuild may end the session.
-    fn try_standby(&self, mark: &Mark) -> Option<State> {
+    fn try_standby(&self, mark: &Mark) -> Result<State> {
         let sql = format!(
             "SELECT (note::json ->> 'time')::int8 >= extract(epoch FROM timestamptz '{}') * 1e6 \
              FROM holdfast_standby.marks WHERE mark = 'position'",
             mark.time
         );
-        let session = Session::open(self.target(), STANDBY).ok()?;
-        (session.value(&sql).ok()? == "t").then(|| State::read(&session).ok())?
+        let session = Session::open(self.target(), STANDBY)?;
+        if session.value(&sql)? != "t" {
+            return Err(format!("it is before {}", mark.time).into());
+        }
+        State::read(&session)
     }
 
     pub(super) fn read_standby(&mut self, mark: &Mark) -> Result<Reading> {
@@ -83,7 +88,7 @@ impl Checker<'_> {
         let (state, lines) = loop {
             let state = self.try_standby(mark);
             let keeper = self.keeper.as_mut().ok_or("no command keeps the standby")?;
-            if state.is_some() || keeper.has_ended()? || started.elapsed() > DEADLINE {
+            if state.is_ok() || keeper.has_ended()? || started.elapsed() > DEADLINE {
                 break (state, keeper.read_new_errors()?);
             }
             std::thread::sleep(POLL * 20);
@@ -102,23 +107,26 @@ impl Checker<'_> {
                 .filter(|it| it.contains(CORRECTED))
                 .map(str::to_owned),
         );
-        if state.is_some() {
-            let stored = Session::open(self.target(), STANDBY)?.column(REJECTED_ROWS)?;
+        if let Err(cause) = &state {
+            let hindrance = lines
+                .lines()
+                .rfind(|it| it.starts_with("error") || it.contains("waiting:"));
+            let status = hindrance.or(lines.lines().next_back()).unwrap_or_default();
+            complaints.push(format!(
+                "the standby does not reach the present state: {cause}: {status}"
+            ));
+        } else {
+            let stored = Session::open(self.target(), STANDBY)?.column(LEFT_OUT)?;
             complaints.extend(
                 stored
                     .iter()
                     .map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned()),
             );
-        } else {
-            let last = lines
-                .lines()
-                .rfind(|it| it.starts_with("error") || it.contains("waiting:"));
-            complaints.push(format!(
-                "the standby does not reach the present state: {}",
-                last.unwrap_or_default()
-            ));
         }
-        Ok(Reading { state, complaints })
+        Ok(Reading {
+            state: state.ok(),
+            complaints,
+        })
     }
 
     pub(super) fn promote_standby(&mut self, mark: &Mark) -> Result<Reading> {
