@@ -109,6 +109,11 @@ impl ValueShape {
         self.contains(&|shape| matches!(shape, Self::Array(_) | Self::Record(_)))
     }
 
+    /// Whether an index finds each of its values. A `cube` with NaN equals every other, so they have no order.
+    pub fn has_order(&self) -> bool {
+        !self.contains(&|shape| *shape == Self::Scalar(ScalarKind::Cube))
+    }
+
     /// Returns the texts of the placeholders that its loadable values may have.
     pub fn list_placeholders(&self) -> Vec<String> {
         let kinds = ScalarKind::WITH_PLACEHOLDER.into_iter();

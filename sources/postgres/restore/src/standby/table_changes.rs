@@ -266,8 +266,11 @@ impl TableWriter<'_> {
         finding.await
     }
 
-    /// Returns `None` if the key's index is missing.
+    /// Returns `None` if the key's index is missing, or may miss a row.
     async fn write_key_conditions(&self) -> Result<Option<KeyConditions>, Fault> {
+        if !self.has_ordered_key {
+            return Ok(None);
+        }
         let name = literal(&qualified(&self.layout.schema, &self.layout.name));
         let sql = format!("SELECT {name}::pg_catalog.regclass::pg_catalog.oid");
         let oid = Oid(self.session.query_one(&sql, &[]).await?.get(0));

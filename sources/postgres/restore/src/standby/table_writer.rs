@@ -15,6 +15,7 @@ use holdfast_postgres_server::layout::{Column, Layout, Oid};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, run};
 use holdfast_postgres_server::tuple::Tuple;
+use holdfast_postgres_server::value_shape::ValueShape;
 use holdfast_postgres_state::{RowBlock, new_fold};
 use holdfast_types::{ErrorCode, Fault};
 
@@ -48,6 +49,7 @@ pub(super) struct TableWriter<'a> {
     pub(super) layout: &'a Layout,
     pub(super) scratch: ScratchDir,
     pub(super) identity: RowIdentity,
+    pub(super) has_ordered_key: bool,
     pub(super) target: LoadTarget,
     /// The spelling of statements that run in the rows' encoding.
     pub(super) spelling: Spelling,
@@ -91,6 +93,9 @@ impl<'a> TableWriter<'a> {
             layout,
             scratch,
             identity: catalog.identity_of(layout),
+            has_ordered_key: layout
+                .key_columns()
+                .all(|it| ValueShape::of_column(it, catalog.shapes.as_ref()).has_order()),
             target,
             spelling,
             table: spelling.qualified(&layout.schema, &layout.name),
