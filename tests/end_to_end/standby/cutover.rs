@@ -36,10 +36,11 @@ impl StandbyScene {
         cutover
     }
 
+    /// It looks from another database, because a superuser's session in the old one stops a cutover.
     async fn wait_for_session(&self, condition: &str) {
         let sql = format!("SELECT count(*) FROM pg_stat_activity WHERE {condition}");
         eventually(condition, || async {
-            (self.source.sql(&sql) == "1").then_some(())
+            (self.source.server.psql("postgres", &sql) == "1").then_some(())
         })
         .await;
     }
