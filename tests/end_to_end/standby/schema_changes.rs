@@ -202,3 +202,33 @@ async fn a_promotion_goes_on_if_a_rehearsal_drops_its_own_databases_meanwhile() 
         .expect("the lock is released");
     assert_eq!(promoter.wait(PATIENCE), 0, "{}", promoter.log());
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_promotion_rehearses_again_after_its_sessions_were_ended() {
+    let scene = StandbyScene::new().await;
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    drop(keeper);
+    scene.source.sql("ALTER TABLE lines ADD note text");
+    scene.name_point("last");
+    // The dump of the standby waits for this.
+    let holder = connect(&scene.spare, "shop").await;
+    holder
+        .batch_execute("BEGIN READ WRITE; LOCK lines")
+        .await
+        .expect("a lock");
+    let mut promoter = scene.start("promote", &["--as-of", "last"]);
+    let end_sessions = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'keeper'
+        AND EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'relation' AND query ~ '^LOCK TABLE')";
+    eventually("the dump is ended", || async {
+        (scene.spare.psql("postgres", end_sessions) != "0").then_some(())
+    })
+    .await;
+    holder
+        .batch_execute("ROLLBACK")
+        .await
+        .expect("the lock is released");
+    assert_eq!(promoter.wait(PATIENCE), 0, "{}", promoter.log());
+    scene.assert_promoted();
+}

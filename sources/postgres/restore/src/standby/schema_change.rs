@@ -138,6 +138,8 @@ impl SchemaChange<'_> {
             .boxed()
             .await;
         scratch.drop_all().await?;
+        // Whoever ends this session to take the position also drops those databases. That needs no rebuild.
+        change(self.session, ";").await?;
         let rehearsed = rehearsed.map_err(demand_rebuild)?;
         self.commit_labels(&rehearsed.labels, position).await?;
 
