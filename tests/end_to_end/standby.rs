@@ -500,3 +500,25 @@ async fn a_promotion_names_the_unlogged_table_that_a_crash_has_emptied() {
     );
     assert_eq!(scene.spare.psql("shop", ROWS), scene.source.sql(ROWS));
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_standby_goes_on_from_an_lsn_after_the_full_of_an_idle_server() {
+    let scene = StandbyScene::new().await;
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    drop(keeper);
+    // The chain before a full may leave a standby there, if the server writes WAL between their ends.
+    scene.source.sql("CHECKPOINT");
+    let lsn = scene.source.sql("SELECT pg_current_wal_lsn() - '0/0'");
+    let sql = format!(
+        "BEGIN READ WRITE; UPDATE holdfast_standby.marks SET note = jsonb_set(note::jsonb, '{{commits,end}}', '{lsn}')
+         WHERE mark = 'position'; COMMIT"
+    );
+    scene.spare.psql("shop", &sql);
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    scene.source.sql("INSERT INTO orders DEFAULT VALUES");
+    scene.wait_until_equal(ROWS).await;
+    assert!(!keeper.log().contains("differed"), "{}", keeper.log());
+}

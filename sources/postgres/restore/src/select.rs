@@ -64,6 +64,8 @@ pub struct SelectedDatabase {
     pub state: DatabaseState,
     /// The state's time, if it is not the requested one.
     pub(crate) earlier_time: Option<Timestamp>,
+    /// Whether the state is an earlier one, after which nothing changed until the requested time.
+    pub(crate) is_quiet: bool,
     /// What the user is told about the state that the collected log gives.
     pub findings: Vec<Finding>,
     /// The source's databases that existed at the restore point, and that no layer has. Only the
@@ -90,6 +92,7 @@ impl SelectedDatabase {
             number,
             state: DatabaseState::new(layers),
             earlier_time: None,
+            is_quiet: false,
             findings: Vec::new(),
             new_databases: Vec::new(),
             name,

@@ -108,6 +108,7 @@ impl LogRestore<'_> {
                 state.describe()
             );
             selected.findings = vec![Finding::changed(RESTORE_POINT, why)];
+            selected.is_quiet = true;
             self.restore.notes.add(write_time_note(time));
             return Ok(Some(state.extension));
         }

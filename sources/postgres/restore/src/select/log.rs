@@ -122,6 +122,7 @@ impl LogRestore<'_> {
             let ended_at = selected.newest()?.catalog.ended_at;
             selected.state.is_after_idle_time =
                 covered.is_none() && self.as_of.time() > Some(ended_at);
+            selected.is_quiet = selected.state.is_after_idle_time;
             return Ok(covered.map_or(LogAddition::None, |it| LogAddition::Log(Box::new(it))));
         }
         let earlier = self.choose_earlier(selected, covered, &mut gaps).await?;

@@ -221,10 +221,12 @@ impl StandbyPosition {
     pub(super) fn is_continued_by(&self, next: &NextState) -> Result<bool, Fault> {
         let state = &next.database().state;
         let is_inside_layer = state.upto.is_some() && state.log.is_none();
+        // A quiet database has no commits between its last state and any later LSN that the standby has reached.
+        let has_all_commits = next.database().is_quiet || state.commits()?.includes(&self.commits);
         Ok(self.shares_log_with(state)?
             && (next.time >= self.time || next.is_undated)
             && !is_inside_layer
-            && state.commits()?.includes(&self.commits))
+            && has_all_commits)
     }
 
     /// Whether a state is no step back.
