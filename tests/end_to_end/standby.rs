@@ -505,6 +505,8 @@ async fn a_promotion_names_the_unlogged_table_that_a_crash_has_emptied() {
 #[ignore = "long"]
 async fn a_standby_goes_on_from_an_lsn_after_the_full_of_an_idle_server() {
     let scene = StandbyScene::new().await;
+    scene.source.sql("ALTER SYSTEM SET autovacuum = off");
+    scene.source.sql("SELECT pg_reload_conf()");
     let keeper = scene.keep(&[]);
     scene.wait_for_present(&keeper).await;
     drop(keeper);
