@@ -26,7 +26,7 @@ pub struct Contents {
     pub expressions: Option<Vec<Expression>>,
     /// When the newest layer or point that is read was made.
     pub time: Timestamp,
-    /// Those of extensions come first, because other rows may need theirs.
+    /// Those of extensions come first, because other rows may need theirs. Those that read tables come last.
     pub tables: Vec<ExportedTable>,
     pub sequences: Vec<Sequence>,
     pub matviews: Vec<MaterializedView>,
@@ -54,6 +54,9 @@ pub struct ExportedTable {
     /// Whether a generated column may keep it from taking binary rows.
     #[serde(default)]
     pub(crate) may_reject_binary: bool,
+    /// Whether a generated column or a check may read a table.
+    #[serde(default)]
+    pub(crate) reads_tables: bool,
 }
 
 impl ExportedTable {
@@ -137,6 +140,7 @@ impl Contents {
 
         let relations = archive.relations();
         let parents: BTreeMap<Oid, Oid> = catalog.partitions.iter().copied().collect();
+        let ranks = archive.rank_reading_tables();
         let mut tables = Vec::new();
         for relation in &database.state.relations {
             let layout = relation.layout.clone();
@@ -146,11 +150,12 @@ impl Contents {
                 weight: objects.len() as u64 + 1,
                 search_path: catalog.running_path(layout.oid),
                 root,
+                reads_tables: ranks.contains_key(&layout.oid),
                 may_reject_binary: may_reject_binary(&layout, relations.get(&layout.oid).copied()),
                 layout,
             });
         }
-        tables.sort_by_key(|table| !table.is_of_extension());
+        tables.sort_by_key(|table| (!table.is_of_extension(), ranks.get(&table.layout.oid)));
 
         // The sequences of extensions have no entries.
         let is_whole = database.chosen().is_none();

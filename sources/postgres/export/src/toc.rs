@@ -172,6 +172,8 @@ impl<'a> TocBuilder<'a> {
         let relations = contents.archive.relations();
         let mut loads = BTreeMap::new();
         let mut last_of_extension = None;
+        // A table that reads others waits for all before it, also under `pg_restore -j`.
+        let mut awaited = Vec::new();
         for table in &contents.tables {
             let layout = &table.layout;
             let own = relations.get(&table.layout.oid);
@@ -189,6 +191,10 @@ impl<'a> TocBuilder<'a> {
                 .into_iter()
                 .chain(last_of_extension)
                 .collect();
+            if table.reads_tables {
+                entry.needs.append(&mut awaited);
+            }
+            awaited.push(entry.id);
             if table.root.is_some() {
                 // With this, `pg_restore -j` does not empty the partition first.
                 "-- load via partition root \n".clone_into(&mut entry.definition);

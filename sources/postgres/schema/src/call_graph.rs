@@ -3,6 +3,8 @@
 //! The server does not record what a body in quotes uses, and that may be in any language. So every name in it
 //! counts. The result may have too many tables, which only costs time.
 
+mod archive;
+
 use holdfast_postgres_server::identifier::cut;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,7 +7,6 @@
 use holdfast_postgres_server::layout::Oid;
 use std::collections::BTreeSet;
 
-use crate::call_graph::{CallGraph, CallNode, NodeKind};
 use crate::pg_dump::archive::Archive;
 use crate::pg_dump::entry::{Entry, EntryId, Kind};
 
@@ -18,24 +17,6 @@ pub struct LateEntries {
     pub all: BTreeSet<EntryId>,
     /// Those that do not come with the tables, but after them: views, for example.
     pub last: BTreeSet<EntryId>,
-}
-
-fn describe_node(entry: &Entry) -> Option<CallNode<EntryId>> {
-    let name = entry.name.as_str();
-    let (kind, name) = match (entry.kind(), entry.label.as_str()) {
-        (Kind::Table | Kind::View | Kind::MaterializedView, _) => (NodeKind::Relation, name),
-        (Kind::Function, _) => (NodeKind::Function, name.split('(').next()?),
-        (_, "OPERATOR") => (NodeKind::Operator, name),
-        (_, "CAST") => (NodeKind::Operator, name.rsplit([' ', '.']).next()?),
-        _ => return None,
-    };
-    let body = (kind == NodeKind::Function).then(|| entry.definition.clone());
-    Some(CallNode {
-        kind,
-        name: name.to_owned(),
-        body: body.unwrap_or_default(),
-        needs: entry.needs.clone(),
-    })
 }
 
 impl Archive {
@@ -67,31 +48,7 @@ impl Archive {
         }
     }
 
-    /// Returns the tables that functions may read while rows are loaded and indexed.
-    fn find_read_tables(&self) -> BTreeSet<EntryId> {
-        let computing = self
-            .entries
-            .iter()
-            .filter(|it| matches!(it.kind(), Kind::Table | Kind::Index | Kind::Constraint));
-        let needed = BTreeSet::from_iter(computing.flat_map(|it| &it.needs));
-        let called = self.ids(|it| {
-            needed.contains(&it.id) && (it.kind() == Kind::Function || it.label == "OPERATOR")
-        });
-        let nodes = self
-            .entries
-            .iter()
-            .filter_map(|it| Some((it.id, describe_node(it)?)));
-        let graph = CallGraph::new(nodes.collect());
-        // No result of these is stored by a load. Most belong to defaults.
-        let mutable =
-            self.ids(|it| it.kind() == Kind::Function && !it.definition.contains("IMMUTABLE"));
-        if graph.find_reads(&called - &mutable).is_dynamic {
-            return self.ids(Entry::is_table);
-        }
-        graph.find_reads(called).relations
-    }
-
-    fn ids(&self, is_wanted: impl Fn(&Entry) -> bool) -> BTreeSet<EntryId> {
+    pub(crate) fn ids(&self, is_wanted: impl Fn(&Entry) -> bool) -> BTreeSet<EntryId> {
         let entries = self.entries.iter().filter(|entry| is_wanted(entry));
         entries.map(|entry| entry.id).collect()
     }
