@@ -22,6 +22,7 @@ mod schedule_options;
 mod schedule_text;
 mod schedules;
 mod session;
+mod standbys;
 mod submit;
 mod targets;
 mod users;
@@ -281,6 +282,7 @@ impl Execution<'_> {
             Statement::ShowAllowedStores => self.show_allowed_stores(rows).await,
             Statement::ShowAuditLog { limit } => self.show_audit_log(limit.as_ref(), rows).await,
             Statement::ShowHolds => self.show_holds(rows).await,
+            Statement::ShowStandbys => self.show_standbys(rows).await,
             Statement::ShowWorkers => self.show_workers(rows).await,
             Statement::ShowCluster => self.show_cluster(rows).await,
             Statement::ShowCoordinators => self.show_coordinators(rows).await,

@@ -4,7 +4,7 @@ use holdfast_types::JobOption;
 
 use super::contents::ExtraColumns;
 use super::session::SqlSession;
-use super::{changes, restore_test};
+use super::{changes, restore_test, standbys};
 use crate::error::SqlError;
 use crate::query::columns_of_select;
 use crate::rows::ColumnType::{Bool, Float, Int, Json, Text, TextArray, Time};
@@ -196,6 +196,7 @@ pub(super) fn columns_of(
             ("collection", Text),
             ("chain", Text),
         ]),
+        Statement::ShowStandbys => fixed(&standbys::COLUMNS),
         Statement::ShowWorkers => fixed(&[
             ("worker_id", Text),
             ("locality", Text),

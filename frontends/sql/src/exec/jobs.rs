@@ -18,7 +18,7 @@ const DESCRIPTION: usize = 100;
 const MAX_CONCURRENT_WAITS: usize = 64;
 
 impl Execution<'_> {
-    async fn list_jobs(&self, all: bool) -> Result<Vec<v1::Job>, SqlError> {
+    pub(super) async fn list_jobs(&self, all: bool) -> Result<Vec<v1::Job>, SqlError> {
         let request = v1::ListJobsRequest {
             all,
             limit: MAX_LISTED_JOBS,

@@ -73,6 +73,7 @@ pub(crate) enum Statement {
         hold: Expr,
         force: bool,
     },
+    ShowStandbys,
     ShowWorkers,
     ShowCluster,
     ShowCoordinators,

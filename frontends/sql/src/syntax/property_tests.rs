@@ -174,6 +174,7 @@ fn expr() -> BoxedStrategy<Expr> {
 fn rows() -> BoxedStrategy<RowSource> {
     prop_oneof![
         name().prop_map(RowSource::Named),
+        Just(RowSource::Statement(Box::new(Statement::ShowStandbys))),
         Just(RowSource::Statement(Box::new(Statement::ShowWorkers))),
         vec(expr(), 1..3).prop_map(|row| RowSource::Query(Query::Values(vec![row]))),
     ]

@@ -584,3 +584,43 @@ async fn explain_tells_without_doing() {
         .filter(|asked| asked.contains("CreateSchedule"));
     assert!(made.clone().all(|asked| asked.contains("dry_run: true")) && made.count() == 1);
 }
+
+#[tokio::test]
+async fn a_standby_is_shown_once_although_a_second_job_rebuilds_it() {
+    let scene = with_jobs();
+    let status = v1::StandbyStatus {
+        as_of: "2026-11-23T19:05:00Z".to_owned(),
+        blocker: "role app does not exist".to_owned(),
+        ..v1::StandbyStatus::default()
+    };
+    for (id, database, status) in [
+        (5, "shop", Some(status)),
+        (6, "shop", None),
+        (7, "web", None),
+    ] {
+        let standby = v1::Standby {
+            database: database.to_owned(),
+            delay_seconds: 60.0,
+            lag_seconds: if status.is_some() { 4.0 } else { -1.0 },
+            status,
+        };
+        scene.cluster.put(v1::Job {
+            standby: Some(standby),
+            ..job(id, "RESTORE", "running", "")
+        });
+    }
+    let sql = "SELECT job_id, lag_seconds, as_of IS NULL, promotion_blocker FROM [SHOW STANDBYS]";
+    let blocker = Value::text("role app does not exist");
+    assert_eq!(
+        scene.rows(sql).await.rows,
+        [
+            [
+                Value::Int(5),
+                Value::Float(4.0),
+                Value::Bool(false),
+                blocker
+            ],
+            [Value::Int(7), Value::Null, Value::Bool(true), Value::Null],
+        ]
+    );
+}

@@ -239,6 +239,7 @@ impl Parser<'_> {
         }
         let whole = [
             ("SOURCES", Statement::ShowSources(None)),
+            ("STANDBYS", Statement::ShowStandbys),
             ("WORKERS", Statement::ShowWorkers),
             ("COORDINATORS", Statement::ShowCoordinators),
             ("HOLDS", Statement::ShowHolds),

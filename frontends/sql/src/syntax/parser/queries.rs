@@ -278,6 +278,7 @@ fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
             | Statement::ShowCreateSource(_)
             | Statement::CheckSource { .. }
             | Statement::ShowHolds
+            | Statement::ShowStandbys
             | Statement::ShowWorkers
             | Statement::ShowCluster
             | Statement::ShowCoordinators

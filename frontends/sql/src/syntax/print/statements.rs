@@ -266,6 +266,7 @@ impl Printer<'_, '_> {
                 self.operand(hold)?;
                 if *force { self.put(" FORCE") } else { Ok(()) }
             }
+            Statement::ShowStandbys => self.put("SHOW STANDBYS"),
             Statement::ShowWorkers => self.put("SHOW WORKERS"),
             Statement::ShowCluster => self.put("SHOW CLUSTER"),
             Statement::ShowCoordinators => self.put("SHOW COORDINATORS"),
