@@ -3,6 +3,7 @@
 use crate::scene::{FakeWorker, Scene, WorkerBehaviour, full, incremental, play, until};
 use futures::StreamExt;
 use holdfast_client::ControlApi;
+use holdfast_client::health::Health;
 use holdfast_collection::CollectionStore;
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, LayerPath};
@@ -437,5 +438,24 @@ fn a_backup_whose_objects_are_gone_fails_before_it_has_a_manifest() {
             "{error:?}"
         );
         assert!(scene.chains("memory://vault").await.is_empty());
+    });
+}
+
+#[test]
+fn health_looks_at_more_unfinished_jobs_than_a_plain_list_has() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        let mut submitted = Vec::new();
+        for number in 0..=100 {
+            let request = v1::SubmitBackupRequest {
+                collection: format!("memory://vault{number}"),
+                ..full()
+            };
+            submitted.push(scene.submit(request).await);
+        }
+        let health = Health::ask(&scene.api, v1::ListJobsRequest::default()).await;
+        let jobs = health.expect("an answer").jobs.expect("a list");
+        let oldest_first = Vec::from_iter(jobs.iter().rev().map(|job| job.id));
+        assert_eq!(oldest_first, submitted);
     });
 }

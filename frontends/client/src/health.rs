@@ -31,6 +31,8 @@ use crate::ControlApi;
 /// The timeout for listing sources, schedules and jobs. A cluster that has just lost its leader is
 /// shown without them.
 const HEALTH_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of ended jobs that are looked at, unless the caller sets a limit.
+const ENDED_JOBS: u64 = 100;
 /// The percentage of its WAL budget at which a hold is reported.
 const LOG_PERCENT: u64 = 80;
 /// The retained bytes of WAL at which a slot without a hold is reported. Nothing drops such a slot
@@ -97,15 +99,20 @@ pub struct Health {
 }
 
 impl Health {
-    /// Queries a cluster. Sources and schedules are unavailable without a leader.
+    /// Queries a cluster. Sources and schedules are unavailable without a leader. If `jobs` has no
+    /// limit, it gets one that leaves room for all unfinished jobs.
     ///
     /// # Errors
     /// No coordinator responds.
-    pub async fn ask(api: &dyn ControlApi, jobs: v1::ListJobsRequest) -> Result<Self, Fault> {
+    pub async fn ask(api: &dyn ControlApi, mut jobs: v1::ListJobsRequest) -> Result<Self, Fault> {
         let mut health = Self {
             status: api.cluster_status().await?,
             ..Self::default()
         };
+        if jobs.limit == 0 {
+            let unfinished = health.status.jobs_running + health.status.jobs_paused;
+            jobs.limit = u32::try_from(unfinished + ENDED_JOBS).unwrap_or(u32::MAX);
+        }
         if health.status.leader == 0 {
             let jobs = in_time(api.list_jobs(jobs)).await;
             health.jobs = jobs.ok().map(|list| list.jobs);

@@ -195,11 +195,11 @@ async fn perform(
 }
 
 async fn list(context: &Context) -> Result<Exit, Fault> {
-    let jobs = context
-        .client()?
-        .list_jobs(v1::ListJobsRequest::default())
-        .await?
-        .jobs;
+    let request = v1::ListJobsRequest {
+        limit: u32::MAX,
+        ..v1::ListJobsRequest::default()
+    };
+    let jobs = context.client()?.list_jobs(request).await?.jobs;
     let kept = Vec::from_iter(list_standbys(&jobs).into_iter().map(|(job, _)| job));
     context.output.result(&kept, || write_table(&jobs));
     Ok(Exit::Ok)
