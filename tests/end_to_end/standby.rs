@@ -1,6 +1,7 @@
 //! Standbys, kept and promoted by commands without a cluster.
 
 mod cutover;
+mod large_objects;
 mod random;
 mod schema_changes;
 
@@ -162,9 +163,11 @@ async fn a_standby_follows_and_is_promoted_without_its_source() {
     let mut keeper = scene.keep(&["--reader", "analyst"]);
     scene.wait_until_equal(ROWS).await;
     scene.source.sql(
-        "UPDATE orders SET id = id + 10, place = -place; UPDATE orders SET place = 3 + place; INSERT INTO orders DEFAULT VALUES",
+        "UPDATE orders SET id = id + 10, place = -place; UPDATE orders SET place = 3 + place; INSERT INTO orders DEFAULT VALUES;
+         SET ROLE app; SELECT lo_from_bytea(7, 'kept'), lo_from_bytea(8, 'removed')",
     );
     scene.wait_until_equal(ROWS).await;
+    assert_eq!(scene.spare.psql("shop", "SELECT length(lo_get(7))"), "4");
     assert_eq!(
         scene
             .spare
@@ -190,6 +193,9 @@ async fn a_standby_follows_and_is_promoted_without_its_source() {
     scene
         .source
         .sql("INSERT INTO orders DEFAULT VALUES; GRANT SELECT ON lines TO PUBLIC; ALTER TABLE lines ADD amount int NOT NULL DEFAULT 7");
+    scene
+        .source
+        .sql("SET ROLE app; SELECT lo_put(7, 9000, 'more'), lo_unlink(8), lo_create(9)");
     scene.name_point("last");
     scene.follower.kill();
     scene.source.server.stop();

@@ -6,12 +6,14 @@ use holdfast_postgres_testing::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 
-/// Generates a query for each table's rows and each sequence's state. Row hashes are summed, so
-/// their order does not matter.
+/// Generates a query for each table's rows, each large object and each sequence's state. Row hashes are
+/// summed, so their order does not matter.
 const QUERIES: &str = "SELECT format('SELECT %L, count(*), coalesce(sum((''x'' || substr(md5(t::text), 1, 15))::bit(60)::bigint::numeric), 0) FROM ONLY %I.%I AS t;', \
        n.nspname || '.' || c.relname, n.nspname, c.relname) \
      FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace \
      WHERE c.relkind IN ('r', 'm') AND c.relispopulated AND n.nspname !~ '^(pg_|information_schema$)' \
+   UNION ALL SELECT format('SELECT ''large object %s'', md5(lo_get(%1$s)), %L, %L;', oid, lomowner::regrole, obj_description(oid, 'pg_largeobject')) \
+     FROM pg_largeobject_metadata \
    UNION ALL SELECT format('SELECT %L, last_value, is_called FROM %I.%I;', n.nspname || '.' || c.relname, n.nspname, c.relname) \
      FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace WHERE c.relkind = 'S' AND n.nspname !~ '^pg_' ORDER BY 1";
 
@@ -74,7 +76,7 @@ fn schema(server: &Server, database: &str) -> BTreeMap<String, Vec<String>> {
     definitions
 }
 
-/// Returns what a role sees of each table and sequence. An error counts as a result.
+/// Returns what a role sees of each table, large object and sequence. An error counts as a result.
 fn rows(server: &Server, database: &str, role: &str) -> BTreeMap<String, String> {
     let Ok(queries) = server.try_psql(database, QUERIES) else {
         return BTreeMap::new();

@@ -34,10 +34,11 @@ const WITHIN: [&str; 2] = [
     "restore::instants::an_instant_is_what_was_or_is_refused_by_name",
 ];
 /// The tests with real processes, in the end-to-end suite.
-const THROUGH: [&str; 5] = [
+const THROUGH: [&str; 6] = [
     "exactness::restored_databases_are_the_truth_whatever_is_killed",
     "exactness::stories::",
     "exactness::points::",
+    "standby::large_objects::steps_",
     "standby::random::",
     "undo::random::",
 ];

@@ -63,6 +63,7 @@ pub use load::copy::{
     LoadOutcome, LoadTarget, copy, load_noted, prefer_fast_compression, without_values,
 };
 pub(crate) use load::group_copy::{TableRows, load_together};
+pub use load::large_object_contents::write_lengthening;
 pub use load::large_object_writer::load_large_objects;
 pub use load::large_objects::read_chunks;
 pub use load::loadable_values::{Detour, LoadableValues};

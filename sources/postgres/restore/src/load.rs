@@ -3,6 +3,7 @@
 pub(crate) mod absent_tables;
 pub(crate) mod copy;
 pub(crate) mod group_copy;
+pub(crate) mod large_object_contents;
 pub(crate) mod large_object_writer;
 pub(crate) mod large_objects;
 pub(crate) mod loadable_values;

@@ -13,6 +13,7 @@
 mod access;
 pub(crate) mod cutover;
 mod definitions;
+mod large_objects;
 mod opening;
 mod position;
 mod promotion;

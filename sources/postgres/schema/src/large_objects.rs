@@ -43,6 +43,13 @@ pub struct LargeObjectChunk {
     pub bytes: Bytes,
 }
 
+impl LargeObjectChunk {
+    /// Returns the offset after its last byte.
+    pub fn end(&self) -> u64 {
+        self.offset + self.bytes.len() as u64
+    }
+}
+
 impl fmt::Debug for LargeObjectChunk {
     /// Omits the contents, which must never reach a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

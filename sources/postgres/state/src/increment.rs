@@ -7,7 +7,7 @@ use holdfast_postgres_layer::catalog::{Content, RelationEntry, last_before};
 use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_log::commits::Commits;
 use holdfast_postgres_log::fold::FoldedRows;
-use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_types::{Fault, SegmentId, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -165,6 +165,12 @@ impl DatabaseState {
     /// Returns the layers that the collection has, without the one that stands for the log.
     pub fn stored_layers(&self) -> &[LayerCatalog] {
         &self.layers[..self.layers.len() - usize::from(self.log.is_some())]
+    }
+
+    /// Returns those of them that end after a position.
+    pub fn layers_after(&self, position: WalPosition) -> &[LayerCatalog] {
+        let layers = self.stored_layers();
+        &layers[layers.partition_point(|it| it.catalog.end <= position)..]
     }
 
     /// Returns what the log adds to those layers and the known state, if the state is in the log.

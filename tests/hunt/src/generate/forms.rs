@@ -117,7 +117,7 @@ const OTHERS: [&str; 4] = [
 /// Statements that concern the whole database.
 pub(crate) const DATABASE_WIDE: [&str; 7] = [
     "SELECT LO_FROM_BYTEA( large_object, bytes_value )",
-    "SELECT LO_PUT( large_object, { 0 | 2047 | 100000 }, bytes_value )",
+    "SELECT { LO_PUT( large_object, { 0 | 2047 | 100000 }, bytes_value ) | LO_TRUNCATE( LO_OPEN( large_object, 131072 ), { 0 | 1 | 4096 } ) }",
     "SELECT LO_UNLINK( large_object )",
     "SELECT PG_LOGICAL_EMIT_MESSAGE( boolean, text_value, text_value )",
     "ALTER DATABASE SHOP SET setting",

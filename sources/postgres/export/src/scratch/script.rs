@@ -3,6 +3,8 @@
 
 use futures::TryStreamExt;
 use holdfast_postgres_restore::RestoreProgress;
+use holdfast_postgres_restore::write_lengthening;
+use holdfast_postgres_schema::large_objects::LargeObjectChunk;
 use holdfast_postgres_schema::pg_dump::text;
 use holdfast_postgres_schema::{Entry, Kind, owner_statement};
 use holdfast_postgres_server::identifier::{Spelling, literal, qualified, quote};
@@ -26,6 +28,16 @@ const SETTINGS: &str = "SET statement_timeout = 0;\nSET lock_timeout = 0;\nSET i
 /// Values that name objects must name their schemas too, and amounts must not depend on a locale.
 const PORTABLE_TEXT: &str =
     "SET LOCAL search_path = ''; SET LOCAL lc_monetary = 'C'; SET LOCAL bytea_output = hex";
+
+fn write_chunk(chunk: &LargeObjectChunk) -> String {
+    let statement = write_lengthening(chunk).unwrap_or_else(|| {
+        format!(
+            "SELECT pg_catalog.lo_put({}, {}, E'\\\\x{:x}');",
+            chunk.oid, chunk.offset, chunk.bytes
+        )
+    });
+    statement + "\n"
+}
 
 impl ScratchDatabase<'_> {
     /// Writes the script, with the rows that meet `condition`.
@@ -75,14 +87,7 @@ impl ScratchDatabase<'_> {
                         frames::read_chunks(self.export.read(ExportPart::LargeObjects));
                     output(b"\nBEGIN;\n").await?;
                     while let Some(chunk) = chunks.try_next().await? {
-                        output(
-                            format!(
-                                "SELECT pg_catalog.lo_put({}, {}, E'\\\\x{:x}');\n",
-                                chunk.oid, chunk.offset, chunk.bytes
-                            )
-                            .as_bytes(),
-                        )
-                        .await?;
+                        output(write_chunk(&chunk).as_bytes()).await?;
                     }
                     output(b"COMMIT;\n").await?;
                 }

@@ -1,18 +1,17 @@
-//! Creates large objects on the target, and writes their contents.
+//! Creates one list of large objects on the target.
 
-use bytes::BytesMut;
 use futures::{Stream, TryStreamExt};
+use holdfast_postgres_schema::globals::grants;
 use holdfast_postgres_schema::large_objects::{LargeObject, LargeObjectChunk};
 use holdfast_postgres_server::identifier::{literal, quote};
-use holdfast_postgres_server::layout::Oid;
-use holdfast_postgres_server::session::{Session, fault as session_fault};
+use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::run;
-use holdfast_types::Fault;
+use holdfast_types::{ErrorCode, Fault};
 
+use super::large_object_contents::{ContentWriter, create_missing};
 use crate::Marks;
 
-/// The maximum number of bytes that one statement writes.
-const MAX_WRITE_BYTES: usize = 256 * 1024;
+const CONTEXT: &str = "cannot restore large objects";
 
 /// Creates large objects with their owners, privileges and comments, and writes `chunks`, which
 /// must be sorted by OID and offset. One transaction does all this and records the mark `part`, so
@@ -30,91 +29,76 @@ pub async fn load_large_objects(
     owners: bool,
     rights: bool,
 ) -> Result<(), Fault> {
+    let writing = async {
+        let created = create_missing(session, objects.iter().map(|it| it.oid)).await?;
+        if let Some(object) = objects.iter().find(|it| !created.contains(&it.oid)) {
+            let message = format!("cannot create large object {}: it exists", object.oid);
+            return Err(Fault::new(ErrorCode::AlreadyExists, message));
+        }
+        let mut writer = ContentWriter::new(session);
+        let mut chunks = std::pin::pin!(chunks);
+        while let Some(chunk) = chunks.try_next().await? {
+            writer.put(&chunk).await?;
+        }
+        writer.flush().await?;
+        describe(session, objects, owners, rights).await
+    };
+    write_once(session, marks, part, writing).await
+}
+
+/// Like [`load_large_objects`], for objects that have their contents already. Empty ones may be missing.
+pub(crate) async fn complete_large_objects(
+    session: &Session,
+    marks: &Marks,
+    part: &str,
+    objects: &[LargeObject],
+    owners: bool,
+    rights: bool,
+) -> Result<(), Fault> {
+    let writing = async {
+        create_missing(session, objects.iter().map(|it| it.oid)).await?;
+        describe(session, objects, owners, rights).await
+    };
+    write_once(session, marks, part, writing).await
+}
+
+async fn write_once(
+    session: &Session,
+    marks: &Marks,
+    part: &str,
+    writing: impl Future<Output = Result<(), Fault>>,
+) -> Result<(), Fault> {
     if !marks.begin(session, &format!("objects/{part}")).await? {
         return Ok(());
     }
-    let context = "cannot restore large objects";
-    let written = async {
-        create(session, objects, owners, rights).await?;
-        write(session, chunks).await?;
-        run(session, context, "COMMIT").await
+    if let Err(fault) = writing.await {
+        let _ = run(session, CONTEXT, "ROLLBACK").await;
+        return Err(fault);
     }
-    .await;
-    if written.is_err() {
-        let _ = run(session, context, "ROLLBACK").await;
-    }
-    written
+    run(session, CONTEXT, "COMMIT").await
 }
 
-/// Creates empty large objects with their owners, privileges and comments.
-async fn create(
+/// Gives large objects their owners, privileges and comments.
+async fn describe(
     session: &Session,
     objects: &[LargeObject],
     owners: bool,
     rights: bool,
 ) -> Result<(), Fault> {
+    let mut sql = String::new();
     for object in objects {
-        let oid = object.oid;
-        let mut sql = format!("SELECT pg_catalog.lo_create({oid});");
+        let target = format!("LARGE OBJECT {}", object.oid);
         if let Some(comment) = &object.comment {
-            sql += &format!("COMMENT ON LARGE OBJECT {oid} IS {};", literal(comment));
+            sql += &format!("COMMENT ON {target} IS {};", literal(comment));
         }
         if owners {
-            sql += &format!(
-                "ALTER LARGE OBJECT {oid} OWNER TO {};",
-                quote(&object.owner)
-            );
+            sql += &format!("ALTER {target} OWNER TO {};", quote(&object.owner));
         }
-        if let (Some(given), true) = (&object.grants, rights) {
-            let target = format!("LARGE OBJECT {oid}");
-            for statement in holdfast_postgres_schema::globals::grants(
-                &target,
-                owners.then_some(&object.owner),
-                given,
-            ) {
+        if let Some(given) = object.grants.as_ref().filter(|_| rights) {
+            for statement in grants(&target, owners.then_some(&object.owner), given) {
                 sql += &format!("{statement};");
             }
         }
-        run(session, &format!("cannot create large object {oid}"), &sql).await?;
     }
-    Ok(())
-}
-
-/// Writes chunks to existing large objects, combining adjacent ones.
-async fn write(
-    session: &Session,
-    chunks: impl Stream<Item = Result<LargeObjectChunk, Fault>> + Send,
-) -> Result<(), Fault> {
-    let fault =
-        |error: tokio_postgres::Error| session_fault(&error).context("cannot write a large object");
-    let put = session
-        .client()
-        .prepare("SELECT pg_catalog.lo_put($1, $2, $3)")
-        .await
-        .map_err(fault)?;
-    let mut chunks = std::pin::pin!(chunks);
-    let mut pending: Option<(Oid, u64, BytesMut)> = None;
-    loop {
-        let chunk = chunks.try_next().await?;
-        if let (Some(chunk), Some((oid, offset, bytes))) = (&chunk, &mut pending)
-            && chunk.oid == *oid
-            && *offset + bytes.len() as u64 == chunk.offset
-            && bytes.len() + chunk.bytes.len() <= MAX_WRITE_BYTES
-        {
-            bytes.extend_from_slice(&chunk.bytes);
-            continue;
-        }
-        if let Some((oid, offset, bytes)) = pending.take() {
-            let offset = i64::try_from(offset).unwrap_or(i64::MAX);
-            session
-                .client()
-                .execute(&put, &[&oid.0, &offset, &bytes.as_ref()])
-                .await
-                .map_err(fault)?;
-        }
-        let Some(chunk) = chunk else {
-            return Ok(());
-        };
-        pending = Some((chunk.oid, chunk.offset, BytesMut::from(&chunk.bytes[..])));
-    }
+    run(session, CONTEXT, &sql).await
 }

@@ -6,8 +6,8 @@ use holdfast_env::Env;
 use holdfast_postgres_layer::catalog::from_json;
 use holdfast_postgres_layer::large_object_chunks::{COLUMNS, Chunks, chunk, merge};
 use holdfast_postgres_layer::point::PG_LARGEOBJECT;
-use holdfast_postgres_log::fold::{FoldedRows, KeepVersions, Op};
-use holdfast_postgres_log::scratch_dirs::ScratchDirs;
+use holdfast_postgres_log::fold::{Fold, FoldedRows, KeepVersions, Op};
+use holdfast_postgres_log::scratch_dirs::{ScratchDir, ScratchDirs};
 use holdfast_postgres_schema::globals::of_roles;
 use holdfast_postgres_schema::large_objects::{LargeObject, LargeObjectChunk, offset};
 use holdfast_postgres_server::layout::Oid;
@@ -27,19 +27,44 @@ use crate::{Marks, Restorer};
 /// The number of pages that are read from disk at once.
 const PAGES_AT_ONCE: usize = 512;
 
+/// The columns of `pg_largeobject` that order its pages.
+pub(crate) const PAGE_KEY: &[usize] = &[0, 1];
+
 /// An ordered stream of chunks with one chunk of lookahead.
-struct PeekedChunks<'a> {
+pub(crate) struct PeekedChunks<'a> {
     chunks: Chunks<'a>,
     next: Option<LargeObjectChunk>,
 }
 
-impl PeekedChunks<'_> {
-    /// Returns the next chunk if its OID is at most `last`.
-    async fn upto(&mut self, last: Oid) -> Result<Option<LargeObjectChunk>, Fault> {
+impl<'a> PeekedChunks<'a> {
+    pub(crate) fn new(chunks: Chunks<'a>) -> Self {
+        Self {
+            chunks: chunks.fuse().boxed(),
+            next: None,
+        }
+    }
+
+    /// Returns the object of the next chunk.
+    pub(crate) async fn peek_oid(&mut self) -> Result<Option<Oid>, Fault> {
         if self.next.is_none() {
             self.next = self.chunks.try_next().await?;
         }
-        Ok(self.next.take_if(|chunk| chunk.oid <= last))
+        Ok(self.next.as_ref().map(|it| it.oid))
+    }
+
+    /// Returns the next chunk if it begins no later than an offset in an object.
+    pub(crate) async fn read_until(
+        &mut self,
+        oid: Oid,
+        offset: u64,
+    ) -> Result<Option<LargeObjectChunk>, Fault> {
+        self.peek_oid().await?;
+        Ok(self.next.take_if(|it| (it.oid, it.offset) <= (oid, offset)))
+    }
+
+    /// Returns the next chunk if its OID is at most `last`.
+    pub(crate) async fn upto(&mut self, last: Oid) -> Result<Option<LargeObjectChunk>, Fault> {
+        self.read_until(last, u64::MAX).await
     }
 }
 
@@ -55,16 +80,14 @@ impl Restorer {
         session: &Session,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let newest = database.newest()?;
-        let parts = &newest.catalog.large_objects;
-        let layer = newest.layer;
+        let parts = &database.newest()?.catalog.large_objects;
         if parts.count == 0 {
             return Ok(());
         }
         let chunks = read_chunks(self.env(), &self.scratch_dirs, database, layer_reader).await?;
-        let mut ahead = PeekedChunks { chunks, next: None };
+        let mut ahead = PeekedChunks::new(chunks);
         for (number, name) in parts.descriptions.iter().enumerate() {
-            let mut objects: Vec<LargeObject> = from_json(&layer_reader.blob(layer, name).await?)?;
+            let mut objects = read_list(database, name, layer_reader).await?;
             let Some(last) = objects.last().map(|object| object.oid) else {
                 continue;
             };
@@ -100,17 +123,28 @@ pub async fn read_chunks<'a>(
     let Some(point) = database.state.point() else {
         return Ok(merge(&database.state.layers, layer_reader).await?.0);
     };
-    // A complete point has the pages of `pg_largeobject` in any order.
-    let env = env.clone();
     let scratch = scratch_dirs.take().await?;
-    let own = scratch.clone();
-    let fold = env
-        .blocking(move || new_fold(&own, KeepVersions::Last, "pages"))
-        .await?;
-    let table = (PG_LARGEOBJECT, COLUMNS.into(), RowOrder::Columns(&[0, 1]));
-    let fold = point.fold_rows(&env, table, fold, layer_reader).await?;
+    let table = (PG_LARGEOBJECT, COLUMNS.into(), RowOrder::Columns(PAGE_KEY));
+    let fold = start_pages(&scratch, "pages").await?;
+    let fold = point.fold_rows(env, table, fold, layer_reader).await?;
+    sort_pages(scratch, fold, point.contents.page_bytes).await
+}
+
+/// Starts a fold for the rows of `pg_largeobject`, which a complete point has in any order.
+pub(crate) async fn start_pages(scratch: &ScratchDir, part: &'static str) -> Result<Fold, Fault> {
+    scratch
+        .blocking(move |scratch| new_fold(&scratch, KeepVersions::Last, part))
+        .await
+}
+
+/// Streams the pages in such a fold. `page_bytes` is the server's block size.
+pub(crate) async fn sort_pages(
+    scratch: ScratchDir,
+    fold: Fold,
+    page_bytes: u64,
+) -> Result<Chunks<'static>, Fault> {
+    let env = scratch.env().clone();
     let sorted = env.blocking(move || fold.finish()).await?;
-    let page_bytes = point.contents.page_bytes;
     let rows = sorted.rows();
     // The files must outlive their reader.
     let batches = stream::try_unfold((rows, (sorted, scratch)), move |(mut rows, files)| {
@@ -142,16 +176,23 @@ fn read_pages(rows: &mut FoldedRows, page_bytes: u64) -> Result<Vec<LargeObjectC
     Ok(pages)
 }
 
+/// Reads one of the lists that describe a database's large objects.
+pub(crate) async fn read_list(
+    database: &SelectedDatabase,
+    name: &str,
+    layer_reader: &dyn LayerReader,
+) -> Result<Vec<LargeObject>, Fault> {
+    from_json(&layer_reader.blob(database.newest()?.layer, name).await?)
+}
+
 /// Returns the owners of a database's large objects, which the schema does not list.
 pub(crate) async fn owners(
     database: &SelectedDatabase,
     layer_reader: &dyn LayerReader,
 ) -> Result<BTreeSet<String>, Fault> {
-    let newest = database.newest()?;
     let mut owners = BTreeSet::new();
-    for name in &newest.catalog.large_objects.descriptions {
-        let objects: Vec<LargeObject> = from_json(&layer_reader.blob(newest.layer, name).await?)?;
-        for object in objects {
+    for name in &database.newest()?.catalog.large_objects.descriptions {
+        for object in read_list(database, name, layer_reader).await? {
             if !owners.contains(&object.owner) {
                 owners.insert(object.owner);
             }
@@ -162,7 +203,7 @@ pub(crate) async fn owners(
 
 /// Adapts an object to the target's roles. If its owner is missing and the options allow that, the
 /// restoring role takes over. Grants to other missing roles are dropped.
-fn for_roles(
+pub(crate) fn for_roles(
     object: &mut LargeObject,
     roles: &BTreeSet<String>,
     user: &str,

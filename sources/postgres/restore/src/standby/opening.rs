@@ -7,6 +7,7 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::standby::Standby;
 use holdfast_types::{Fault, Millis, RowSum};
 
+use super::large_objects::LargeObjectStep;
 use super::position::{StandbyPosition, mark_unlogged_rows};
 use super::readers::check_reader;
 use super::{access, change, find_name, find_time, is_standby, silence};
@@ -175,6 +176,15 @@ impl Restorer {
         new.indexes(&steps, limits, &reporter).await?;
         new.work_db.after(&steps.after, limits, &reporter).await?;
         new.fill(&steps, &[], limits, &reporter).await?;
+        let mut position = StandbyPosition::default();
+        let large_objects = LargeObjectStep {
+            restore,
+            session: &session,
+            database,
+            scratch_dirs: &self.scratch_dirs,
+            layer_reader,
+        };
+        position.large_objects = large_objects.take(None, false).boxed().await?;
 
         let marks = Marks::of_standby();
         let sql = format!(
@@ -187,7 +197,6 @@ impl Restorer {
         set_problems_apart(&session).await?;
         mark_unlogged_rows(&session).await?;
         access::restrict(&session).await?;
-        let mut position = StandbyPosition::default();
         position.move_to(&database.state, find_time(restore, database)?)?;
         position.compared_at = position.time;
         let catalog = &database.newest()?.catalog;

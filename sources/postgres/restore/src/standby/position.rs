@@ -13,6 +13,7 @@ use holdfast_types::{Digest, Fault, JobId, Lsn, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+use super::large_objects::LargeObjectRecord;
 use super::source_objects::SourceTable;
 use super::{NextState, change};
 use crate::Marks;
@@ -46,6 +47,9 @@ pub(super) struct StandbyPosition {
     /// The end of the last layer whose findings it has acted on.
     pub(super) layer_end: WalPosition,
     pub(super) tables: BTreeMap<Oid, TableRecord>,
+    /// Whose large objects it has, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) large_objects: Option<LargeObjectRecord>,
     pub(super) compared_at: Timestamp,
     /// The last time that its job has tried to move it to.
     pub(super) offered: Option<Timestamp>,

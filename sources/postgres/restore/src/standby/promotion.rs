@@ -22,7 +22,7 @@ use super::cutover::record::CutoverRecord;
 use super::position::{StandbyPosition, mark_unlogged_rows};
 use super::schema_change::{NeedsRebuild, drop_leftovers};
 use super::write_order::rebuild_reading_indexes;
-use super::{NextState, access, change, find_name, find_offered, readers, silence};
+use super::{NextState, access, change, find_name, find_offered, large_objects, readers, silence};
 use crate::begin::make_globals;
 use crate::finish::keep_existing;
 use crate::load::postponed_rows;
@@ -313,15 +313,7 @@ impl Restorer {
         let limits = self.index_limits();
         let reporter = RestoreReporter::of(restore, &database.name);
         let session = standby.session().await?;
-        self.large_objects(
-            restore,
-            database,
-            &target.roles,
-            standby.marks(),
-            &session,
-            layer_reader,
-        )
-        .await?;
+        large_objects::complete(restore, database, &target.roles, &session, layer_reader).await?;
         let mut values = sequence_values(database, layer_reader).await?;
         CutoverRecord::update_sequences(&session, &mut values).await?;
         if standby.has_left_out(&session).await? {

@@ -16,6 +16,7 @@ use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::large_objects::LargeObjectStep;
 use super::position::{StandbyPosition, TableRecord, mark_unlogged_rows};
 use super::readers::{self, OldSnapshots};
 use super::rejected_rows::RejectedRows;
@@ -104,9 +105,7 @@ impl<'a> Step<'a> {
         }
         self.sort_tables(position).await?;
         if is_continued {
-            let layers = self.state().stored_layers();
-            let new_layers =
-                &layers[layers.partition_point(|it| it.catalog.end <= position.layer_end)..];
+            let new_layers = self.state().layers_after(position.layer_end);
             self.distrust_mended(new_layers);
             Box::pin(self.apply_increments(position.known())).await?;
             Box::pin(self.apply_copies()).await?;
@@ -120,6 +119,15 @@ impl<'a> Step<'a> {
         }
         let snapshots = Box::pin(self.correct_unknown()).await?;
         change(self.session, USE_ANY_PLAN).await?;
+        let large_objects = LargeObjectStep {
+            restore: self.restore,
+            session: self.session,
+            database: self.next.database(),
+            scratch_dirs: &self.restorer.scratch_dirs,
+            layer_reader: self.layer_reader,
+        };
+        position.large_objects =
+            Box::pin(large_objects.take(position.large_objects.take(), is_continued)).await?;
         let unread = self.state().newest()?.catalog.left_out.unread.keys().next();
         let unread = unread.map(|it| format!("the backup could not read {}", it.escape_debug()));
         position.shortfall = self.rejected.lacking.values().next().cloned().or(unread);
