@@ -2,8 +2,7 @@
 
 use crate::scene::{FakeWorker, Scene, WorkerBehaviour, full, incremental, play, until};
 use futures::StreamExt;
-use holdfast_client::ControlApi;
-use holdfast_client::health::Health;
+use holdfast_client::{ControlApi, Health};
 use holdfast_collection::CollectionStore;
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, LayerPath};
@@ -448,7 +447,7 @@ fn health_looks_at_more_unfinished_jobs_than_a_plain_list_has() {
         let mut submitted = Vec::new();
         for number in 0..=100 {
             let request = v1::SubmitBackupRequest {
-                collection: format!("memory://vault{number}"),
+                into: format!("memory://vault{number}"),
                 ..full()
             };
             submitted.push(scene.submit(request).await);
