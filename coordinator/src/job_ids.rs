@@ -1,6 +1,6 @@
 //! Generates ids for jobs and holds. They increase with time and never repeat.
 
-use holdfast_types::{JobId, NodeId, Timestamp};
+use holdfast_types::{ClusterId, JobId, NodeId, Timestamp};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The number of low bits that count within one millisecond of one node.
@@ -44,6 +44,14 @@ impl JobIds {
         let counter = own & ((1 << COUNTER_BITS) - 1);
         JobId(millis << LOW_BITS | self.node << COUNTER_BITS | counter)
     }
+
+    /// Returns the next id of a job. It names slots and hidden databases on servers that other clusters use too, such
+    /// as those of one-shot commands. So each cluster moves its ids by another fraction of a millisecond.
+    pub(crate) fn next_job(&self, cluster: ClusterId, now: Timestamp) -> JobId {
+        let [a, b, c, d, ..] = cluster.0;
+        let offset = u32::from_be_bytes([a, b, c, d]) >> (u32::BITS - LOW_BITS);
+        JobId(self.next(now).0 + u64::from(offset))
+    }
 }
 
 #[cfg(test)]
@@ -60,6 +68,14 @@ mod tests {
             assert!(next > last);
             last = next;
         }
+    }
+
+    #[test]
+    fn two_clusters_that_start_together_give_their_jobs_different_ids() {
+        let now = Timestamp::from_millis(1_763_924_880_500);
+        let [one, other] =
+            [1, 2].map(|it| JobIds::new(NodeId(1)).next_job(ClusterId([it; 16]), now));
+        assert_ne!(one, other);
     }
 
     #[test]

@@ -109,8 +109,9 @@ pub(crate) async fn propose(
 ) -> Result<v1::SubmitJobResponse, Fault> {
     let path = spec.main_path();
     let mut refusal = None;
+    let cluster = core.replica.read(|ledger| ledger.cluster());
     for _ in 0..ID_ATTEMPTS {
-        let job = core.ids.next(now);
+        let job = core.ids.next_job(cluster.unwrap_or_default(), now);
         let action = Action::SubmitJob {
             job,
             hold: HoldId(job.0),
