@@ -6,6 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::StandbyScene;
 use crate::exactness::seeds;
+use crate::mishaps::scene::assert_ends;
 
 /// An object that nothing changes at the source.
 const STILL: u32 = 70_004;
@@ -176,4 +177,22 @@ async fn a_step_may_lose_more_large_objects_than_the_server_has_locks() {
     scene.wait_until_equal(SUM).await;
     scene.run("promote", "").assert_ok();
     scene.assert_promoted();
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_role_that_only_a_large_object_names_is_created_or_named() {
+    let scene = StandbyScene::new().await;
+    scene.source.sql(
+        "CREATE ROLE web; SET ROLE app; SELECT lo_from_bytea(7, 'shared'); GRANT SELECT ON LARGE OBJECT 7 TO web",
+    );
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    let old = scene.source.server.dsn_as("app", "shop");
+    let plan = scene.run("cutover", &format!("--old '{old}' --dry-run"));
+    assert_ends(&plan, 0, "left out for roles that do not exist: web");
+    scene.spare.psql("postgres", "ALTER ROLE keeper CREATEROLE");
+    scene.run("promote", "").assert_ok();
+    let read = "SET ROLE web; SELECT length(lo_get(7))";
+    assert_eq!(scene.spare.psql("shop", read), "6");
 }

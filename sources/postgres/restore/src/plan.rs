@@ -31,7 +31,7 @@ use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::definitions::DatabaseSchema;
-use crate::load::large_objects;
+use crate::load::large_objects::LargeObjectRoles;
 use crate::select::skipped_objects::missing_databases;
 use crate::select::{
     SelectedDatabase, Selection, SelectionStage, TargetDatabase, short_lived_partitions,
@@ -395,31 +395,24 @@ pub(crate) async fn owners(
     Ok(owners)
 }
 
-/// Returns the finding for large objects, which the schema does not list.
+/// Returns the findings for large objects, which the schema does not list.
 async fn of_large_objects(
     restore: &LoggedRestore,
     selected: &SelectedDatabase,
     target: &TargetFacts,
     layer_reader: &dyn LayerReader,
-) -> Result<Option<Finding>, Fault> {
+) -> Result<Vec<Finding>, Fault> {
+    let options = &restore.options;
     let count = selected.newest()?.catalog.large_objects.count;
-    if !matches!(selected.into, TargetDatabase::New(None))
-        || restore.options.schema_only
-        || count == 0
-    {
-        return Ok(None);
+    if !matches!(selected.into, TargetDatabase::New(None)) || options.schema_only || count == 0 {
+        return Ok(Vec::new());
     }
     let object = format!("{count} large objects");
-    let mut owners = if restore.options.owners {
-        large_objects::owners(selected, layer_reader).await?
-    } else {
-        BTreeSet::new()
-    };
-    owners.retain(|owner| !target.roles.contains(owner));
-    let owners = join_names(&owners);
-    Ok(Some(if owners.is_empty() {
+    let roles = LargeObjectRoles::read(selected, layer_reader).await?;
+    let owners = join_names(&(&roles.owners - &target.roles));
+    let mut findings = vec![if owners.is_empty() || !options.owners {
         Finding::restored(object)
-    } else if restore.options.skip_missing_roles {
+    } else if options.skip_missing_roles {
         Finding::changed(
             object,
             format!("those whose owners do not exist will belong to the restoring role: {owners}"),
@@ -427,7 +420,13 @@ async fn of_large_objects(
     } else {
         let why = format!("some of their owners do not exist: {owners}");
         Finding::blocks(object, why, MISSING_ROLE)
-    }))
+    }];
+    let grantees = join_names(&(&roles.grantees - &target.roles));
+    if options.grants && !grantees.is_empty() {
+        let how = format!("left out for roles that do not exist: {grantees}");
+        findings.push(Finding::changed("rights on large objects", how));
+    }
+    Ok(findings)
 }
 
 /// Reads the roles, memberships and tablespaces to restore. A whole source has all of them, and

@@ -185,20 +185,32 @@ pub(crate) async fn read_list(
     from_json(&layer_reader.blob(database.newest()?.layer, name).await?)
 }
 
-/// Returns the owners of a database's large objects, which the schema does not list.
-pub(crate) async fn owners(
-    database: &SelectedDatabase,
-    layer_reader: &dyn LayerReader,
-) -> Result<BTreeSet<String>, Fault> {
-    let mut owners = BTreeSet::new();
-    for name in &database.newest()?.catalog.large_objects.descriptions {
-        for object in read_list(database, name, layer_reader).await? {
-            if !owners.contains(&object.owner) {
-                owners.insert(object.owner);
+/// The roles that a database's large objects name. The schema does not list them.
+#[derive(Default)]
+pub(crate) struct LargeObjectRoles {
+    pub(crate) owners: BTreeSet<String>,
+    /// Those that have a privilege on another role's object.
+    pub(crate) grantees: BTreeSet<String>,
+}
+
+impl LargeObjectRoles {
+    pub(crate) async fn read(
+        database: &SelectedDatabase,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Self, Fault> {
+        let mut roles = Self::default();
+        for name in &database.newest()?.catalog.large_objects.descriptions {
+            for object in read_list(database, name, layer_reader).await? {
+                let grants = object.grants.into_iter().flatten();
+                let grantees = grants.filter_map(|it| it.grantee);
+                roles
+                    .grantees
+                    .extend(grantees.filter(|it| *it != object.owner));
+                roles.owners.insert(object.owner);
             }
         }
+        Ok(roles)
     }
-    Ok(owners)
 }
 
 /// Adapts an object to the target's roles. If its owner is missing and the options allow that, the

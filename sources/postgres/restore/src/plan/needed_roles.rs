@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use super::objects::mentioned_roles;
 use super::{Finding, PlanLevel};
-use crate::load::large_objects;
+use crate::load::large_objects::LargeObjectRoles;
 use crate::select::{Selection, TargetDatabase};
 
 /// The built-in roles whose members use every database without being named in it.
@@ -67,9 +67,9 @@ pub(super) async fn list_named(
                 .flatten()
                 .filter_map(|grant| grant.grantee.clone()),
         );
-        if newest.catalog.large_objects.count > 0 {
-            named.extend(large_objects::owners(database, layer_reader).await?);
-        }
+        let roles = LargeObjectRoles::read(database, layer_reader).await?;
+        named.extend(roles.owners);
+        named.extend(roles.grantees);
     }
     Ok(named)
 }
