@@ -3,6 +3,7 @@
 mod cutover;
 mod large_objects;
 mod random;
+mod reading_functions;
 mod schema_changes;
 
 use holdfast_env::Env;
@@ -384,33 +385,6 @@ async fn a_standby_outlives_its_dropped_database() {
     scene.run("promote", "").assert_ok();
     assert_eq!(scene.spare.psql("shop", ROWS), last);
     assert_eq!(keeper.wait(PATIENCE), 0, "{}", keeper.log_tail());
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn columns_and_indexes_that_read_a_table_see_its_rows() {
-    let scene = StandbyScene::new().await;
-    scene.source.sql(concat!(
-        "SET ROLE app;",
-        include_str!("../../sources/postgres/tests/ordinary/functions_that_read_tables.sql")
-    ));
-    scene.wait_for_layer().await;
-    let _keeper = scene.keep(&[]);
-    let rows = "SET enable_seqscan = off; TABLE bills ORDER BY 1; SELECT count(*) FROM parcels WHERE rate_of(id) = 7";
-    scene.wait_until_equal(rows).await;
-    for id in 2..=4 {
-        scene.source.sql(&format!(
-            r#"BEGIN; INSERT INTO "Zone Rates" VALUES ({id}, 7); INSERT INTO prices VALUES ({id});
-               INSERT INTO parcels VALUES ({id}); INSERT INTO bills VALUES ({id}); COMMIT"#
-        ));
-        scene.wait_until_equal(rows).await;
-    }
-    scene
-        .source
-        .sql(r#"UPDATE "Zone Rates" SET rate = 8; REINDEX TABLE parcels"#);
-    scene.name_point("last");
-    scene.run("promote", "--as-of last").assert_ok();
-    assert_eq!(scene.spare.psql("shop", rows), scene.source.sql(rows));
 }
 
 #[tokio::test]

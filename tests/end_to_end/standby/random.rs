@@ -42,14 +42,20 @@ const TABLES: &str = "CREATE TYPE mood AS ENUM ('sad', 'glad');
     CREATE FUNCTION count_tags(int) RETURNS int IMMUTABLE RETURN (SELECT count(*) FROM tags WHERE n = $1);
     CREATE FUNCTION has_tag(int) RETURNS bool IMMUTABLE SET search_path FROM CURRENT LANGUAGE sql AS 'SELECT count_tags($1) > 0';
     CREATE TABLE tagged (n serial PRIMARY KEY, is_known bool GENERATED ALWAYS AS (has_tag(-n)) STORED);
+    CREATE TABLE rates AS SELECT 1 AS rate;
+    ALTER TABLE rates ADD PRIMARY KEY (rate);
+    CREATE FUNCTION add_tax(int) RETURNS int IMMUTABLE RETURN $1 * (TABLE rates);
+    CREATE TABLE prices (id int KEYLESS, net int, gross int GENERATED ALWAYS AS (add_tax(net)) STORED);
+    INSERT INTO prices VALUES (1, 10);
     CREATE VIEW digest AS SELECT md5(string_agg(x, ' ' ORDER BY x COLLATE \"C\")) FROM (
         SELECT t::text FROM parents t UNION ALL SELECT t::text FROM children t UNION ALL SELECT t::text FROM parts t
-        UNION ALL SELECT t::text FROM tags t UNION ALL SELECT t::text FROM visits t UNION ALL SELECT t::text FROM tagged t) AS rows (x);
+        UNION ALL SELECT t::text FROM tags t UNION ALL SELECT t::text FROM visits t UNION ALL SELECT t::text FROM tagged t
+        UNION ALL SELECT t::text FROM prices t) AS rows (x);
     CREATE TABLE proof (step int PRIMARY KEY, digest text);
     INSERT INTO proof VALUES (0, (TABLE digest))";
 
 /// `#` stands for a small number.
-const WRITES: [&str; 15] = [
+const WRITES: [&str; 16] = [
     "INSERT INTO parents VALUES (#, #, '{sad}', repeat(md5(random()::text), 100)) ON CONFLICT DO NOTHING",
     "INSERT INTO parents VALUES (-#, 21 - #, NULL, repeat(md5(random()::text), 100)) ON CONFLICT DO NOTHING",
     "UPDATE parents SET id = id + 100 WHERE abs(id) = #; UPDATE parents SET id = 100 - id WHERE id > 50",
@@ -63,6 +69,7 @@ const WRITES: [&str; 15] = [
     "INSERT INTO visits VALUES (#) ON CONFLICT DO NOTHING; DELETE FROM visits WHERE n = # + 1",
     "DELETE FROM visits WHERE # < 3 AND n = (SELECT max(n) FROM visits)",
     "INSERT INTO tags VALUES (-nextval('tagged_n_seq')); INSERT INTO tagged VALUES (lastval())",
+    "UPDATE rates SET rate = #; UPDATE prices SET net = net",
     "SAVEPOINT s; DELETE FROM parents; ROLLBACK TO s",
     "DO $$ BEGIN IF # = 1 THEN TRUNCATE parents CASCADE; END IF; END $$",
 ];

@@ -162,7 +162,7 @@ impl Restorer {
             other => other?,
         }
         let mut skipped = absent_tables::find_absent(new, selected, &reporter).await?;
-        skipped.extend(postpone_generated(new, selected).await?);
+        skipped.extend(postpone_generated(new, selected, &reporter).await?);
         Ok(skipped)
     }
 

@@ -187,11 +187,7 @@ impl Restorer {
         let lacks_objects = !database.without.entries.is_empty()
             || matches!(database.stage, SelectionStage::First(_));
         if restore.options.reads_rows() {
-            let destination = DatabaseDestination::New(new.clone());
-            sum = self
-                .complete_rows(restore, database, &destination, &session, layer_reader)
-                .boxed()
-                .await?;
+            // The postponed rows may need them.
             if is_whole {
                 let roles = &target.roles;
                 self.large_objects(
@@ -204,10 +200,18 @@ impl Restorer {
                 )
                 .await?;
             }
+            let destination = DatabaseDestination::New(new.clone());
+            sum = self
+                .complete_rows(restore, database, &destination, &session, layer_reader)
+                .boxed()
+                .await?;
         }
         let reporter = RestoreReporter::of(restore, &database.name);
         new.indexes(&steps, self.index_limits(), &reporter).await?;
         if !restore.options.schema_only {
+            new.compute_cyclic_columns(restore, database, &session)
+                .boxed()
+                .await?;
             let mut values = sequence_values(database, layer_reader).await?;
             if !is_whole || !database.without.entries.is_empty() {
                 let made: BTreeSet<Oid> = definitions

@@ -2,6 +2,7 @@
 
 pub(crate) mod absent_tables;
 pub(crate) mod copy;
+pub(crate) mod generated_columns;
 pub(crate) mod group_copy;
 pub(crate) mod large_object_contents;
 pub(crate) mod large_object_writer;

@@ -11,10 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Every query of a table has one of these words.
 const QUERY_WORDS: [&str; 2] = ["from", "table"];
 
-/// The words that run a text as a query.
-const DYNAMIC_WORDS: [&str; 10] = [
+/// The words that run a text as a query, or read a large object.
+const DYNAMIC_WORDS: [&str; 12] = [
     "cursor_to_xml",
     "execute",
+    "lo_get",
+    "lo_open",
     "query_to_xml",
     "spi_exec",
     "spi_exec_query",
@@ -49,7 +51,7 @@ pub struct CallNode<Id> {
 #[derive(Debug, PartialEq, Eq)]
 pub struct PossibleReads<Id> {
     pub relations: BTreeSet<Id>,
-    /// Whether one builds a query, and so may read any other relation too.
+    /// Whether one builds a query or opens a large object, and so may read anything else too.
     pub is_dynamic: bool,
 }
 

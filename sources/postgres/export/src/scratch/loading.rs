@@ -1,8 +1,8 @@
 //! Fills a scratch database.
 
 use holdfast_postgres_restore::{
-    LoadTarget, RestoreProgress, TableReads, exists, is_check_violation, is_rejection,
-    load_large_objects, load_noted, prefer_fast_compression,
+    ComputedTable, LoadTarget, RestoreProgress, TableReads, compute_columns, exists,
+    is_check_violation, is_rejection, load_large_objects, load_noted, prefer_fast_compression,
 };
 use holdfast_postgres_schema::Plan;
 use holdfast_postgres_server::identifier::qualified;
@@ -68,6 +68,10 @@ impl ScratchDatabase<'_> {
         prefer_fast_compression(&session).await?;
         let reads = TableReads::find(&session).await?;
         tables.sort_by_cached_key(|it| (!it.layout.generated.is_empty(), reads.rank(&it.layout)));
+        if tables.iter().any(|it| reads.rank(&it.layout).is_dynamic) {
+            self.load_large_objects().await?;
+        }
+        let mut computed = Vec::new();
         for table in tables {
             // A table that the server has refused was reported then.
             if exists(
@@ -79,9 +83,22 @@ impl ScratchDatabase<'_> {
             {
                 Box::pin(self.load_table(&session, table)).await?;
                 self.empty.remove(&name_of(table));
+                if reads.has_cycle && reads.rank(&table.layout).has_reading_column {
+                    computed.push(ComputedTable {
+                        layout: &table.layout,
+                        path: table.search_path.clone().unwrap_or_default(),
+                    });
+                }
             }
         }
-        Ok(())
+        if computed.is_empty() {
+            return Ok(());
+        }
+        run(&session, CONTEXT, "BEGIN").await?;
+        for problem in compute_columns(&session, computed).await? {
+            self.reporter.problem(&problem, None)?;
+        }
+        run(&session, CONTEXT, "COMMIT").await
     }
 
     async fn load_table(&self, session: &Session, table: &ExportedTable) -> Result<(), Fault> {

@@ -70,9 +70,9 @@ pub(crate) async fn is_final(session: &Session, fault: &Fault) -> bool {
 /// Whether the server objects to a definition or a row itself, and not to the role or to its own
 /// state.
 pub fn is_rejection(fault: &Fault) -> bool {
-    // Extensions report most errors as XX000.
-    const STATES: [&str; 11] = [
-        "0A", "21", "22", "23", "2F", "38", "39", "3F", "42", "P0", "XX000",
+    // Extensions report most errors as XX000. A function that reads an empty materialised view fails with 55000.
+    const STATES: [&str; 12] = [
+        "0A", "21", "22", "23", "2F", "38", "39", "3F", "42", "55000", "P0", "XX000",
     ];
     sql_state(fault).is_some_and(|state| {
         STATES.iter().any(|it| state.starts_with(it))

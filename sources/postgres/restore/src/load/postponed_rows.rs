@@ -42,6 +42,7 @@ pub(crate) async fn postponed(marks: &Marks, session: &Session) -> Result<BTreeS
 pub(crate) async fn postpone_generated(
     new: &DatabaseRestore,
     database: &SelectedDatabase,
+    reporter: &RestoreReporter,
 ) -> Result<BTreeSet<Oid>, Fault> {
     let layouts = database
         .state
@@ -56,6 +57,9 @@ pub(crate) async fn postpone_generated(
     }
     let session = new.session().await?;
     let reads = TableReads::find(&session).await?;
+    for note in reads.list_notes() {
+        reporter.warning(&note);
+    }
     layouts.retain(|layout| reads.rank(layout).has_reading_column);
     let tables = layouts.iter().map(|layout| layout.oid).collect();
     postpone(new.marks(), &session, &tables).await?;

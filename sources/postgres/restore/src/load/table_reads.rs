@@ -26,15 +26,18 @@ const CALLS: &str = "WITH computed (relation, index, class, id, part) AS (
 )";
 
 const CALLERS: &str = "
-SELECT nspname, relname, index::pg_catalog.regclass, refclassid::bigint << 32 | refobjid::bigint FROM calls
+SELECT nspname, relname, index::pg_catalog.regclass, refclassid::bigint << 32 | refobjid::bigint,
+    c.tableoid::bigint << 32 | c.oid::bigint FROM calls
 JOIN pg_catalog.pg_class AS c ON c.oid = relation AND relkind = 'r' JOIN pg_catalog.pg_namespace AS n ON n.oid = relnamespace";
 
 /// Names and bodies are bytes, because they may have no form in UTF-8. A parsed body is not printed, because
-/// that would lock its tables; the server knows what it uses.
+/// that would lock its tables; the server knows what it uses, apart from the built-in functions.
 const NODES: &str = ", nodes (class, id, kind, name, body) AS (
     SELECT tableoid, oid, 'relation', relname, '' FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p', 'v', 'm')
   UNION ALL
-    SELECT tableoid, oid, 'function', proname, CASE WHEN probin IS NULL THEN prosrc ELSE '' END FROM pg_catalog.pg_proc
+    SELECT tableoid, oid, 'function', proname, CASE WHEN probin IS NOT NULL THEN '' ELSE pg_catalog.concat(prosrc,
+        (SELECT pg_catalog.string_agg(id[1]::pg_catalog.oid::pg_catalog.regproc::text, ' ')
+         FROM pg_catalog.regexp_matches(prosqlbody::text, ':funcid ([0-9]+)', 'g') AS id)) END FROM pg_catalog.pg_proc
   UNION ALL
     SELECT tableoid, oid, 'operator', oprname, '' FROM pg_catalog.pg_operator
   UNION ALL
@@ -59,10 +62,11 @@ FROM nodes LEFT JOIN needs USING (class, id) WHERE id >= 16384";
 /// Sorts a table after those that it reads: it reads all that they do, and at least one more.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReadRank {
-    is_dynamic: bool,
+    /// Whether it may read any table or large object.
+    pub is_dynamic: bool,
     relations: usize,
     /// If two tables read each other, a column matters more. An index can be built again.
-    pub(crate) has_reading_column: bool,
+    pub has_reading_column: bool,
 }
 
 impl ReadRank {
@@ -76,6 +80,8 @@ pub struct TableReads {
     ranks: BTreeMap<QualifiedName, ReadRank>,
     /// Their names are quoted for the session's search path.
     pub(crate) indexes: BTreeSet<String>,
+    /// Whether a generated column may read its own table.
+    pub has_cycle: bool,
 }
 
 impl TableReads {
@@ -102,10 +108,25 @@ impl TableReads {
             let rank = found.ranks.entry(table).or_default();
             rank.is_dynamic |= reads.is_dynamic;
             rank.relations = rank.relations.max(reads.relations.len());
-            rank.has_reading_column |= call.maybe(2).is_none();
-            found.indexes.extend(call.maybe(2).map(str::to_owned));
+            if let Some(index) = call.maybe(2) {
+                found.indexes.insert(index.to_owned());
+                continue;
+            }
+            rank.has_reading_column = true;
+            found.has_cycle |= reads.is_dynamic || reads.relations.contains(&call.number(4)?);
         }
         Ok(found)
+    }
+
+    /// Says of each table with such a column that its values may differ from the source's.
+    pub(crate) fn list_notes(&self) -> impl Iterator<Item = String> {
+        let tables = self.ranks.iter().filter(|(_, it)| it.has_reading_column);
+        tables.map(|(name, _)| {
+            format!(
+                "a generated column of table {} may read other rows, and is computed again from their restored values",
+                name.to_string().escape_debug()
+            )
+        })
     }
 
     pub fn rank(&self, table: &Layout) -> ReadRank {

@@ -30,7 +30,7 @@ use super::change;
 use super::position::StandbyPosition;
 use super::readers::check_unlocked;
 use crate::destination::fallbacks::list_problems;
-use crate::{Marks, RestoreServer};
+use crate::{Marks, RestoreServer, TableReads};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -54,7 +54,7 @@ pub struct CutoverPlan {
     pub sessions: usize,
     pub tables: usize,
     pub compared_tables: usize,
-    /// The objects that the standby's server rejects.
+    /// The objects that the standby's server rejects, and the columns that it computes again.
     pub problems: Vec<String>,
 }
 
@@ -160,6 +160,8 @@ impl Cutover {
         self.check_ready(&position).await?;
         let comparison = Comparison::plan(&inside, self.limits.compared).await?;
         comparison.check_tables(&self.session).await?;
+        let mut problems = list_problems(&Marks::of_standby(), &self.session).await?;
+        problems.extend(TableReads::find(&self.session).await?.list_notes());
         Ok(CutoverPlan {
             job: position.job,
             time: position.time,
@@ -167,7 +169,7 @@ impl Cutover {
             sessions,
             tables: comparison.count_all(),
             compared_tables: comparison.count_compared(),
-            problems: list_problems(&Marks::of_standby(), &self.session).await?,
+            problems,
         })
     }
 

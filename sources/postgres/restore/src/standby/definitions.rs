@@ -40,8 +40,17 @@ pub(super) fn describe_entry(entry: &Entry) -> String {
 }
 
 impl DatabaseSchema {
+    /// Returns the test for early entries. An index that reads a table would be stale, and might reject rows.
+    fn choose_early(&self) -> impl Fn(&Entry) -> bool + use<> {
+        let reading = self
+            .archive
+            .with_dependents(self.archive.find_reading_indexes());
+        move |entry| is_early(entry) && !reading.contains(&entry.id)
+    }
+
     /// Leaves out the late definitions, and all owners.
     pub(crate) fn keep_early(&mut self) {
+        let is_early = self.choose_early();
         self.subset.entries.retain(is_early);
         self.options.owners = false;
     }
@@ -52,6 +61,7 @@ impl DatabaseSchema {
 
     /// Returns what is equal for two states if a step between them changes no definition.
     pub(super) fn hash_early(&self, catalog: &DatabaseCatalog) -> Result<String, Fault> {
+        let is_early = self.choose_early();
         let early = self.archive.entries.iter().filter(|it| is_early(it));
         let mut texts = Vec::from_iter(early.map(describe_entry));
         texts.sort();
@@ -80,6 +90,7 @@ impl DatabaseSchema {
 
     /// Returns the steps that a standby lacks. The owners are the first of the rights.
     pub(super) fn plan_late(&self) -> Plan {
+        let is_early = self.choose_early();
         let mut late = self.subset.clone();
         let mut early = Vec::from_iter(late.entries.extract_if(.., |it| is_early(it)));
         // A column's sequence can only have the owner of its table.

@@ -1,7 +1,7 @@
 //! A standby's large objects. Its steps write their contents, and they belong to its own role. The promotion adds
 //! the empty ones, removes the surplus ones, and gives each its owner, privileges and comment.
 //!
-//! No reader may read them. So they can be of an earlier state than the rows.
+//! No reader may read them. So they can be of an earlier state than the rows, unless a generated column reads them.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -84,6 +84,8 @@ pub(super) struct LargeObjectStep<'a> {
     pub(super) database: &'a SelectedDatabase,
     pub(super) scratch_dirs: &'a Arc<ScratchDirs>,
     pub(super) layer_reader: &'a dyn LayerReader,
+    /// Whether they may stay at an earlier state.
+    pub(super) may_wait: bool,
 }
 
 impl<'a> LargeObjectStep<'a> {
@@ -133,10 +135,7 @@ impl<'a> LargeObjectStep<'a> {
             [layer] => layer.catalog.large_objects.changed.is_some(),
             layers => layers.is_empty(),
         };
-        old.copies.is_some()
-            && state.point().is_none()
-            && is_next_incremental
-            && self.restore.job_options.promotion.is_none()
+        old.copies.is_some() && state.point().is_none() && is_next_incremental && self.may_wait
     }
 
     async fn read_all(&self) -> Result<Difference<'a>, Fault> {

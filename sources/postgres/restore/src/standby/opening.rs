@@ -168,6 +168,16 @@ impl Restorer {
         let steps = definitions.steps();
         let limits = self.index_limits();
         let reporter = RestoreReporter::of(restore, &database.name);
+        let mut position = StandbyPosition::default();
+        let large_objects = LargeObjectStep {
+            restore,
+            session: &session,
+            database,
+            scratch_dirs: &self.scratch_dirs,
+            layer_reader,
+            may_wait: false,
+        };
+        position.large_objects = large_objects.take(None, false).boxed().await?;
         let destination = DatabaseDestination::New(new.clone());
         let sum = self
             .complete_rows(restore, database, &destination, &session, layer_reader)
@@ -176,15 +186,9 @@ impl Restorer {
         new.indexes(&steps, limits, &reporter).await?;
         new.work_db.after(&steps.after, limits, &reporter).await?;
         new.fill(&steps, &[], limits, &reporter).await?;
-        let mut position = StandbyPosition::default();
-        let large_objects = LargeObjectStep {
-            restore,
-            session: &session,
-            database,
-            scratch_dirs: &self.scratch_dirs,
-            layer_reader,
-        };
-        position.large_objects = large_objects.take(None, false).boxed().await?;
+        new.compute_cyclic_columns(restore, database, &session)
+            .boxed()
+            .await?;
 
         let marks = Marks::of_standby();
         let sql = format!(

@@ -26,7 +26,7 @@ use super::write_order::WriteOrder;
 use super::{NextState, change, silence};
 use crate::load::absent_tables::absent;
 use crate::select::broken;
-use crate::{Marks, Restorer};
+use crate::{ComputedTable, Marks, Restorer, compute_columns};
 
 /// Makes the server look up each staged key in its index. It has no statistics of them.
 const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";
@@ -50,6 +50,8 @@ pub(super) struct Step<'a> {
     unknown: BTreeSet<Oid>,
     /// Those of them that did not have the rows that they should have had.
     drifted: BTreeSet<Oid>,
+    /// The other tables whose changes were matched by their values, so that an update may have left no trace.
+    matched: BTreeSet<Oid>,
 }
 
 impl<'a> Step<'a> {
@@ -73,6 +75,7 @@ impl<'a> Step<'a> {
             rejected: RejectedRows::default(),
             unknown: BTreeSet::new(),
             drifted: BTreeSet::new(),
+            matched: BTreeSet::new(),
         }
     }
 
@@ -97,8 +100,18 @@ impl<'a> Step<'a> {
     ) -> Result<OldSnapshots, Fault> {
         self.order = WriteOrder::read(self.session, self.state()).await?;
         self.rejected = RejectedRows::read(self.session, self.state()).await?;
-        change(self.session, USE_INDEXES).await?;
         let is_continued = position.is_continued_by(self.next)?;
+        let large_objects = LargeObjectStep {
+            restore: self.restore,
+            session: self.session,
+            database: self.next.database(),
+            scratch_dirs: &self.restorer.scratch_dirs,
+            layer_reader: self.layer_reader,
+            may_wait: !self.is_promotion() && !self.order.reads_anything(),
+        };
+        position.large_objects =
+            Box::pin(large_objects.take(position.large_objects.take(), is_continued)).await?;
+        change(self.session, USE_INDEXES).await?;
         if !is_continued {
             position.tables.clear();
             self.whole = Some(self.select_whole().await?);
@@ -119,15 +132,7 @@ impl<'a> Step<'a> {
         }
         let snapshots = Box::pin(self.correct_unknown()).await?;
         change(self.session, USE_ANY_PLAN).await?;
-        let large_objects = LargeObjectStep {
-            restore: self.restore,
-            session: self.session,
-            database: self.next.database(),
-            scratch_dirs: &self.restorer.scratch_dirs,
-            layer_reader: self.layer_reader,
-        };
-        position.large_objects =
-            Box::pin(large_objects.take(position.large_objects.take(), is_continued)).await?;
+        Box::pin(self.compute_columns()).await?;
         let unread = self.state().newest()?.catalog.left_out.unread.keys().next();
         let unread = unread.map(|it| format!("the backup could not read {}", it.escape_debug()));
         position.shortfall = self.rejected.lacking.values().next().cloned().or(unread);
@@ -246,6 +251,9 @@ impl<'a> Step<'a> {
                 }
                 _ => ApplyOutcome::Unable,
             };
+            if !layout.is_tracked() {
+                self.matched.insert(oid);
+            }
             self.record(oid, outcome);
         }
         Ok(())
@@ -253,6 +261,7 @@ impl<'a> Step<'a> {
 
     async fn apply_copies(&mut self) -> Result<(), Fault> {
         for oid in self.order.sort(self.scanned.keys()) {
+            self.matched.insert(oid);
             let outcome = match self.scanned.remove(&oid).zip(self.state().point()) {
                 Some((old, point)) if self.can_change(oid) => {
                     Box::pin(self.open_writer(oid).await?.apply_copies(
@@ -408,6 +417,24 @@ impl<'a> Step<'a> {
                     name.escape_debug()
                 );
                 self.restore.notes.add(note);
+            }
+        }
+        Ok(())
+    }
+
+    /// Computes the generated columns again that read tables, wherever the source may have done that without changing
+    /// another value. A promotion computes all, as a restore does, and reports those that it cannot.
+    async fn compute_columns(&self) -> Result<(), Fault> {
+        let catalog = &self.state().newest()?.catalog;
+        let mut tables = Vec::new();
+        for oid in self.order.list_computed() {
+            if self.is_promotion() || self.unknown.contains(&oid) || self.matched.contains(&oid) {
+                tables.push(ComputedTable::new(&self.relation(oid)?.layout, catalog));
+            }
+        }
+        for problem in compute_columns(self.session, tables).await? {
+            if self.is_promotion() {
+                self.restore.notes.problem(problem, None)?;
             }
         }
         Ok(())

@@ -34,6 +34,17 @@ impl WriteOrder {
         self.readers.contains_key(&table)
     }
 
+    /// Whether a function may read any table or large object.
+    pub(super) fn reads_anything(&self) -> bool {
+        self.readers.values().any(|it| it.is_dynamic)
+    }
+
+    /// Returns the tables with a generated column that reads, in order.
+    pub(super) fn list_computed(&self) -> Vec<Oid> {
+        let computed = self.readers.iter().filter(|(_, it)| it.has_reading_column);
+        self.sort(computed.map(|(table, _)| table))
+    }
+
     pub(super) fn sort<'a>(&self, tables: impl IntoIterator<Item = &'a Oid>) -> Vec<Oid> {
         let mut tables = Vec::from_iter(tables.into_iter().copied());
         tables.sort_by_key(|it| self.readers.get(it));
@@ -41,8 +52,8 @@ impl WriteOrder {
     }
 }
 
-/// Builds the indexes again whose functions may read a table, as a restore would. That table may have changed since
-/// their entries were computed.
+/// Builds the indexes again whose functions may read a table, which may have changed since. A standby only has those
+/// that read it through an extension, because no dump shows that.
 pub(super) async fn rebuild_reading_indexes(
     session: &Session,
     restore: &LoggedRestore,

@@ -7,6 +7,13 @@ use super::{CallGraph, CallNode, NodeKind};
 use crate::pg_dump::archive::Archive;
 use crate::pg_dump::entry::{Entry, EntryId, Kind};
 
+/// Returns a function's definition without its arguments, its result and its language.
+fn find_body(definition: &str) -> &str {
+    let options = definition.split_once("\n    LANGUAGE ");
+    let body = options.and_then(|(_, rest)| rest.split_once('\n'));
+    body.map_or(definition, |(_, body)| body)
+}
+
 fn describe_node(entry: &Entry) -> Option<CallNode<EntryId>> {
     let name = entry.name.as_str();
     let (kind, name) = match (entry.kind(), entry.label.as_str()) {
@@ -16,7 +23,7 @@ fn describe_node(entry: &Entry) -> Option<CallNode<EntryId>> {
         (_, "CAST") => (NodeKind::Operator, name.rsplit([' ', '.']).next()?),
         _ => return None,
     };
-    let body = (kind == NodeKind::Function).then(|| entry.definition.clone());
+    let body = (kind == NodeKind::Function).then(|| find_body(&entry.definition).to_owned());
     Some(CallNode {
         kind,
         name: name.to_owned(),
@@ -60,28 +67,38 @@ impl Archive {
         graph.find_reads(called).relations
     }
 
-    /// Returns the tables whose loads may read tables, each with the number of those. A table has a higher number
-    /// than those that it reads.
-    pub fn rank_reading_tables(&self) -> BTreeMap<Oid, usize> {
+    /// Returns the entries of some kinds whose functions may read tables, each with the number of those.
+    fn count_reads(&self, kinds: &[Kind]) -> Vec<(&Entry, usize)> {
         let graph = self.build_call_graph();
         let immutable = self.ids(is_immutable);
         let mut by_function = BTreeMap::new();
-        let mut ranks = BTreeMap::new();
-        for table in self.entries.iter().filter(|it| it.is_table()) {
-            for function in table.needs.iter().filter(|it| immutable.contains(it)) {
-                let rank = *by_function.entry(function).or_insert_with(|| {
-                    let reads = graph.find_reads([*function]);
-                    if reads.is_dynamic {
-                        usize::MAX
-                    } else {
-                        reads.relations.len()
-                    }
-                });
-                if rank > ranks.get(&table.oid).copied().unwrap_or(0) {
-                    ranks.insert(table.oid, rank);
+        let mut count = |function: &EntryId| {
+            *by_function.entry(*function).or_insert_with(|| {
+                let reads = graph.find_reads([*function]);
+                if reads.is_dynamic {
+                    usize::MAX
+                } else {
+                    reads.relations.len()
                 }
-            }
-        }
-        ranks
+            })
+        };
+        let entries = self.entries.iter().filter(|it| kinds.contains(&it.kind()));
+        let counted = entries.filter_map(|entry| {
+            let functions = entry.needs.iter().filter(|it| immutable.contains(it));
+            Some((entry, functions.map(&mut count).max()?))
+        });
+        counted.filter(|(_, count)| *count > 0).collect()
+    }
+
+    /// Returns the tables whose loads may read tables. Each has a higher rank than those that it reads.
+    pub fn rank_reading_tables(&self) -> BTreeMap<Oid, usize> {
+        let tables = self.count_reads(&[Kind::Table]).into_iter();
+        tables.map(|(table, count)| (table.oid, count)).collect()
+    }
+
+    /// Returns the indexes and exclusion constraints that may read tables.
+    pub fn find_reading_indexes(&self) -> BTreeSet<EntryId> {
+        let indexes = self.count_reads(&[Kind::Index, Kind::Constraint]);
+        indexes.into_iter().map(|(index, _)| index.id).collect()
     }
 }

@@ -1,0 +1,152 @@
+//! Computes the generated columns again that read tables. No backup has their values, and those that a row gets
+//! depend on which other rows are there by then.
+
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_schema::application_path;
+use holdfast_postgres_server::identifier::{literal, qualified};
+use holdfast_postgres_server::layout::Layout;
+use holdfast_postgres_server::session::{Session, hide_row_values};
+use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within, query_rows, run};
+use holdfast_source::LoggedRestore;
+use holdfast_types::Fault;
+
+use super::table_reads::TableReads;
+use crate::select::SelectedDatabase;
+use crate::{DatabaseRestore, RestoreProgress, RestoreReporter, set_path};
+
+/// How often the columns are computed at most. A path in a tree needs one pass for each level.
+const MAX_PASSES: usize = 64;
+
+const CONTEXT: &str = "cannot compute generated columns again";
+
+/// Selects the statement that replaces a table's rows with stale values, and counts them. An update would only compute
+/// the columns whose inputs it sets, and cannot set an identity.
+const REPLACE_STALE: &str = "SELECT pg_catalog.format(
+    'WITH stale AS (DELETE FROM ONLY %1$s WHERE ROW(%2$s)::pg_catalog.text <> ROW(%3$s)::pg_catalog.text RETURNING *),
+     fresh AS (INSERT INTO %1$s %4$s SELECT %5$s FROM stale) SELECT pg_catalog.count(*) FROM stale',
+    id, generated, expressions, '(' || others || ') OVERRIDING SYSTEM VALUE', others)
+FROM (
+    SELECT attrelid::pg_catalog.regclass AS id,
+        pg_catalog.string_agg(name, ', ' ORDER BY attnum) FILTER (WHERE attgenerated = 's') AS generated,
+        pg_catalog.string_agg(expression, ', ' ORDER BY attnum) FILTER (WHERE attgenerated = 's') AS expressions,
+        pg_catalog.string_agg(name, ', ' ORDER BY attnum) FILTER (WHERE attgenerated = '') AS others
+    FROM pg_catalog.pg_attribute LEFT JOIN pg_catalog.pg_attrdef ON (adrelid, adnum) = (attrelid, attnum),
+        pg_catalog.quote_ident(attname) AS name,
+        pg_catalog.format('(%s)::%s', pg_catalog.pg_get_expr(adbin, adrelid), pg_catalog.format_type(atttypid, atttypmod)) AS expression
+    WHERE attnum > 0 AND NOT attisdropped GROUP BY attrelid
+) AS tables";
+
+/// A table with such columns. It must not have foreign keys, triggers or rules yet.
+#[derive(Debug)]
+pub struct ComputedTable<'a> {
+    pub layout: &'a Layout,
+    /// The search path of its functions.
+    pub path: String,
+}
+
+impl<'a> ComputedTable<'a> {
+    pub(crate) fn new(layout: &'a Layout, catalog: &DatabaseCatalog) -> Self {
+        let path = catalog
+            .running_path(layout.oid)
+            .unwrap_or_else(|| application_path(&catalog.facts));
+        Self { layout, path }
+    }
+
+    /// Returns whether any row was stale.
+    async fn replace_stale(&self, session: &Session) -> Result<bool, Fault> {
+        let sql = format!(
+            "{}{REPLACE_STALE} WHERE id = {}::pg_catalog.regclass",
+            set_path(&self.path),
+            literal(&qualified(&self.layout.schema, &self.layout.name))
+        );
+        let statement = query_rows(session, CONTEXT, &sql).await?.pop();
+        let statement = statement.map(|row| row.text(0)).unwrap_or_default();
+        let counts = ask_within(LONG_DEADLINE, session, CONTEXT, &statement).await?;
+        Ok(counts.iter().any(|row| row.text(0) != "0"))
+    }
+
+    /// The inner error is the server's objection, which the transaction survives.
+    async fn try_replacing(&self, session: &Session) -> Result<Result<bool, Fault>, Fault> {
+        run(session, CONTEXT, "SAVEPOINT stale").await?;
+        let replaced = self.replace_stale(session).await;
+        match &replaced {
+            Err(fault) if fault.is_retryable() => return Err(fault.clone()),
+            Err(_) => run(session, CONTEXT, "ROLLBACK TO SAVEPOINT stale").await?,
+            Ok(_) => {}
+        }
+        run(session, CONTEXT, "RELEASE SAVEPOINT stale").await?;
+        Ok(replaced)
+    }
+
+    fn describe_failure(&self, why: &str) -> String {
+        format!(
+            "the generated columns of table {} may be wrong: {why}",
+            self.layout.display_name().escape_debug()
+        )
+    }
+}
+
+/// Computes the columns of some tables until they stay as they are, in the session's transaction. Returns the
+/// problems. It is fastest if each table follows those that it reads.
+///
+/// # Errors
+/// A transient error of the server.
+pub async fn compute_columns(
+    session: &Session,
+    mut tables: Vec<ComputedTable<'_>>,
+) -> Result<Vec<String>, Fault> {
+    let mut problems = Vec::new();
+    for pass in 1..=MAX_PASSES {
+        let mut has_changed = false;
+        for table in std::mem::take(&mut tables) {
+            match table.try_replacing(session).await? {
+                Ok(true) if pass == MAX_PASSES => problems.push(table.describe_failure(&format!(
+                    "they read each other, and still change after {MAX_PASSES} passes"
+                ))),
+                Ok(was_stale) => {
+                    has_changed |= was_stale;
+                    tables.push(table);
+                }
+                Err(fault) => {
+                    problems.push(table.describe_failure(&hide_row_values(fault).message))
+                }
+            }
+        }
+        if !has_changed {
+            break;
+        }
+    }
+    Ok(problems)
+}
+
+impl DatabaseRestore {
+    /// Computes the columns again if no order of the tables was right for them. Their indexes should exist.
+    pub(crate) async fn compute_cyclic_columns(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        session: &Session,
+    ) -> Result<(), Fault> {
+        let layouts = database.state.relations.iter().map(|it| &it.layout);
+        let mut layouts = Vec::from_iter(layouts.filter(|it| !it.generated.is_empty()));
+        if layouts.is_empty() {
+            return Ok(());
+        }
+        let reads = TableReads::find(session).await?;
+        if !reads.has_cycle || !self.marks().begin(session, "phase/computed").await? {
+            return Ok(());
+        }
+        layouts.retain(|it| reads.rank(it).has_reading_column);
+        layouts.sort_by_cached_key(|it| reads.rank(it));
+        let catalog = &database.newest()?.catalog;
+        let tables = layouts
+            .into_iter()
+            .map(|it| ComputedTable::new(it, catalog));
+        let reporter = RestoreReporter::of(restore, &database.name);
+        reporter.phase("computing generated columns", 0, 0);
+        for problem in compute_columns(session, tables.collect()).await? {
+            reporter.problem(&problem, None)?;
+        }
+        run(session, CONTEXT, "COMMIT").await
+    }
+}
