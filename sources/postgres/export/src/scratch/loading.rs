@@ -69,7 +69,7 @@ impl ScratchDatabase<'_> {
         let reads = TableReads::find(&session).await?;
         tables.sort_by_cached_key(|it| (!it.layout.generated.is_empty(), reads.rank(&it.layout)));
         if tables.iter().any(|it| reads.rank(&it.layout).is_dynamic) {
-            self.load_large_objects().await?;
+            Box::pin(self.load_large_objects()).await?;
         }
         let mut computed = Vec::new();
         for table in tables {
@@ -95,7 +95,7 @@ impl ScratchDatabase<'_> {
             return Ok(());
         }
         run(&session, CONTEXT, "BEGIN").await?;
-        for problem in compute_columns(&session, computed).await? {
+        for problem in Box::pin(compute_columns(&session, computed)).await? {
             self.reporter.problem(&problem, None)?;
         }
         run(&session, CONTEXT, "COMMIT").await
