@@ -77,9 +77,14 @@ impl StandbyScene {
     }
 
     fn start(&self, verb: &str, options: &[&str]) -> Process {
+        self.start_as(verb, verb, options)
+    }
+
+    /// Starts a command whose log and state have a name of their own.
+    fn start_as(&self, name: &str, verb: &str, options: &[&str]) -> Process {
         let directory = &self.source.directory;
         let to = self.spare.dsn_as("keeper", "shop");
-        let [from, state] = ["c", verb].map(|it| directory.path(it));
+        let [from, state] = ["c", name].map(|it| directory.path(it));
         let words = [
             "standby",
             verb,
@@ -92,7 +97,7 @@ impl StandbyScene {
             &state,
         ];
         let words = words.iter().chain(options).map(ToString::to_string);
-        Process::start(verb, directory.root(), words.collect())
+        Process::start(name, directory.root(), words.collect())
     }
 
     fn run(&self, verb: &str, options: &str) -> Output {

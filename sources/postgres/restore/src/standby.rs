@@ -16,6 +16,7 @@ mod definitions;
 mod large_objects;
 mod opening;
 mod position;
+mod promoters;
 mod promotion;
 mod readers;
 mod rejected_rows;

@@ -22,7 +22,9 @@ use super::cutover::record::CutoverRecord;
 use super::position::{StandbyPosition, mark_unlogged_rows};
 use super::schema_change::{NeedsRebuild, drop_leftovers};
 use super::write_order::rebuild_reading_indexes;
-use super::{NextState, access, change, find_name, find_offered, large_objects, readers, silence};
+use super::{
+    NextState, access, change, find_name, find_offered, large_objects, promoters, readers, silence,
+};
 use crate::begin::make_globals;
 use crate::finish::keep_existing;
 use crate::load::postponed_rows;
@@ -73,12 +75,17 @@ fn check_same_state(
     Err(Fault::precondition(message).hint(format!("complete it: promote as of {begun}")))
 }
 
-fn advise_rebuild(fault: Fault, position: &StandbyPosition) -> Fault {
+fn advise_rebuild(fault: Fault, position: &StandbyPosition, next: &NextState) -> Fault {
     if fault.cause.get::<NeedsRebuild>().is_none() {
         return fault;
     }
+    let rebuild = if next.time < position.time {
+        ""
+    } else {
+        " let `standby add` rebuild it first,"
+    };
     fault.hint(format!(
-        "promote it as of {}, let `standby add` rebuild it first, or restore the database",
+        "promote it as of {},{rebuild} or restore the database",
         position.time
     ))
 }
@@ -143,6 +150,21 @@ impl Restorer {
     }
 
     pub(crate) async fn promote(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowSum, Fault> {
+        let promoted = self.try_promotion(restore, layer_reader).boxed().await;
+        if promoted.as_ref().is_err_and(|it| !it.is_retryable())
+            && let Ok(session) = self.enter_standby(find_name(restore)?).await
+        {
+            // The promotion's own error matters more.
+            let _ = promoters::withdraw(&session, restore.job).await;
+        }
+        promoted
+    }
+
+    async fn try_promotion(
         &self,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
@@ -234,6 +256,7 @@ impl Restorer {
         if StandbyPosition::read(&guard).await?.is_none() {
             return Ok(None);
         }
+        promoters::claim(&guard, restore.job).await?;
         if let Err(fault) = readers::check_unlocked(&guard).await {
             restore.notes.add(format!("{}: end it", fault.message));
         }
@@ -288,7 +311,7 @@ impl Restorer {
         let snapshots = stepping
             .boxed()
             .await
-            .map_err(|fault| advise_rebuild(fault, &old))?;
+            .map_err(|fault| advise_rebuild(fault, &old, &next))?;
         rebuild_reading_indexes(&session, restore, &database.newest()?.catalog.facts).await?;
         access::replace_reader(&session, position.reader.take().as_deref(), None).await?;
         access::release(&session).await?;
