@@ -1,6 +1,9 @@
 //! Generated columns and indexes whose functions read other rows, although they claim to be immutable.
 
-use super::{ROWS, StandbyScene};
+use holdfast_postgres_testing::connect;
+use holdfast_tests::eventually;
+
+use super::{PATIENCE, ROWS, StandbyScene};
 use crate::mishaps::scene::assert_ends;
 use crate::ordinary::compare::differences;
 
@@ -83,7 +86,14 @@ async fn functions_may_read_large_objects_and_their_own_table() {
          CREATE TABLE all_files PARTITION OF files DEFAULT; CREATE INDEX ON files (read_text(object));
          CREATE FUNCTION path_of(int) RETURNS text IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT path FROM public.tree WHERE id = $1); END';
          CREATE TABLE tree (id int PRIMARY KEY, parent int REFERENCES tree ON DELETE CASCADE,
-             path text GENERATED ALWAYS AS (coalesce(path_of(parent), '') || '/' || id::text) STORED)",
+             path text GENERATED ALWAYS AS (coalesce(path_of(parent), '') || '/' || id::text) STORED);
+         CREATE FUNCTION depth_of(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT depth FROM public.tree WHERE id = $1); END';
+         ALTER TABLE tree ADD depth int NOT NULL GENERATED ALWAYS AS (CASE WHEN parent IS NULL THEN 0 ELSE depth_of(parent) + 1 END) STORED;
+         CREATE TABLE folders (id int PRIMARY KEY, parent int, name text);
+         CREATE FUNCTION folder_of(int) RETURNS text IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT path FROM public.folders WHERE id = $1); END';
+         ALTER TABLE folders ADD path text UNIQUE GENERATED ALWAYS AS (coalesce(folder_of(parent), '') || name) STORED;
+         INSERT INTO folders VALUES (1, NULL, '/a'), (2, NULL, '/b'); INSERT INTO folders VALUES (3, 1, '/docs'), (4, 2, '/docs');
+         CREATE TABLE notes AS SELECT 3 AS folder; CREATE INDEX ON notes (folder_of(folder))",
     );
     add_rows(10);
     scene.wait_for_layer().await;
@@ -112,6 +122,12 @@ async fn functions_may_read_large_objects_and_their_own_table() {
         differences(&scene.source.server, &scene.spare, "shop"),
         [""; 0]
     );
+    let indexed =
+        "SET enable_seqscan = off; SELECT folder FROM notes WHERE folder_of(folder) = '/a/docs'";
+    assert_eq!(scene.spare.psql("shop", indexed), "3");
+    let one_table =
+        "holdfast restore FROM ./c --to $SERVER/shop --table folders --new-table-name back";
+    assert_ends(&scene.source.types(one_table), 8, "reads its own table");
 }
 
 #[tokio::test]
@@ -135,4 +151,52 @@ async fn what_no_restore_can_compute_is_named_and_stops_nothing() {
     assert_ends(&promotion, 8, "of_view");
     assert_ends(&promotion, 8, "table public.bills may be wrong");
     assert_eq!(scene.spare.psql("shop", ROWS), scene.source.sql(ROWS));
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_promotion_that_builds_an_index_gives_way_to_a_later_one() {
+    let scene = StandbyScene::new().await;
+    // The index waits for the test.
+    scene.source.sql(
+        "SET ROLE app; CREATE FUNCTION wait(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
+             WHILE EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND objid = 7) LOOP PERFORM pg_sleep(0.1); END LOOP;
+             RETURN (SELECT count(*) FROM public.orders); END $$;
+         CREATE INDEX ON lines (wait(id))",
+    );
+    let keeper = scene.keep(&[]);
+    scene.wait_for_present(&keeper).await;
+    drop(keeper);
+    let holder = connect(&scene.spare, "postgres").await;
+    holder
+        .batch_execute("SELECT pg_advisory_lock(7)")
+        .await
+        .expect("a lock");
+    let mut first = scene.start("promote", &[]);
+    let read = |sql: &str| scene.spare.psql("postgres", sql);
+    let builders = "SELECT pid FROM pg_stat_activity WHERE state = 'active' AND query ~ 'CREATE INDEX' AND datname = 'shop'";
+    let earlier = eventually("the index is being built", || async {
+        Some(read(builders)).filter(|it| !it.is_empty())
+    })
+    .await;
+    let mut second = scene.start_as("second", "promote", &[]);
+    let later = eventually("the second promotion builds it", || async {
+        Some(read(builders)).filter(|it| !it.is_empty() && !it.contains(&earlier))
+    })
+    .await;
+    let sessions = "FROM pg_stat_database WHERE datname = 'shop'";
+    let opened = read(&format!("SELECT sessions {sessions}"));
+    eventually("the first promotion has tried again", || async {
+        (read(&format!("SELECT sessions >= {opened} + 6 {sessions}")) == "t").then_some(())
+    })
+    .await;
+    assert_eq!(read(builders), later);
+    holder
+        .batch_execute("SELECT pg_advisory_unlock(7)")
+        .await
+        .expect("the lock is released");
+    for promoter in [&mut second, &mut first] {
+        assert_eq!(promoter.wait(PATIENCE), 0, "{}", promoter.log());
+    }
+    scene.assert_promoted();
 }

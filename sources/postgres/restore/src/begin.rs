@@ -15,6 +15,7 @@ use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::early_opening::note_opening;
+use crate::load::generated_columns::report_joining_columns;
 use crate::load::postponed_rows::postpone_generated;
 use crate::load::{NoProgress, OnRejection, absent_tables};
 use crate::plan::definitions::DatabaseSchema;
@@ -116,6 +117,9 @@ impl Restorer {
                     let (tables, planned) = *both;
                     let tool = self.tool(plan.target.major).await?;
                     let reporter = RestoreReporter::of(restore, &selected.name);
+                    if restore.options.reads_rows() {
+                        report_joining_columns(selected, &definitions.archive, &reporter)?;
+                    }
                     tables.prepare(&planned, &tool, &reporter).await?;
                 }
             }

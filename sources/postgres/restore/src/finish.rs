@@ -205,13 +205,13 @@ impl Restorer {
                 .complete_rows(restore, database, &destination, &session, layer_reader)
                 .boxed()
                 .await?;
+            new.compute_cyclic_columns(restore, database, &session)
+                .boxed()
+                .await?;
         }
         let reporter = RestoreReporter::of(restore, &database.name);
         new.indexes(&steps, self.index_limits(), &reporter).await?;
         if !restore.options.schema_only {
-            new.compute_cyclic_columns(restore, database, &session)
-                .boxed()
-                .await?;
             let mut values = sequence_values(database, layer_reader).await?;
             if !is_whole || !database.without.entries.is_empty() {
                 let made: BTreeSet<Oid> = definitions

@@ -62,7 +62,7 @@ pub(crate) use load::copy::verify_noted;
 pub use load::copy::{
     LoadOutcome, LoadTarget, copy, load_noted, prefer_fast_compression, without_values,
 };
-pub use load::generated_columns::{ComputedTable, compute_columns};
+pub use load::generated_columns::{ComputedTable, compute_unindexed_columns};
 pub(crate) use load::group_copy::{TableRows, load_together};
 pub use load::large_object_contents::write_lengthening;
 pub use load::large_object_writer::load_large_objects;

@@ -1,7 +1,7 @@
 //! Fills a scratch database.
 
 use holdfast_postgres_restore::{
-    ComputedTable, LoadTarget, RestoreProgress, TableReads, compute_columns, exists,
+    ComputedTable, LoadTarget, RestoreProgress, TableReads, compute_unindexed_columns, exists,
     is_check_violation, is_rejection, load_large_objects, load_noted, prefer_fast_compression,
 };
 use holdfast_postgres_schema::Plan;
@@ -95,7 +95,7 @@ impl ScratchDatabase<'_> {
             return Ok(());
         }
         run(&session, CONTEXT, "BEGIN").await?;
-        for problem in Box::pin(compute_columns(&session, computed)).await? {
+        for problem in Box::pin(compute_unindexed_columns(&session, computed)).await? {
             self.reporter.problem(&problem, None)?;
         }
         run(&session, CONTEXT, "COMMIT").await

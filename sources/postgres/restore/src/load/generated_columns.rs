@@ -2,8 +2,8 @@
 //! depend on which other rows are there by then.
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
-use holdfast_postgres_schema::application_path;
-use holdfast_postgres_server::identifier::{literal, qualified};
+use holdfast_postgres_schema::{Archive, application_path};
+use holdfast_postgres_server::identifier::{literal, qualified, quote};
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::session::{Session, hide_row_values};
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within, query_rows, run};
@@ -12,7 +12,7 @@ use holdfast_types::Fault;
 
 use super::table_reads::TableReads;
 use crate::select::SelectedDatabase;
-use crate::{DatabaseRestore, RestoreProgress, RestoreReporter, set_path};
+use crate::{DatabaseRestore, RestoreProgress, RestoreReporter, set_path, try_in_savepoint};
 
 /// How often the columns are computed at most. A path in a tree needs one pass for each level.
 const MAX_PASSES: usize = 64;
@@ -88,10 +88,7 @@ impl<'a> ComputedTable<'a> {
 
 /// Computes the columns of some tables until they stay as they are, in the session's transaction. Returns the
 /// problems. It is fastest if each table follows those that it reads.
-///
-/// # Errors
-/// A transient error of the server.
-pub async fn compute_columns(
+pub(crate) async fn compute_columns(
     session: &Session,
     mut tables: Vec<ComputedTable<'_>>,
 ) -> Result<Vec<String>, Fault> {
@@ -119,8 +116,55 @@ pub async fn compute_columns(
     Ok(problems)
 }
 
+/// The same before the tables have their indexes, which may store or read those columns. Meanwhile each gets one on
+/// its key, by which a function usually finds a row.
+///
+/// # Errors
+/// A transient error of the server.
+pub async fn compute_unindexed_columns(
+    session: &Session,
+    tables: Vec<ComputedTable<'_>>,
+) -> Result<Vec<String>, Fault> {
+    let mut dropping = String::new();
+    for ComputedTable { layout, .. } in &tables {
+        let key = Vec::from_iter(layout.key_columns().map(|it| quote(&it.name)));
+        let index = format!("holdfast_key_{}", layout.oid);
+        let table = qualified(&layout.schema, &layout.name);
+        let sql = format!("CREATE INDEX {index} ON {table} ({})", key.join(", "));
+        if !key.is_empty() && try_in_savepoint(session, CONTEXT, &sql).await?.is_none() {
+            dropping += &format!("DROP INDEX {};", qualified(&layout.schema, &index));
+        }
+    }
+    let problems = compute_columns(session, tables).await?;
+    run(session, CONTEXT, &dropping).await?;
+    Ok(problems)
+}
+
+/// Reports the columns of tables that join an existing database. Their functions read the tables that it has.
+pub(crate) fn report_joining_columns(
+    database: &SelectedDatabase,
+    archive: &Archive,
+    reporter: &RestoreReporter,
+) -> Result<(), Fault> {
+    let reading = archive.rank_reading_tables();
+    let layouts = database.state.relations.iter().map(|it| &it.layout);
+    for layout in layouts.filter(|it| !it.generated.is_empty() && reading.contains_key(&it.oid)) {
+        let what = format!(
+            "a generated column of table {} may read other rows, and is computed from those that the database has now",
+            layout.display_name().escape_debug()
+        );
+        if archive.reads_itself(layout.oid) {
+            let remedy = "it reads its own table, so restore the whole database under another name";
+            reporter.problem(&what, Some(remedy))?;
+        } else {
+            reporter.warning(&what);
+        }
+    }
+    Ok(())
+}
+
 impl DatabaseRestore {
-    /// Computes the columns again if no order of the tables was right for them. Their indexes should exist.
+    /// Computes the columns again if no order of the tables was right for them.
     pub(crate) async fn compute_cyclic_columns(
         &self,
         restore: &LoggedRestore,
@@ -144,7 +188,7 @@ impl DatabaseRestore {
             .map(|it| ComputedTable::new(it, catalog));
         let reporter = RestoreReporter::of(restore, &database.name);
         reporter.phase("computing generated columns", 0, 0);
-        for problem in compute_columns(session, tables.collect()).await? {
+        for problem in compute_unindexed_columns(session, tables.collect()).await? {
             reporter.problem(&problem, None)?;
         }
         run(session, CONTEXT, "COMMIT").await

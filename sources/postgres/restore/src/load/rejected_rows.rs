@@ -1,6 +1,7 @@
 //! Loads a part whose rows the server may reject. Rows go in as text or through their partitioned
 //! table where that helps. Those that are still rejected are left out and counted.
 
+use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};
 use holdfast_postgres_layer::catalog::{from_json, to_json};
 use holdfast_postgres_server::copy::rows_of;
@@ -23,6 +24,10 @@ pub(crate) const DIFFERENCES: &str = "differences/";
 /// The number of rejected rows in a part after which a rejected batch is left out whole. Each row
 /// costs several statements, and all rows of a huge table may be rejected.
 const MAX_ISOLATED_ROWS: u64 = 10_000;
+
+/// The size of the rejected rows of a part that are tried again, in bytes, and how often at most.
+const MAX_RETRIED_BYTES: usize = 16 << 20;
+const MAX_RETRIES: usize = 64;
 
 /// How a table's rows differ from those that were sent for it.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -86,6 +91,8 @@ pub(crate) async fn copy_leniently(
     target.accept_all_values(session).await?;
     let mut loaded = 0;
     let mut differences = RowDifferences::default();
+    let mut retried = Vec::new();
+    let mut retried_bytes = 0;
     let mut blocks = std::pin::pin!(blocks);
     while let Some(block) = blocks.try_next().await? {
         let rows = rows_of(&block.bytes, target.columns.len());
@@ -115,14 +122,56 @@ pub(crate) async fn copy_leniently(
             } else {
                 differences.missing += batch.len() as u64;
                 differences.reason.get_or_insert(reason(context, &fault));
+                if let [row] = batch
+                    && retried_bytes + row.len() <= MAX_RETRIED_BYTES
+                {
+                    retried_bytes += row.len();
+                    retried.push(Bytes::copy_from_slice(row));
+                }
             }
         }
+    }
+    if loaded > 0 {
+        let (accepted, kept) = retry_rows(session, &target, retried, context).await?;
+        loaded += kept;
+        differences.missing -= accepted;
+        differences.reason.take_if(|_| differences.missing == 0);
     }
     let note = to_json(&differences)?;
     let mark = format!("{DIFFERENCES}{part}");
     let sql = marks.replacing_statement(&mark, &String::from_utf8_lossy(&note));
     run(session, context, &sql).await?;
     Ok(loaded)
+}
+
+/// Tries rows again while any is accepted, because a generated column may need a row that came later. Returns how
+/// many were accepted, and how many of those the target's condition has kept.
+async fn retry_rows(
+    session: &Session,
+    target: &LoadTarget,
+    mut rows: Vec<Bytes>,
+    context: &str,
+) -> Result<(u64, u64), Fault> {
+    let all = rows.len();
+    let mut kept = 0;
+    for _ in 0..MAX_RETRIES {
+        let count = rows.len();
+        // Each round goes the other way.
+        for bytes in std::mem::take(&mut rows).into_iter().rev() {
+            let block = RowBlock {
+                bytes: bytes.clone(),
+                rows: 1,
+            };
+            match try_copy(session, target, block, context).await? {
+                Ok(loaded) => kept += loaded,
+                Err(_) => rows.push(bytes),
+            }
+        }
+        if rows.len() == count {
+            break;
+        }
+    }
+    Ok(((all - rows.len()) as u64, kept))
 }
 
 /// Copies rows under a savepoint. A rejection is the inner error.

@@ -183,12 +183,12 @@ impl Restorer {
             .complete_rows(restore, database, &destination, &session, layer_reader)
             .boxed()
             .await?;
-        new.indexes(&steps, limits, &reporter).await?;
-        new.work_db.after(&steps.after, limits, &reporter).await?;
-        new.fill(&steps, &[], limits, &reporter).await?;
         new.compute_cyclic_columns(restore, database, &session)
             .boxed()
             .await?;
+        new.indexes(&steps, limits, &reporter).await?;
+        new.work_db.after(&steps.after, limits, &reporter).await?;
+        new.fill(&steps, &[], limits, &reporter).await?;
 
         let marks = Marks::of_standby();
         let sql = format!(

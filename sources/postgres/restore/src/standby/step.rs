@@ -25,8 +25,9 @@ use super::table_writer::{ApplyOutcome, TableWriter};
 use super::write_order::WriteOrder;
 use super::{NextState, change, silence};
 use crate::load::absent_tables::absent;
+use crate::load::generated_columns::compute_columns;
 use crate::select::broken;
-use crate::{ComputedTable, Marks, Restorer, compute_columns};
+use crate::{ComputedTable, Marks, Restorer};
 
 /// Makes the server look up each staged key in its index. It has no statistics of them.
 const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";

@@ -53,7 +53,7 @@ impl WriteOrder {
 }
 
 /// Builds the indexes again whose functions may read a table, which may have changed since. A standby only has those
-/// that read it through an extension, because no dump shows that.
+/// for which no dump shows that: those of exclusion constraints, and those that read it through an extension.
 pub(super) async fn rebuild_reading_indexes(
     session: &Session,
     restore: &LoggedRestore,

@@ -67,8 +67,8 @@ impl Archive {
         graph.find_reads(called).relations
     }
 
-    /// Returns the entries of some kinds whose functions may read tables, each with the number of those.
-    fn count_reads(&self, kinds: &[Kind]) -> Vec<(&Entry, usize)> {
+    /// Returns the entries of a kind whose functions may read tables, each with the number of those.
+    fn count_reads(&self, kind: Kind) -> Vec<(&Entry, usize)> {
         let graph = self.build_call_graph();
         let immutable = self.ids(is_immutable);
         let mut by_function = BTreeMap::new();
@@ -82,7 +82,7 @@ impl Archive {
                 }
             })
         };
-        let entries = self.entries.iter().filter(|it| kinds.contains(&it.kind()));
+        let entries = self.entries.iter().filter(|it| it.kind() == kind);
         let counted = entries.filter_map(|entry| {
             let functions = entry.needs.iter().filter(|it| immutable.contains(it));
             Some((entry, functions.map(&mut count).max()?))
@@ -92,13 +92,25 @@ impl Archive {
 
     /// Returns the tables whose loads may read tables. Each has a higher rank than those that it reads.
     pub fn rank_reading_tables(&self) -> BTreeMap<Oid, usize> {
-        let tables = self.count_reads(&[Kind::Table]).into_iter();
+        let tables = self.count_reads(Kind::Table).into_iter();
         tables.map(|(table, count)| (table.oid, count)).collect()
     }
 
-    /// Returns the indexes and exclusion constraints that may read tables.
+    /// Whether the load of a table may read that table.
+    pub fn reads_itself(&self, table: Oid) -> bool {
+        let graph = self.build_call_graph();
+        let immutable = self.ids(is_immutable);
+        let mut tables = self.entries.iter().filter(|it| it.is_table());
+        tables.find(|it| it.oid == table).is_some_and(|entry| {
+            let functions = entry.needs.iter().filter(|it| immutable.contains(it));
+            let reads = graph.find_reads(functions.copied());
+            reads.relations.contains(&entry.id)
+        })
+    }
+
+    /// Returns the indexes that may read tables.
     pub fn find_reading_indexes(&self) -> BTreeSet<EntryId> {
-        let indexes = self.count_reads(&[Kind::Index, Kind::Constraint]);
+        let indexes = self.count_reads(Kind::Index);
         indexes.into_iter().map(|(index, _)| index.id).collect()
     }
 }
