@@ -1,5 +1,7 @@
 //! An undo finds the transactions of a bug, and the values that a migration has dropped.
 
+use holdfast_tests::eventually;
+
 use super::scene::{Scene, assert_ends};
 use super::undos::Accident;
 
@@ -250,7 +252,10 @@ async fn a_plain_full_does_not_hide_the_log_and_no_transaction_goes_untested_in_
         "--until {} --where 'price = 0 AND NOT is_gift'",
         scene.now()
     );
-    let untested = undo(&filter).stderr;
+    let untested = eventually("the collection's history has the new column", || async {
+        Some(undo(&filter).stderr).filter(|it| !it.contains("\"is_gift\" does not exist"))
+    })
+    .await;
     assert!(
         untested.contains("it lacked a column that the condition names"),
         "{untested}"
