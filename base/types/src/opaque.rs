@@ -20,6 +20,12 @@ impl<T: Send + Sync + 'static> Opaque<T> {
     }
 }
 
+impl<T: Send + Sync + 'static> From<Arc<T>> for Opaque<T> {
+    fn from(value: Arc<T>) -> Self {
+        Self(value)
+    }
+}
+
 impl<T> Deref for Opaque<T> {
     type Target = T;
 

@@ -2,6 +2,7 @@
 
 use actix::{Actor, ActorContext, ActorFutureExt, Addr, AsyncContext, Context, WrapFuture};
 use holdfast_collection::Depth;
+use holdfast_env::LeaseScope;
 use holdfast_proto::{LeaseReportBody, Work};
 use holdfast_types::{ErrorCode, Fault, JobSpec};
 use std::sync::Arc;
@@ -92,7 +93,9 @@ impl Actor for TaskActor {
 async fn live(task_context: &TaskContext) {
     // Spawn the flow as a separate runtime task, so that its panic becomes an error instead of
     // unwinding here.
-    let mut flow = tokio::task::spawn_local(perform(task_context.clone()));
+    let lease = task_context.lease();
+    let work = Box::pin(perform(task_context.clone()));
+    let mut flow = tokio::task::spawn_local(LeaseScope::run(lease.task, lease.epoch, work));
     let joined = tokio::select! {
         biased;
         () = task_context.abort.cancelled() => None,

@@ -61,8 +61,12 @@ impl IdleSessions {
     /// up to date. The server may have restarted since its last use.
     pub(crate) async fn take(&self, database: &str, purpose: Purpose) -> Option<Session> {
         loop {
-            let session = self.take_newest(database, purpose)?;
-            let answer = tokio::time::timeout(ANSWER_DEADLINE, session.is_up_to_date()).await;
+            let mut session = self.take_newest(database, purpose)?;
+            let checking = async {
+                session.join_current_lease().await?;
+                session.is_up_to_date().await
+            };
+            let answer = tokio::time::timeout(ANSWER_DEADLINE, checking).await;
             if matches!(answer, Ok(Ok(true))) {
                 return Some(session);
             }
@@ -83,7 +87,7 @@ impl IdleSessions {
     /// Returns a session to the pool. It must be outside a transaction and have its original
     /// settings.
     pub(crate) fn give_back(self: &Arc<Self>, session: Session) {
-        if session.is_spoilt() {
+        if session.is_spoilt() || session.is_loan() {
             return;
         }
         let number = {

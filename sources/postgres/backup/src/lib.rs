@@ -55,7 +55,7 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{Purpose, Session, sql_state};
 use holdfast_postgres_server::throttle::MemberThrottle;
-use holdfast_types::{ErrorCode, Fault, HoldId};
+use holdfast_types::{ErrorCode, Fault, HoldId, Opaque};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,12 +127,12 @@ pub struct PostgresMember {
     limits: Limits,
     scratch_dirs: Arc<ScratchDirs>,
     throttle: Arc<MemberThrottle>,
-    looks: Arc<SlotChecks>,
+    looks: Opaque<SlotChecks>,
     idle: Arc<IdleSessions>,
-    unplaced: Arc<UnplacedHolds>,
-    lookouts: Arc<Lookouts>,
+    unplaced: Opaque<UnplacedHolds>,
+    lookouts: Opaque<Lookouts>,
     seats: Arc<Seats>,
-    activity: Arc<ActivityWatch>,
+    activity: Opaque<ActivityWatch>,
     /// When a follower next looks whether the server shuts down.
     next_probe: Arc<Mutex<Duration>>,
     /// Held while a follower connects to its slot.
@@ -141,7 +141,7 @@ pub struct PostgresMember {
     dumping: Arc<tokio::sync::Mutex<()>>,
     /// The cached `pg_dump`, with the server major version that it was found for.
     tool: Arc<Mutex<Option<(u32, DumpTool)>>>,
-    restorer: Arc<Restorer>,
+    restorer: Opaque<Restorer>,
 }
 
 impl PostgresMember {
@@ -190,17 +190,17 @@ impl PostgresMember {
                 limits.streams,
                 limits.bytes_per_second,
             )),
-            looks: Arc::default(),
+            looks: Opaque::default(),
             idle: Arc::default(),
-            unplaced: Arc::default(),
+            unplaced: Opaque::default(),
             connecting: Arc::default(),
             dumping: Arc::default(),
-            lookouts: Arc::default(),
+            lookouts: Opaque::default(),
             seats: Arc::default(),
-            activity: Arc::default(),
+            activity: Opaque::default(),
             next_probe: Arc::default(),
             tool: Arc::default(),
-            restorer: Arc::new(restorer),
+            restorer: Opaque::new(restorer),
             env,
             dsn,
             tag,
@@ -212,7 +212,7 @@ impl PostgresMember {
     /// Whether `other` is a clone of this client.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.restorer, &other.restorer)
+        Arc::ptr_eq(&self.throttle, &other.throttle)
     }
 
     /// The names of a hold in a database.

@@ -129,7 +129,7 @@ impl LoggedSource for PostgresMember {
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<LoggedRelation>, Fault> {
         let beginning = self.restorer.begin(restore, layer_reader);
-        watched(self, restore, Box::pin(beginning)).await
+        watched(self, restore, beginning).await
     }
 
     async fn load(
@@ -141,7 +141,7 @@ impl LoggedSource for PostgresMember {
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
         let loading = (self.restorer).load(restore, relation, range, layer_reader, progress);
-        watched(self, restore, Box::pin(loading)).await
+        watched(self, restore, loading).await
     }
 
     async fn finish_restore(
@@ -150,7 +150,7 @@ impl LoggedSource for PostgresMember {
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
         let finishing = self.restorer.finish(restore, layer_reader);
-        watched(self, restore, Box::pin(finishing)).await
+        watched(self, restore, finishing).await
     }
 
     async fn advance_standby(
@@ -158,7 +158,7 @@ impl LoggedSource for PostgresMember {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<StandbyStep, Fault> {
-        Box::pin(self.restorer.advance_standby(restore, layer_reader)).await
+        self.restorer.advance_standby(restore, layer_reader).await
     }
 
     async fn read_standby_time(

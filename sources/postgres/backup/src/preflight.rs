@@ -6,7 +6,6 @@
 
 mod database;
 mod plugin;
-mod pooler;
 pub(crate) mod relation;
 mod report;
 mod server;
@@ -102,11 +101,6 @@ pub(crate) async fn check_with(
     // This runs alone, because it counts the open sessions.
     let connections = server::connections(session, request).await?;
     let of_server = async {
-        let shared = pooler::check_pooler(env, dsn, session, reuse).await?;
-        if !shared.is_empty() {
-            // Further queries could reach any backend.
-            return Ok((shared, None));
-        }
         let mut findings = server::check_server(session, databases.len()).await?;
         findings.extend(plugin::check_allowed(request));
         let identity = server::try_replication(env, dsn, &mut findings).await;

@@ -24,6 +24,7 @@ mod scan_merge;
 mod schema;
 mod slot_log;
 mod small_tables;
+mod standby_source;
 mod turns;
 mod unreadable;
 mod whole_tables;
@@ -35,7 +36,7 @@ use holdfast_postgres_layer::catalog::{
 use holdfast_postgres_layer::omissions::Omissions;
 use holdfast_postgres_log::hold;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
-use holdfast_postgres_log::snapshot::{HeldSnapshot, log_end};
+use holdfast_postgres_log::snapshot::{HeldSnapshot, SnapshotAccess, log_end};
 use holdfast_postgres_schema::coverage::covered_relations;
 use holdfast_postgres_schema::system_catalog::RelationFacts;
 use holdfast_postgres_server::dsn::Dsn;
@@ -43,7 +44,7 @@ use holdfast_postgres_server::layout::{Handling, Layout, Oid, WalPosition, Whole
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::{Purpose, Session, is_permanent_read_error};
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
-use holdfast_types::{ErrorCode, Fault, Relation, TargetIndex};
+use holdfast_types::{ErrorCode, Fault, Opaque, Relation, TargetIndex};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
@@ -101,7 +102,7 @@ struct SettleContext<'a> {
     /// Whether the chain was compared with the full that ends it.
     has_met_next_full: AtomicBool,
     /// The earlier layers, once a comparison has needed them.
-    chain: OnceCell<ParentChain>,
+    chain: Opaque<OnceCell<ParentChain>>,
     /// The relations that an attempt has found to need a copy.
     must_copy: Mutex<BTreeSet<Oid>>,
     /// The relations in which the chain has differed from the server.
@@ -171,7 +172,7 @@ async fn settle_database(
         lacks: Mutex::default(),
         is_awaited: AtomicBool::new(false),
         has_met_next_full: AtomicBool::new(false),
-        chain: OnceCell::new(),
+        chain: Opaque::default(),
         must_copy: Mutex::default(),
         differences: Mutex::default(),
     };
@@ -271,6 +272,19 @@ impl SettleContext<'_> {
             Some(log) => (log.names.publication_for(log.plugin()), &log.names.slot),
             None => (None, ""),
         }
+    }
+
+    /// Returns a session inside the final snapshot.
+    async fn enter(&self, snapshot: &SnapshotAccess, purpose: Purpose) -> Result<Session, Fault> {
+        let connect = self.member.pooled(&self.plan.name, purpose);
+        snapshot.enter(purpose, connect).await
+    }
+
+    /// Takes a session out of the final snapshot, and keeps the session for reuse.
+    async fn leave(&self, session: Session) -> Result<(), Fault> {
+        session.end_read().await?;
+        self.member.idle.give_back(session);
+        Ok(())
     }
 
     /// Records that the layer lacks some objects of a kind, so that it does not replace an older one.

@@ -5,6 +5,7 @@
 //! All watched work on a member shares one session and one look per interval. The session is opened
 //! for the first look, and closed with the last [`Lookout`].
 
+use holdfast_env::LeaseScope;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::{Fault, printable};
 use parking_lot::Mutex;
@@ -13,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio_postgres::Row;
 
-use crate::yielding_dump::dump_name;
+use crate::yielding_dump::dump_prefix;
 use crate::{PostgresMember, any_database};
 
 /// The interval between two looks. Short work ends before the first, and needs no session for it.
@@ -22,15 +23,17 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of looks in a row that may fail. Work that cannot be watched is given up.
 const MAX_FAILED_LOOKS: u32 = 8;
 
-/// How long a backup lets a statement wait for a table. It doubles each time that the backup yields.
+/// How long a backup lets a statement wait. It doubles each time that the backup yields.
 const FIRST_GRACE: Duration = Duration::from_millis(500);
 
-/// The longest such wait. It always applies to a statement that waits for a snapshot, because no
-/// other statement queues behind that one.
-const LONGEST_GRACE: Duration = Duration::from_secs(2);
+/// The longest such wait. A migration with a usual `lock_timeout` of 2 s must still get its lock.
+const LONGEST_GRACE: Duration = Duration::from_secs(1);
 
 /// Selects each wait for a table or a transaction with the session that causes it, and each statement
 /// that needs a database for itself. The latter waits for all sessions, and not for a lock.
+///
+/// On a standby, the process that replays DDL waits too, and all later commits and readers wait behind it.
+/// `pg_blocking_pids` does not know that process.
 const WAITS: &str = "
 WITH lock AS MATERIALIZED (SELECT * FROM pg_catalog.pg_locks WHERE NOT granted OR locktype = 'object')
 SELECT d.datname::text, l.pid, l.relation, b.pid, a.application_name,
@@ -38,6 +41,12 @@ SELECT d.datname::text, l.pid, l.relation, b.pid, a.application_name,
 FROM lock l, pg_catalog.unnest(pg_catalog.pg_blocking_pids(l.pid)) AS b(pid),
     pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
 WHERE NOT l.granted AND l.locktype IN ('relation', 'virtualxid')
+UNION ALL
+SELECT d.datname::text, l.pid, l.relation, b.pid, a.application_name,
+       coalesce(pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - l.waitstart), 0)
+FROM lock l JOIN pg_catalog.pg_locks b ON b.granted AND (b.database, b.relation) = (l.database, l.relation),
+    pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
+WHERE pg_catalog.pg_is_in_recovery() AND NOT l.granted AND l.mode = 'AccessExclusiveLock'
 UNION ALL
 SELECT d.datname::text, l.pid, NULL, NULL, NULL, 0
 FROM lock l JOIN pg_catalog.pg_database d ON d.oid = l.objid
@@ -100,7 +109,7 @@ impl YieldingWork<'_> {
     fn is_dump(&self, holder: &LockHolder) -> bool {
         match self.sessions {
             WorkSessions::One(_) => false,
-            WorkSessions::Named(name) => holder.application_name.starts_with(&dump_name(name, "")),
+            WorkSessions::Named(name) => holder.application_name.starts_with(&dump_prefix(name)),
         }
     }
 
@@ -113,10 +122,10 @@ impl YieldingWork<'_> {
             WorkSessions::One(pid) => holder.pid == pid,
             WorkSessions::Named(name) => holder.application_name == name || self.is_dump(holder),
         };
-        let grace = match wait.table {
-            _ if self.is_cheap => Duration::ZERO,
-            Some(_) => (FIRST_GRACE * 2_u32.pow(yields.min(8))).min(LONGEST_GRACE),
-            None => LONGEST_GRACE,
+        let grace = if self.is_cheap {
+            Duration::ZERO
+        } else {
+            (FIRST_GRACE * 2_u32.pow(yields.min(8))).min(LONGEST_GRACE)
         };
         is_own && wait.database == self.database && wait.waited >= grace
     }
@@ -226,7 +235,7 @@ impl<'a> Lookout<'a> {
         last.waits.clear();
         let session = match last.session.take() {
             Some(session) => session,
-            None => any_database(self.member).await?,
+            None => LeaseScope::run_outside(Box::pin(any_database(self.member))).await?,
         };
         let rows = session.query(WAITS, &[]).await?;
         last.waits = rows.iter().map(Wait::from_row).collect();

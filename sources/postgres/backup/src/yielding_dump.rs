@@ -9,19 +9,18 @@ use holdfast_postgres_server::session::{LockBackoff, Session};
 use holdfast_types::Fault;
 use std::pin::pin;
 
-/// The number of characters of the application name that leave room for a snapshot's id.
+/// The number of characters of the application name that leave room for a pid.
 const NAME_CHARS: usize = 30;
 
 const WAITING: &str = "SELECT a.pid FROM pg_catalog.pg_stat_get_activity(NULL) a
     WHERE a.application_name = $1 AND a.wait_event_type = 'Lock'";
 
-/// Returns the application name of the pg_dump that a session with `own` starts under a snapshot.
-pub(crate) fn dump_name(own: &str, snapshot: &str) -> String {
-    let own = own.chars().filter(char::is_ascii_graphic);
-    format!(
-        "{} dump {snapshot}",
-        String::from_iter(own.take(NAME_CHARS))
-    )
+/// Returns how the application name of a pg_dump begins, if a session with the name `own` watches it. That
+/// session's pid follows.
+pub(crate) fn dump_prefix(own: &str) -> String {
+    let printable = own.chars().filter(char::is_ascii_graphic);
+    let shortened: String = printable.take(NAME_CHARS).collect();
+    format!("{shortened} dump ")
 }
 
 /// Dumps a schema, and starts again after `backoff` if pg_dump had to yield. `watcher` must be idle.
@@ -35,9 +34,9 @@ pub(crate) async fn dump_yielding(
     watcher: &Session,
     mut backoff: LockBackoff,
 ) -> Result<Vec<u8>, Fault> {
-    let snapshot = options.snapshot.as_deref().unwrap_or_default();
+    let prefix = dump_prefix(&watcher.info().application_name);
     let dsn = Dsn {
-        application_name: dump_name(&watcher.info().application_name, snapshot),
+        application_name: format!("{prefix}{}", watcher.info().pid),
         ..dsn.clone()
     };
 

@@ -157,6 +157,7 @@ impl<'a> ScratchDatabase<'a> {
             &format!("SELECT pg_catalog.pg_advisory_lock_shared({mark}::pg_catalog.int8)"),
         )
         .await?;
+        maintenance.wait_for_slow_reader().await?;
         let archive = choose_definitions(contents, &notes);
         let lookups = Lookups::of(&archive, &facts, contents.expressions.as_deref());
         let options = PlanOptions {

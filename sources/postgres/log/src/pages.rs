@@ -211,7 +211,7 @@ async fn open(
         Err(fault) => {
             // The transaction has failed and the session will be closed, but it can still identify
             // the lock holders.
-            session.execute("ROLLBACK").await?;
+            session.end_read().await?;
             let fault = name_holders(&session, &[layout.oid.0], fault).await;
             return Err(context(fault));
         }

@@ -5,6 +5,13 @@
 //! Holdfast's own sessions, the *holders*, immediately import the snapshot and export it again. The
 //! slot is then dropped.
 //!
+//! # Standbys
+//! A standby exports a snapshot without its open transactions, if any transaction has had more than 64
+//! subtransactions. The importer then sees later commits, and marks uncommitted rows as aborted in the
+//! standby's pages, which hides those rows there for good. `tests/upstream/standby_snapshot.sql` shows it.
+//! SQL cannot tell whether a snapshot is affected. So a standby's snapshot is exported only if it has no open
+//! transaction to lose. Otherwise its one holder lends its transaction to each reader in turn.
+//!
 //! # Crash consistency
 //! A snapshot is lost when all its holders are gone. Its work is then repeated under a later
 //! snapshot. Transactions that already imported it can finish.
@@ -15,8 +22,9 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::replication::ReplicationSession;
-use holdfast_postgres_server::session::{Purpose, Session, sql_state};
+use holdfast_postgres_server::session::{Purpose, Session, SessionLender, sql_state};
 use holdfast_types::{Fault, Timestamp};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::hold::{HoldWait, create_slot};
@@ -24,19 +32,81 @@ use crate::hold::{HoldWait, create_slot};
 /// The number of sessions that hold a snapshot, so that it survives the loss of one.
 const HOLDERS: usize = 2;
 
-/// A snapshot that can be imported as long as this value lives.
+/// How often a standby is asked for a snapshot without open transactions, and the pause in between.
+const STANDBY_TRIES: u32 = 50;
+const STANDBY_PAUSE: Duration = Duration::from_millis(20);
+
+const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+const HAS_NO_OPEN_TRANSACTION: &str =
+    "SELECT pg_catalog.pg_snapshot_xmin(s) = pg_catalog.pg_snapshot_xmax(s)
+    FROM pg_catalog.pg_current_snapshot() AS s";
+
+/// A snapshot that sessions can enter as long as this value lives.
 #[derive(Debug)]
 pub struct HeldSnapshot {
     lsn: WalPosition,
     /// The server of an exact snapshot.
     system_id: Option<u64>,
-    holders: Vec<Holder>,
+    holders: Holders,
+}
+
+#[derive(Debug)]
+enum Holders {
+    Exporting(Vec<Holder>),
+    /// A standby's snapshot that must not be exported.
+    Lending(Arc<SessionLender>),
+}
+
+/// The way into a [`HeldSnapshot`]. It is valid until [`HeldSnapshot::keep`] replaces a holder.
+#[derive(Debug, Clone)]
+pub enum SnapshotAccess {
+    /// Any session can import the snapshot with this id.
+    Exported(String),
+    /// One session has the snapshot, and its readers take turns.
+    Lent(Arc<SessionLender>),
+}
+
+impl SnapshotAccess {
+    /// Returns a session inside the snapshot. `connect` gives an idle session for `purpose`, if one is needed.
+    /// The caller ends with [`Session::end_read`], and must drop the session before it enters again.
+    ///
+    /// # Errors
+    /// `Unavailable` if the snapshot is gone, or any other server error.
+    pub async fn enter(
+        &self,
+        purpose: Purpose,
+        connect: impl Future<Output = Result<Session, Fault>>,
+    ) -> Result<Session, Fault> {
+        match self {
+            Self::Exported(id) => {
+                let session = connect.await?;
+                import(&session, id).await?;
+                Ok(session)
+            }
+            Self::Lent(lender) => lender.lend(purpose).await,
+        }
+    }
 }
 
 #[derive(Debug)]
 struct Holder {
     session: Session,
     snapshot: String,
+}
+
+impl Holder {
+    /// Exports the snapshot of the session's transaction.
+    async fn export(session: Session) -> Result<Self, Fault> {
+        let sql = "SELECT pg_catalog.pg_export_snapshot()";
+        let snapshot = session.query_one(sql, &[]).await?.get(0);
+        Ok(Self { session, snapshot })
+    }
+
+    /// Imports a snapshot, and exports it again.
+    async fn join(session: Session, snapshot: &str) -> Result<Self, Fault> {
+        import(&session, snapshot).await?;
+        Self::export(session).await
+    }
 }
 
 impl HeldSnapshot {
@@ -78,18 +148,17 @@ impl HeldSnapshot {
             Ok((first, slots, system_id, name, slot))
         };
         let ((first, mut slots, system_id, name, slot), second) = try_join!(creating, holder())?;
-        let mut held = Self {
-            lsn: slot.consistent_point,
-            system_id: Some(system_id),
-            holders: Vec::with_capacity(HOLDERS),
-        };
-        for session in [first, second] {
-            import(&session, &slot.snapshot).await?;
-            held.add(session).await?;
-        }
+        let holders = vec![
+            Holder::join(first, &slot.snapshot).await?,
+            Holder::join(second, &slot.snapshot).await?,
+        ];
         // The slot would be dropped with its session, but release its WAL and catalog rows now.
         slots.drop_slot(&name).await?;
-        Ok(held)
+        Ok(Self {
+            lsn: slot.consistent_point,
+            system_id: Some(system_id),
+            holders: Holders::Exporting(holders),
+        })
     }
 
     /// Takes a snapshot without a slot, for snapshot mode. Its position is only an upper bound: the
@@ -100,33 +169,23 @@ impl HeldSnapshot {
     pub async fn plain(env: &Env, dsn: &Dsn) -> Result<Self, Fault> {
         let first = Session::connect(env, dsn, Purpose::Control).await?;
         let second = Session::connect(env, dsn, Purpose::Control).await?;
-        first
-            .execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
-            .await?;
-        let mut held = Self {
-            lsn: WalPosition::ZERO,
-            system_id: None,
-            holders: Vec::with_capacity(HOLDERS),
-        };
-        held.add(first).await?;
-        held.lsn = match log_end(&second).await {
+        let may_export = begin_exportable(&first).await?;
+        let lsn = match log_end(&second).await {
             Err(fault) if !fault.is_retryable() => WalPosition::ZERO,
             other => other?,
         };
-        import(&second, held.id()?).await?;
-        held.add(second).await?;
-        Ok(held)
-    }
-
-    async fn add(&mut self, session: Session) -> Result<(), Fault> {
-        let row = session
-            .query_one("SELECT pg_catalog.pg_export_snapshot()", &[])
-            .await?;
-        self.holders.push(Holder {
-            snapshot: row.get(0),
-            session,
-        });
-        Ok(())
+        let holders = if may_export {
+            let first = Holder::export(first).await?;
+            let second = Holder::join(second, &first.snapshot).await?;
+            Holders::Exporting(vec![first, second])
+        } else {
+            Holders::Lending(Arc::new(SessionLender::new(first).await?))
+        };
+        Ok(Self {
+            lsn,
+            system_id: None,
+            holders,
+        })
     }
 
     /// Returns the snapshot's LSN, exclusive. For a plain snapshot, this is only an upper bound.
@@ -147,48 +206,90 @@ impl HeldSnapshot {
         self.system_id
     }
 
-    /// Returns the id that any process can pass to [`import`].
+    /// Returns whether several sessions can be in the snapshot at once, pg_dump among them.
+    #[must_use]
+    pub fn is_exported(&self) -> bool {
+        matches!(self.holders, Holders::Exporting(_))
+    }
+
+    /// Returns the id that any process can pass to [`import`]. An exact snapshot always has one.
+    ///
+    /// # Errors
+    /// `Unavailable` if no holder is left. `Internal` if the snapshot is not exported.
+    pub fn id(&self) -> Result<&str, Fault> {
+        match &self.holders {
+            Holders::Exporting(holders) => Ok(&holders.first().ok_or_else(lost)?.snapshot),
+            Holders::Lending(_) => {
+                Err(Fault::internal("a standby's snapshot must not be imported"))
+            }
+        }
+    }
+
+    /// Returns the way into the snapshot.
     ///
     /// # Errors
     /// `Unavailable` if no holder is left.
-    pub fn id(&self) -> Result<&str, Fault> {
-        let holder = self.holders.first();
-        holder
-            .map(|holder| holder.snapshot.as_str())
-            .ok_or_else(lost)
+    pub fn access(&self) -> Result<SnapshotAccess, Fault> {
+        match &self.holders {
+            Holders::Exporting(_) => Ok(SnapshotAccess::Exported(self.id()?.to_owned())),
+            Holders::Lending(lender) => Ok(SnapshotAccess::Lent(Arc::clone(lender))),
+        }
     }
 
-    /// Checks the holders and replaces those that are dead. Call this periodically.
+    /// Checks the holders of an exported snapshot and replaces those that are dead. Call this periodically.
     ///
     /// # Errors
     /// `Unavailable` if no holder is left, which means that the snapshot is lost.
     pub async fn keep(&mut self, env: &Env, dsn: &Dsn) -> Result<(), Fault> {
-        let mut alive = Vec::with_capacity(HOLDERS);
-        for holder in std::mem::take(&mut self.holders) {
-            if holder.session.query_one("SELECT 1", &[]).await.is_ok() {
-                alive.push(holder);
+        let Holders::Exporting(holders) = &mut self.holders else {
+            return Ok(());
+        };
+        for holder in std::mem::take(holders) {
+            if holder.session.execute("SELECT 1").await.is_ok() {
+                holders.push(holder);
             }
         }
-        self.holders = alive;
-        let id = self.id()?.to_owned();
-        while self.holders.len() < HOLDERS {
+        let id = holders.first().ok_or_else(lost)?.snapshot.clone();
+        while holders.len() < HOLDERS {
             let session = Session::connect(env, dsn, Purpose::Control).await?;
-            import(&session, &id).await?;
-            self.add(session).await?;
+            holders.push(Holder::join(session, &id).await?);
         }
         Ok(())
     }
 
-    /// Returns a session inside the snapshot, for catalog queries. Do not use it for statements
-    /// that can fail.
+    /// Returns a holder's own session, for catalog queries. Do not use it for statements that can
+    /// fail, and do not end its transaction.
     ///
     /// # Errors
     /// `Unavailable` if no holder is left.
-    pub fn session(&self) -> Result<&Session, Fault> {
-        self.holders
-            .last()
-            .map(|holder| &holder.session)
-            .ok_or_else(lost)
+    pub async fn session(&self) -> Result<Session, Fault> {
+        match &self.holders {
+            Holders::Exporting(holders) => Ok(holders.last().ok_or_else(lost)?.session.share()),
+            Holders::Lending(lender) => lender.lend(Purpose::Control).await,
+        }
+    }
+}
+
+/// Begins a transaction, and returns whether its snapshot is safe to export.
+async fn begin_exportable(session: &Session) -> Result<bool, Fault> {
+    session.execute(BEGIN).await?;
+    // The state at login counts, because a standby may be promoted just after the snapshot.
+    if !session.info().in_recovery {
+        return session.execute("SELECT").await.map(|()| true);
+    }
+    let mut tries = 1;
+    loop {
+        let is_safe: bool = session
+            .query_one(HAS_NO_OPEN_TRANSACTION, &[])
+            .await?
+            .get(0);
+        if is_safe || tries == STANDBY_TRIES {
+            return Ok(is_safe);
+        }
+        session.execute("COMMIT").await?;
+        tokio::time::sleep(STANDBY_PAUSE).await;
+        session.execute(BEGIN).await?;
+        tries += 1;
     }
 }
 
@@ -206,7 +307,7 @@ const EXPORTER_ENDED: [&str; 3] = ["22023", "42704", "55000"];
 /// `Unavailable` if the snapshot is gone, or any other server error.
 pub async fn import(session: &Session, snapshot: &str) -> Result<(), Fault> {
     let sql = format!(
-        "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {}",
+        "{BEGIN}; SET TRANSACTION SNAPSHOT {}",
         holdfast_postgres_server::identifier::literal(snapshot)
     );
     match session.execute(&sql).await {

@@ -46,12 +46,8 @@ pub(crate) fn bound(kind: u8, number: u32) -> Bytes {
 }
 
 impl Restorer {
-    /// See [`holdfast_source::LoggedSource::begin_restore`].
-    ///
-    /// # Errors
-    /// An error that names every object that cannot be restored, or any error from the server or
-    /// the layer reader.
-    pub async fn begin(
+    /// The work of [`Self::begin`].
+    pub(crate) async fn begin_restore(
         &self,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,

@@ -43,13 +43,8 @@ use crate::{
 const COMPARED: &str = "phase/compared";
 
 impl Restorer {
-    /// See [`holdfast_source::LoggedSource::finish_restore`]. Finishes the databases one after the
-    /// other, and then publishes them all, unless the job is a restore test.
-    ///
-    /// # Errors
-    /// `Corrupted` if the rows of a restore test differ from what the backup knows of them, or any
-    /// error from the server or the layer reader.
-    pub async fn finish(
+    /// The work of [`Self::finish`].
+    pub(crate) async fn finish_restore(
         &self,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,

@@ -22,6 +22,7 @@ mod discard;
 
 mod destination;
 mod early_opening;
+mod entry_points;
 mod finish;
 mod load;
 mod plan;

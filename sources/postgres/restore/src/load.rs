@@ -149,12 +149,8 @@ struct PartTotals {
 }
 
 impl Restorer {
-    /// See [`holdfast_source::LoggedSource::load`].
-    ///
-    /// # Errors
-    /// Any error from the server or the layer reader, `Corrupted` if the layers contradict each
-    /// other, or a full or failing disk.
-    pub async fn load(
+    /// The work of [`Self::load`].
+    pub(crate) async fn select_and_load(
         &self,
         restore: &LoggedRestore,
         relation: &Relation,

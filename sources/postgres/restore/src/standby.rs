@@ -94,11 +94,8 @@ fn silence(restore: &LoggedRestore) -> LoggedRestore {
 }
 
 impl Restorer {
-    /// See [`holdfast_source::LoggedSource::advance_standby`].
-    ///
-    /// # Errors
-    /// Any error with which a restore of that state would fail. The standby is then unchanged.
-    pub async fn advance_standby(
+    /// The work of [`Self::advance_standby`].
+    pub(crate) async fn step_standby(
         &self,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,

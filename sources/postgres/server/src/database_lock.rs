@@ -6,7 +6,7 @@
 //!
 //! `DROP DATABASE` even fails at once if a slot of the database is in use. A follower therefore holds
 //! the weakest lock on the database while it uses its slot, which makes the statement wait instead.
-//! The lock's transaction has neither an id nor a snapshot, so it does not hold back vacuum.
+//! The lock's transaction has neither an id nor a snapshot, so it delays neither vacuum nor an index build.
 
 use holdfast_types::Fault;
 use std::time::Duration;

@@ -6,7 +6,7 @@ mod stream;
 mod wire;
 
 use crate::plugin::Plugin;
-use holdfast_env::Env;
+use holdfast_env::{Env, LeaseScope};
 use holdfast_types::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -15,6 +15,7 @@ use std::time::Duration;
 use crate::dsn::Dsn;
 use crate::identifier::quote;
 use crate::layout::WalPosition;
+use crate::session::{IDLE_TIMEOUT, LeaseMark, TCP_SETTINGS, write_settings};
 pub use stream::{LogStream, StreamEvent};
 use wire::{BackendKey, Wire};
 
@@ -24,7 +25,7 @@ const COMMAND_DEADLINE: Duration = Duration::from_secs(30);
 /// Lifts the role's timeouts, which must not abort a slot that waits for old transactions. This is
 /// a statement because poolers reject unknown startup parameters.
 const NO_LIMITS: &str = "SET statement_timeout = 0; SET lock_timeout = 0; \
-     SET idle_in_transaction_session_timeout = 0; SET idle_session_timeout = 0; \
+     SET idle_session_timeout = 0; \
      SELECT pg_catalog.set_config('transaction_timeout', '0', false) \
      WHERE pg_catalog.current_setting('transaction_timeout', true) IS NOT NULL";
 
@@ -81,7 +82,7 @@ impl ReplicationSession {
             ];
             startup.extend(dsn.options.as_deref().map(|options| ("options", options)));
             let key = login::log_in(&mut wire, dsn, &startup).await?;
-            wire.command(NO_LIMITS).await?;
+            prepare(&mut wire).await?;
             Ok(Self {
                 wire,
                 env: env.clone(),
@@ -202,6 +203,22 @@ impl ReplicationSession {
                 format!("{} did not respond within {deadline:?}", self.dsn),
             )),
         }
+    }
+}
+
+/// Sets the limits of a new connection, and marks it with the current lease.
+async fn prepare(wire: &mut Wire) -> Result<(), Fault> {
+    // A pooler may ignore the request for replication, and lend a backend that it shares with the
+    // application. Only a WAL sender knows this command.
+    wire.command("IDENTIFY_SYSTEM").await?;
+    let exported_snapshot = [("idle_in_transaction_session_timeout", IDLE_TIMEOUT)];
+    let limits = write_settings(&exported_snapshot) + NO_LIMITS;
+    wire.command(&limits).await?;
+    let mut optional = write_settings(&TCP_SETTINGS);
+    optional.extend(LeaseScope::current().map(|lease| LeaseMark::of(&lease).write_lock()));
+    match wire.command(&optional).await {
+        Err(fault) if fault.is_retryable() => Err(fault),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

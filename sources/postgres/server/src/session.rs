@@ -3,13 +3,24 @@
 //!
 //! Dropping a session stops its running statement: it sends a cancel request and closes the
 //! connection.
+//!
+//! # Invariants
+//! * A session changes nothing on its backend before it knows that no `pooler` shares that backend.
+//! * A query leaves no snapshot behind, unless the transaction's isolation level keeps one.
+//! * The server ends a session whose process is gone (`liveness`), and so does the next lease of its
+//!   task (`lease_mark`).
 
 mod block_queue;
 mod cancel;
+mod connection;
 mod copy_out;
 mod error;
+mod lease_mark;
+mod liveness;
+mod loan;
 mod locks;
 mod pinned_settings;
+mod pooler;
 mod row_values;
 mod server_info;
 mod tls;
@@ -21,7 +32,12 @@ pub(crate) use error::{ServerError, server_fault};
 pub use error::{
     describe, fault, is_password_missing, is_permanent_read_error, is_undefined_function, sql_state,
 };
+pub(crate) use lease_mark::LeaseMark;
+pub(crate) use liveness::IDLE_TIMEOUT;
+pub use liveness::TCP_SETTINGS;
+pub use loan::SessionLender;
 pub use locks::{LockBackoff, is_lock_timeout, name_holders};
+pub(crate) use pinned_settings::write_settings;
 pub use pinned_settings::{Purpose, data_settings};
 pub use row_values::hide_row_values;
 pub use server_info::{NEWEST, ServerInfo};
@@ -31,15 +47,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures::future::Either;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Either};
 use holdfast_env::Env;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Opaque};
+use tokio::sync::OwnedMutexGuard;
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{Client, Config, Row, config};
+use tokio_postgres::{Client, Row};
 
-use crate::dsn::{Binding, Dsn};
+use crate::dsn::Dsn;
 use crate::identifier::Spelling;
-use block_queue::{BlockQueue, BlockReader};
+use block_queue::BlockReader;
+use connection::Connection;
 
 /// How long a catalog query or a small statement may take before it is cancelled.
 pub const STATEMENT_DEADLINE: Duration = Duration::from_secs(60);
@@ -57,16 +76,18 @@ pub const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 pub const CLIENTS: &str = "(SELECT count(*) FROM pg_catalog.pg_stat_get_activity(NULL) AS c WHERE c.backend_type = 'client backend' \
      OR c.backend_type IS NULL AND c.usesysid IS NOT NULL AND c.datid IS NOT NULL)";
 
+/// The portal of a query with typed results keeps its snapshot until the transaction's next statement. An
+/// idle transaction would so hold back vacuum, and `CREATE INDEX CONCURRENTLY` would wait for it.
+const CLOSE_PORTAL: &str = "SELECT /* releases the previous query's snapshot */";
+
 /// A connection to one database.
 #[derive(Debug)]
 pub struct Session {
-    client: Client,
-    driver: tokio::task::JoinHandle<()>,
-    canceller: Canceller,
-    block_queue: BlockQueue,
-    /// The number of statements not known to have ended.
-    running: Arc<AtomicUsize>,
+    connection: Opaque<Connection>,
     info: ServerInfo,
+    lease_mark: Option<LeaseMark>,
+    /// The turn of a session that a [`SessionLender`] has lent.
+    loan: Option<Opaque<OwnedMutexGuard<()>>>,
     /// Whether `standard_conforming_strings` may be off. [`crate::text_row`] then escapes literals.
     pub escapes_literals: bool,
 }
@@ -76,68 +97,63 @@ impl Session {
     ///
     /// # Errors
     /// `Unavailable` if the server is unreachable or has no free connection. `FailedPrecondition`
-    /// if it rejects the role. `NotFound` if the database does not exist. `Unsupported` for a
-    /// version below 14, or a connection that does not keep its settings (a pooler).
-    pub async fn connect(env: &Env, dsn: &Dsn, purpose: Purpose) -> Result<Self, Fault> {
-        let dsn = &dsn.with_fresh_password(env).await?;
-        let opened = tokio::time::timeout(dsn.connect_timeout, Self::start(env, dsn, purpose));
-        match opened.await {
-            Ok(session) => session,
-            Err(_) => Err(Fault::unavailable(format!(
-                "{dsn} did not respond within {:?}",
-                dsn.connect_timeout
-            ))),
-        }
+    /// if it rejects the role, or if a pooler shares the connection. `NotFound` if the database does
+    /// not exist. `Unsupported` for a version below 14.
+    pub fn connect<'a>(
+        env: &'a Env,
+        dsn: &'a Dsn,
+        purpose: Purpose,
+    ) -> BoxFuture<'a, Result<Self, Fault>> {
+        let connecting = async move {
+            let dsn = &dsn.with_fresh_password(env).await?;
+            let opened = tokio::time::timeout(dsn.connect_timeout, Self::start(env, dsn, purpose));
+            match opened.await {
+                Ok(session) => session,
+                Err(_) => Err(Fault::unavailable(format!(
+                    "{dsn} did not respond within {:?}",
+                    dsn.connect_timeout
+                ))),
+            }
+        };
+        connecting.boxed()
     }
 
     async fn start(env: &Env, dsn: &Dsn, purpose: Purpose) -> Result<Self, Fault> {
-        let transport = open(env, dsn).await?;
-        let (socket, channel) = transport.into_parts();
-        let block_queue = socket.block_queue();
-        let mut config = Config::new();
-        config
-            .user(&dsn.user)
-            .dbname(&dsn.database)
-            .application_name(&dsn.application_name)
-            .channel_binding(match dsn.binding {
-                Binding::Disable => config::ChannelBinding::Disable,
-                Binding::Prefer => config::ChannelBinding::Prefer,
-                Binding::Require => config::ChannelBinding::Require,
-            });
-        if let Some(password) = &dsn.password {
-            config.password(password.expose());
-        }
-        if let Some(options) = &dsn.options {
-            config.options(options);
-        }
-        transport::announce(&mut config, &channel);
-        let (client, driver) = config
-            .connect_raw(socket, channel)
-            .await
-            .map_err(|error| fault(&error).context(dsn))?;
-        let driver = tokio::spawn(async move {
-            // A broken connection surfaces as an error of the current or the next statement.
-            if let Err(error) = driver.await {
-                tracing::debug!(error = %describe(&error), "a connection to PostgreSQL ended");
-            }
-        });
-        let canceller = Canceller::new(env.clone(), dsn.clone(), client.cancel_token());
+        let mut session = Self::open_unpinned(env, dsn).await?;
+        let preparing = async {
+            pooler::check_exclusive(env, dsn, &session).await?;
+            pinned_settings::pin(&mut session, purpose).await?;
+            session.join_current_lease().await
+        };
+        preparing.await.map_err(|fault| fault.context(dsn))?;
+        Ok(session)
+    }
+
+    /// Logs in and reads the server's properties, which changes nothing on the backend.
+    async fn open_unpinned(env: &Env, dsn: &Dsn) -> Result<Self, Fault> {
         let mut session = Self {
-            client,
-            driver,
-            canceller,
-            block_queue,
-            running: Arc::default(),
+            connection: Connection::open(env, dsn).await?.into(),
             info: ServerInfo::default(),
+            lease_mark: None,
+            loan: None,
             escapes_literals: false,
         };
         session.info = server_info::read_server_info(&session)
             .await
             .map_err(|fault| fault.context(dsn))?;
-        pinned_settings::pin(&mut session, purpose)
-            .await
-            .map_err(|fault| fault.context(dsn))?;
         Ok(session)
+    }
+
+    /// Returns a second handle of this session. The connection stays open until both are dropped.
+    #[must_use]
+    pub fn share(&self) -> Self {
+        Self {
+            connection: self.connection.clone(),
+            info: self.info.clone(),
+            lease_mark: self.lease_mark,
+            loan: None,
+            escapes_literals: self.escapes_literals,
+        }
     }
 
     /// Undoes the changes to this session's role, settings, temporary tables and advisory locks,
@@ -147,7 +163,9 @@ impl Session {
         const RESET: &str = "RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; DISCARD TEMP; \
              DISCARD PLANS; SELECT pg_catalog.pg_advisory_unlock_all()";
         self.execute(RESET).await?;
-        pinned_settings::pin(self, purpose).await
+        self.lease_mark = None;
+        pinned_settings::pin(self, purpose).await?;
+        self.join_current_lease().await
     }
 
     /// Returns the properties of the server and the session.
@@ -177,13 +195,13 @@ impl Session {
     /// through it are not cancelled when the session is dropped.
     #[must_use]
     pub fn client(&self) -> &Client {
-        &self.client
+        &self.connection.client
     }
 
     /// Returns a handle that cancels this session's running statement.
     #[must_use]
     pub fn canceller(&self) -> Canceller {
-        self.canceller.clone()
+        self.connection.canceller.clone()
     }
 
     /// Runs a query within [`STATEMENT_DEADLINE`]. Without parameters, it takes one round trip
@@ -198,10 +216,12 @@ impl Session {
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
         let query = match parameters {
-            [] => Either::Left(self.client.query_typed(sql, &[])),
-            _ => Either::Right(self.client.query(sql, parameters)),
+            [] => Either::Left(self.client().query_typed(sql, &[])),
+            _ => Either::Right(self.client().query(sql, parameters)),
         };
-        self.within(STATEMENT_DEADLINE, query).await
+        let result = self.within(STATEMENT_DEADLINE, query).await?;
+        self.release_snapshot().await;
+        Ok(result)
     }
 
     /// Like [`Session::query`], for a query that returns exactly one row.
@@ -214,10 +234,20 @@ impl Session {
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Row, Fault> {
         let query = match parameters {
-            [] => Either::Left(self.client.query_typed_one(sql, &[])),
-            _ => Either::Right(self.client.query_one(sql, parameters)),
+            [] => Either::Left(self.client().query_typed_one(sql, &[])),
+            _ => Either::Right(self.client().query_one(sql, parameters)),
         };
-        self.within(STATEMENT_DEADLINE, query).await
+        let result = self.within(STATEMENT_DEADLINE, query).await?;
+        self.release_snapshot().await;
+        Ok(result)
+    }
+
+    /// Releases the snapshot that a query has left in an open transaction.
+    async fn release_snapshot(&self) {
+        if self.connection.block_queue.is_in_transaction() {
+            // If the transaction has failed meanwhile, its next statement says so.
+            let _ = self.execute(CLOSE_PORTAL).await;
+        }
     }
 
     /// Runs statements without parameters, within [`STATEMENT_DEADLINE`].
@@ -233,7 +263,8 @@ impl Session {
     /// # Errors
     /// Any server error, or `DeadlineExceeded`.
     pub async fn execute_within(&self, deadline: Duration, sql: &str) -> Result<(), Fault> {
-        self.within(deadline, self.client.batch_execute(sql)).await
+        self.within(deadline, self.client().batch_execute(sql))
+            .await
     }
 
     /// Starts a `COPY … TO STDOUT`. Data is streamed with backpressure: a slow reader slows the
@@ -260,7 +291,7 @@ impl Session {
     /// # Errors
     /// As [`Session::copy_out`].
     pub async fn copy_out_blocks(&self, sql: &str) -> Result<CopyOut, Fault> {
-        let block_queue = self.block_queue.open();
+        let block_queue = self.connection.block_queue.open();
         self.start_copy(STALL_DEADLINE, sql, Some(block_queue))
             .await
     }
@@ -271,9 +302,9 @@ impl Session {
         sql: &str,
         block_queue: Option<BlockReader>,
     ) -> Result<CopyOut, Fault> {
-        let running = StatementGuard::new(&self.running);
+        let running = StatementGuard::new(&self.connection.running);
         // The server announces the start of the copy only with the first data.
-        match tokio::time::timeout(stall, self.client.copy_out(sql)).await {
+        match tokio::time::timeout(stall, self.client().copy_out(sql)).await {
             Ok(Ok(stream)) => {
                 let canceller = self.canceller();
                 Ok(CopyOut::new(stream, block_queue, running, canceller, stall))
@@ -296,7 +327,7 @@ impl Session {
         deadline: Duration,
         statement: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Fault> {
-        let running = StatementGuard::new(&self.running);
+        let running = StatementGuard::new(&self.connection.running);
         match tokio::time::timeout(deadline, statement).await {
             Ok(result) => {
                 running.ended();
@@ -335,7 +366,7 @@ impl Session {
     }
 
     async fn overdue(&self, deadline: Duration) -> Fault {
-        self.canceller.cancel().await;
+        self.connection.canceller.cancel().await;
         Fault::new(
             ErrorCode::DeadlineExceeded,
             format!("a statement did not end within {deadline:?} and was cancelled"),
@@ -345,23 +376,14 @@ impl Session {
     /// Returns whether a transaction may be open: the server last reported one, or a statement was
     /// abandoned before its end.
     pub fn may_be_in_transaction(&self) -> bool {
-        !self.block_queue.is_idle() || self.running.load(Ordering::Acquire) > 0
+        !self.connection.block_queue.is_idle() || self.connection.is_running()
     }
 
     /// Returns whether a statement was abandoned before its end. The session must not be reused in
     /// that case.
     #[must_use]
     pub fn is_spoilt(&self) -> bool {
-        self.client.is_closed() || self.running.load(Ordering::Acquire) > 0
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        if self.running.load(Ordering::Acquire) > 0 {
-            self.canceller.cancel_in_background();
-            self.driver.abort();
-        }
+        self.client().is_closed() || self.connection.is_running()
     }
 }
 

@@ -62,7 +62,7 @@ AND pg_catalog.current_setting('idle_replication_slot_timeout', true) <> '0'";
 /// The connection over which changes arrive.
 enum FeedConnection {
     Stream {
-        stream: LogStream,
+        stream: Box<LogStream>,
         /// The first message of a transaction after the previous window.
         ahead: Option<Bytes>,
         guard: StreamGuard,
@@ -150,7 +150,7 @@ impl Feed {
                 return Err(several_servers());
             }
             FeedConnection::Stream {
-                stream,
+                stream: Box::new(stream),
                 ahead: None,
                 guard,
             }

@@ -26,9 +26,6 @@ const ACTIVITY: &str = "SELECT (extract(epoch FROM pg_catalog.statement_timestam
 /// The first half of a claim's key: "idle" in ASCII. The second is a hash of the slot's name.
 const CLAIM: i32 = 0x6964_6c65;
 
-/// It ends the claim of a frozen process, and is longer than any pause between rounds.
-const CLAIM_TIMEOUT: &str = "90s";
-
 /// What stays the same on an idle server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ServerState {
@@ -100,15 +97,13 @@ impl ActivityWatch {
 
 /// Claims a slot for a session. Returns `false` if the application happens to hold that lock.
 pub(super) async fn claim_slot(session: &Session, slot: &str) -> Result<bool, Fault> {
-    let sql = "SELECT pg_catalog.set_config('idle_session_timeout', $3, false)
-        WHERE pg_catalog.pg_try_advisory_lock_shared($1, pg_catalog.hashtext($2))";
-    let rows = session.query(sql, &[&CLAIM, &slot, &CLAIM_TIMEOUT]).await?;
-    Ok(!rows.is_empty())
+    let sql = "SELECT pg_catalog.pg_try_advisory_lock_shared($1, pg_catalog.hashtext($2))";
+    Ok(session.query_one(sql, &[&CLAIM, &slot]).await?.get(0))
 }
 
-pub(super) async fn release_claim(session: &Session) -> Result<(), Fault> {
-    let sql = "SET idle_session_timeout = 0; SELECT pg_catalog.pg_advisory_unlock_all()";
-    session.execute(sql).await
+pub(super) async fn release_claim(session: &Session, slot: &str) -> Result<(), Fault> {
+    let sql = "SELECT pg_catalog.pg_advisory_unlock_shared($1, pg_catalog.hashtext($2))";
+    session.query(sql, &[&CLAIM, &slot]).await.map(drop)
 }
 
 /// Returns whether a follower streams from a slot, or claims it. It then advances the slot itself.

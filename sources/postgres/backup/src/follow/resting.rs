@@ -108,7 +108,9 @@ impl Follower {
             self.still = None;
             self.server.set_seated(has_room);
             self.reopen_feed(session).await?;
-            return release_claim(session).await.map(|()| None);
+            return release_claim(session, self.feed.slot())
+                .await
+                .map(|()| None);
         }
         self.summaries.skip_to(activity.time);
         idle.round.until = activity.time;

@@ -305,7 +305,7 @@ impl DumpedSchema {
         meter.refund(meter.now().saturating_sub(asked));
         let began = meter.cost();
         meter.add_schema_work(now.count_objects());
-        let options = DumpOptions::of_database(info, exported, now.exclusions.clone());
+        let options = DumpOptions::of_database(info, Some(exported), now.exclusions.clone());
         let archive = dump_yielding(&tool, &dsn, &options, control, LockBackoff::none()).await?;
         drop(turn);
         server.check_names(control).await?;

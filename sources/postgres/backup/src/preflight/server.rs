@@ -63,6 +63,7 @@ pub(super) async fn check_server(
             )
             .with_remedy("register the primary for incrementals and history"),
         );
+        findings.extend(check_feedback(session).await?);
     }
     log_level(&row, provider, &mut findings);
     replication_right(&row, provider, &info.user, &mut findings);
@@ -76,6 +77,20 @@ pub(super) async fn check_server(
     }
     findings.extend(slot_hazards(session).await?);
     Ok(findings)
+}
+
+/// Warns if the backup's snapshot would stop a standby's replay, which its readers see as old rows.
+async fn check_feedback(session: &Session) -> Result<Option<Finding>, Fault> {
+    let sql = "SELECT pg_catalog.current_setting('hot_standby_feedback')::pg_catalog.bool";
+    if session.query_one(sql, &[]).await?.get(0) {
+        return Ok(None);
+    }
+    let message = "it is off, so vacuum on the primary stops this standby's replay for up to \
+                   max_standby_streaming_delay, and then cancels the backup";
+    let finding = Finding::new(Severity::Warning, "hot_standby_feedback", message);
+    Ok(Some(finding.with_remedy(
+        "set hot_standby_feedback = on on the standby",
+    )))
 }
 
 /// Tries a replication connection unless `findings` already prevent log mode, because poolers and

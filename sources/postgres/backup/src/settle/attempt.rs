@@ -16,6 +16,7 @@ use super::doubts::NameVersions;
 use super::final_snapshot::DatabaseSnapshot;
 use super::schema::SnapshotSchema;
 use super::small_tables::SmallCopies;
+use super::standby_source::read_state_time;
 use super::{SettleContext, objects, whole_tables};
 use crate::omissions::{OmittedObjects, report_unknown_sequences};
 use crate::{late_ddl, notes, stamps};
@@ -85,7 +86,7 @@ struct Attempt<'a> {
     /// The schemas and types before the snapshot was requested. No transaction that is open in it had
     /// begun then.
     before: NameVersions,
-    /// The server's time before the snapshot was requested.
+    /// A time up to which the snapshot has all commits.
     asked_at: Timestamp,
     /// The server's time once the snapshot was ready.
     taken_at: Timestamp,
@@ -111,7 +112,7 @@ impl<'a> Attempt<'a> {
             let (publication, slot) = settling.hold_names();
             before = NameVersions::of(&stamps::read(&settling.session, publication, slot).await?);
         }
-        let asked_at = clock(&settling.session).await?;
+        let asked_at = read_state_time(&settling.session, &settling.backup.notes).await?;
         let held = take_snapshot(settling).await?;
         let taken_at = clock(&settling.session).await?;
         // Relations that changed after an earlier snapshot may keep doing so. Read them immediately
@@ -195,7 +196,7 @@ impl<'a> Attempt<'a> {
         writer: &mut dyn LayerWriter,
     ) -> Result<String, Fault> {
         self.keep_snapshot().await?;
-        late_ddl::check_names(self.held.session()?, &self.settling.session).await?;
+        late_ddl::check_names(&self.held.session().await?, &self.settling.session).await?;
         writer.catalog(archive).await
     }
 
@@ -348,6 +349,12 @@ async fn take_snapshot(settling: &SettleContext<'_>) -> Result<HeldSnapshot, Fau
     } else {
         HeldSnapshot::plain(env, dsn).await?
     };
+    if !held.is_exported() {
+        settling.backup.notes.add(format!(
+            "database {}: one session reads all tables, because a standby cannot share a snapshot safely while its primary has open transactions",
+            settling.plan.name.escape_debug()
+        ));
+    }
     if let Some(system_id) = held.system_id() {
         settling.check_server(system_id)?;
     }

@@ -149,7 +149,7 @@ impl SettleContext<'_> {
 
         // Later DDL shows in what an older snapshot reads.
         types.check(&self.session).await?;
-        check_names(held.session()?, &self.session).await?;
+        check_names(&held.session().await?, &self.session).await?;
         if !stamps::changed_since(&self.session, view.oldest_running)
             .await?
             .is_empty()

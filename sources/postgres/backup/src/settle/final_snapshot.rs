@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::try_join;
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_log::changes::UnplannedRelation;
-use holdfast_postgres_log::snapshot::{HeldSnapshot, import, moved_since, oldest_running};
+use holdfast_postgres_log::snapshot::{HeldSnapshot, moved_since, oldest_running};
 use holdfast_postgres_schema::definition_marks::DefinitionState;
 use holdfast_postgres_schema::expressions::Expression;
 use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
@@ -21,8 +21,8 @@ use holdfast_types::{ErrorCode, Fault, Globals as Scope, TargetIndex, Timestamp}
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::schema::SnapshotSchema;
+use super::{SettleContext, standby_source};
 use crate::omissions::OmittedObjects;
 use crate::stamps::DatabaseStamps;
 use crate::yielding_dump::dump_yielding;
@@ -66,9 +66,7 @@ impl DatabaseSnapshot {
         omitted: &OmittedObjects,
         schema: impl Future<Output = Result<SnapshotSchema<'a>, Fault>>,
     ) -> Result<Self, Fault> {
-        let member = settling.member;
-        let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
-        import(&session, held.id()?).await?;
+        let session = settling.enter(&held.access()?, Purpose::Control).await?;
         // With many tables, these take about as long as the relations. One follows the other, so
         // that they share a session.
         let others = async {
@@ -143,8 +141,7 @@ impl DatabaseSnapshot {
             server_version: session.info().version,
         };
         // Reuse the session, because small tables are read next and it has them cached.
-        session.execute("COMMIT").await?;
-        member.idle.give_back(session);
+        settling.leave(session).await?;
         Ok(snapshot)
     }
 }
@@ -154,13 +151,10 @@ pub(super) async fn read_stamps(
     settling: &SettleContext<'_>,
     held: &HeldSnapshot,
 ) -> Result<DatabaseStamps, Fault> {
-    let member = settling.member;
-    let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
-    import(&session, held.id()?).await?;
+    let session = settling.enter(&held.access()?, Purpose::Control).await?;
     let (publication, slot) = settling.hold_names();
     let stamps = stamps::read(&session, publication, slot).await?;
-    session.execute("COMMIT").await?;
-    member.idle.give_back(session);
+    settling.leave(session).await?;
     Ok(stamps)
 }
 
@@ -213,7 +207,12 @@ pub(super) async fn schema(
 ) -> Result<Bytes, Fault> {
     let without = omitted.dump_exclusions();
     let tool = settling.member.dump_tool_for(major, &without).await?;
-    let options = DumpOptions::of_database(settling.session.info(), held.id()?, without);
+    let (snapshot, watcher) = if held.is_exported() {
+        (Some(held.id()?), held.session().await?)
+    } else {
+        (None, settling.member.control(&settling.plan.name).await?)
+    };
+    let options = DumpOptions::of_database(settling.session.info(), snapshot, without);
 
     let mut is_last = false;
     loop {
@@ -221,15 +220,12 @@ pub(super) async fn schema(
             .dsn
             .with_fresh_password(&settling.member.env)
             .await?;
-        let dumping = dump_yielding(
-            &tool,
-            &dsn,
-            &options,
-            held.session()?,
-            LockBackoff::default(),
-        );
+        let dumping = dump_yielding(&tool, &dsn, &options, &watcher, LockBackoff::default());
         let fault = match Box::pin(dumping).await {
             Ok(archive) => {
+                if !held.is_exported() {
+                    standby_source::check_dump(&archive, &held.session().await?, &watcher).await?;
+                }
                 note_unreadable_money(settling, &archive).await?;
                 return Ok(archive.into());
             }
@@ -291,7 +287,7 @@ async fn why(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
         "could not send data",
         "invalid snapshot identifier",
     ];
-    let session = held.session()?;
+    let session = &held.session().await?;
     if misses_object(fault)
         || !moved_since(session).await?.is_empty()
         || is_renamed(session).await?

@@ -4,7 +4,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json, to_json};
 use holdfast_postgres_layer::large_object_chunks::{ChunkWriter, write_changed};
-use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
+use holdfast_postgres_log::snapshot::HeldSnapshot;
 use holdfast_postgres_log::visibility::{SnapshotIds, low_bits};
 use holdfast_postgres_schema::definition_marks;
 use holdfast_postgres_schema::large_objects::{self, LargeObject, LargeObjectChunk};
@@ -40,9 +40,7 @@ pub(super) async fn large_objects(
     catalog: &mut DatabaseCatalog,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<u64, Fault> {
-    let member = settling.member;
-    let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
-    import(&session, held.id()?).await?;
+    let session = settling.enter(&held.access()?, Purpose::Control).await?;
     let by_pages = large_objects::can_read_pages(&session).await?;
     let part_size = settling.backup.part_size.0;
     let each = |page: &[LargeObject]| -> Vec<Numbers> {

@@ -13,7 +13,7 @@
 
 use bytes::Bytes;
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, to_json};
-use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
+use holdfast_postgres_log::snapshot::HeldSnapshot;
 use holdfast_postgres_schema::definition_marks;
 use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
 use holdfast_postgres_server::identifier::{literal, qualified};
@@ -127,9 +127,7 @@ async fn digest(
     held: &HeldSnapshot,
     omitted: &OmittedObjects,
 ) -> Result<Option<String>, Fault> {
-    let member = settling.member;
-    let session = member.pooled(&settling.plan.name, Purpose::Control).await?;
-    import(&session, held.id()?).await?;
+    let session = settling.enter(&held.access()?, Purpose::Control).await?;
     let catalogs = match row_versions(&session).await {
         Ok(catalogs) => catalogs,
         Err(fault) => {
@@ -138,14 +136,16 @@ async fn digest(
             return Ok(None);
         }
     };
-    session.execute("COMMIT").await?;
-    member.idle.give_back(session);
+    settling.leave(session).await?;
     let Some(catalogs) = catalogs else {
         return Ok(None);
     };
     let server = settling.session.info();
     let without = omitted.dump_exclusions();
-    let tool = member.dump_tool_for(server.major(), &without).await?;
+    let tool = settling
+        .member
+        .dump_tool_for(server.major(), &without)
+        .await?;
     let versions = (env!("CARGO_PKG_VERSION"), server.version, tool.major);
     let scope = (&server.user, &without.schemas, &without.tables);
     let inputs = to_json(&(catalogs, versions, scope))?;

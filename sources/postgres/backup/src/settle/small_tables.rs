@@ -19,9 +19,9 @@ use holdfast_postgres_layer::read_groups::{
     GroupBlocks, ReadGroup, RelationRows, groups, with_expressions,
 };
 use holdfast_postgres_layer::shared_rows::SharedWriter;
-use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
+use holdfast_postgres_log::snapshot::{HeldSnapshot, SnapshotAccess};
 use holdfast_postgres_server::layout::{Layout, Oid};
-use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_source::LayerWriter;
 use holdfast_types::{Fault, RowSum};
 use std::borrow::Cow;
@@ -118,7 +118,7 @@ impl SmallCopies {
         let relations = relations.into_iter().zip(forms);
         let groups = groups(relations, &expressive, size);
         let more = settling.member.throttle.idle_streams(MORE_AT_ONCE);
-        let snapshot = held.id()?;
+        let snapshot = &held.access()?;
         let reading = stream::iter(groups)
             .map(|group| fetch_group(settling, snapshot, group))
             .buffered(1 + more.len())
@@ -270,18 +270,17 @@ struct GroupRows<R> {
 
 async fn fetch_group(
     settling: &SettleContext<'_>,
-    snapshot: &str,
+    snapshot: &SnapshotAccess,
     group: ReadGroup,
 ) -> Result<GroupRows<GroupBlocks>, Fault> {
-    let member = settling.member;
-    let session = member.data(&settling.plan.name).await?;
     // Each group has its own transaction, so a relation is only locked while its group is read.
-    import(&session, snapshot).await?;
+    let session = settling.enter(snapshot, Purpose::Data).await?;
     session.execute(&session.wait_briefly()).await?;
-    let rows = group.fetch(Some(&member.throttle), &session).await?;
+    let rows = group
+        .fetch(Some(&settling.member.throttle), &session)
+        .await?;
     let unmoved = unmoved(&session, &group.relations).await?;
-    session.execute("COMMIT").await?;
-    member.idle.give_back(session);
+    settling.leave(session).await?;
     Ok(GroupRows {
         group: Arc::new(group),
         rows,

@@ -144,7 +144,7 @@ impl SettleContext<'_> {
         // Dump the schema again, without the tables that have no data.
         let major = session.info().major();
         let schema = final_snapshot::schema(self, held, major, omitted).await?;
-        late_ddl::check_names(held.session()?, session).await?;
+        late_ddl::check_names(&held.session().await?, session).await?;
         catalog.schema = layer_writer.catalog(schema).await?;
         catalog.schema_digest = None;
         catalog

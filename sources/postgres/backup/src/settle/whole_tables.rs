@@ -7,10 +7,10 @@ use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog};
 use holdfast_postgres_layer::fingerprint::{RowForms, SumBuffers};
 use holdfast_postgres_log::pages;
 use holdfast_postgres_log::pages::{OpenOutcome, PageRange, open_range_within, open_whole};
-use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
+use holdfast_postgres_log::snapshot::{HeldSnapshot, SnapshotAccess};
 use holdfast_postgres_server::copy::{CopyBlocks, rows_of};
 use holdfast_postgres_server::layout::{Handling, Layout, Oid, WholeReason};
-use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_source::{LayerWriter, TupleWriter};
 use holdfast_types::{ErrorCode, Fault, RowSum};
 use parking_lot::{Mutex, MutexGuard};
@@ -63,8 +63,8 @@ struct CopyStream {
 struct CopyPool<'a> {
     settling: &'a SettleContext<'a>,
     idle: Mutex<Vec<CopyStream>>,
-    /// The snapshot id to import. It changes if the holder is replaced.
-    snapshot: Mutex<String>,
+    /// It changes if a holder is replaced.
+    snapshot: Mutex<SnapshotAccess>,
 }
 
 /// Copies all relations that the catalog stores in full, and records their objects in it. Returns
@@ -80,7 +80,8 @@ pub(super) async fn copy_all(
     let count = pieces.len();
     let bytes = pieces.iter().map(|relation_part| relation_part.bytes).sum();
     (settling.backup.steps).begin("copying relations whole", count as u64, bytes);
-    let more = (settling.member.throttle).idle_streams(MORE_STREAMS.min(count.saturating_sub(1)));
+    let usable = if held.is_exported() { MORE_STREAMS } else { 0 };
+    let more = (settling.member.throttle).idle_streams(usable.min(count.saturating_sub(1)));
     let mut idle = Vec::new();
     for _ in 0..=more.len() {
         idle.push(CopyStream {
@@ -92,7 +93,7 @@ pub(super) async fn copy_all(
     let pool = CopyPool {
         settling,
         idle: Mutex::new(idle),
-        snapshot: Mutex::new(held.id()?.to_owned()),
+        snapshot: Mutex::new(held.access()?),
     };
     let mut copying = stream::iter(pieces)
         .map(|relation_part| pool.copy(relation_part))
@@ -102,7 +103,7 @@ pub(super) async fn copy_all(
         copied.insert(place, part);
         settling.check_wal_budget().await?;
         held.keep(&settling.member.env, &settling.dsn).await?;
-        held.id()?.clone_into(&mut lock(&pool.snapshot));
+        *lock(&pool.snapshot) = held.access()?;
     }
     drop(copying);
     let mut bytes = 0;
@@ -174,16 +175,19 @@ impl CopyPool<'_> {
         let copy_stream = lock(&self.idle).pop();
         let mut copy_stream = copy_stream
             .ok_or_else(|| Fault::internal("more parts are being read than there are streams"))?;
-        let session = match copy_stream.session.take() {
-            Some(session) => session,
-            None => settling.member.data(&settling.plan.name).await?,
+        let kept = copy_stream.session.take();
+        let connect = async {
+            match kept {
+                Some(session) => Ok(session),
+                None => settling.member.data(&settling.plan.name).await,
+            }
         };
         let steps = &settling.backup.steps;
         let name = relation_part.name();
         steps.started(&name);
         // Each part has its own transaction, so a relation is only locked while it is read.
         let snapshot = lock(&self.snapshot).clone();
-        import(&session, &snapshot).await?;
+        let session = snapshot.enter(Purpose::Data, connect).await?;
         let types = ColumnTypes::of(&session, [&relation_part.layout]).await?;
         let read = self.read(&relation_part, session, copy_stream.layer_writer.as_mut());
         let read = read.await;
@@ -195,8 +199,10 @@ impl CopyPool<'_> {
                 if types.has_names {
                     check_names(&session, &settling.session).await?;
                 }
-                session.execute("COMMIT").await?;
-                copy_stream.session = Some(session);
+                session.end_read().await?;
+                if !session.is_loan() {
+                    copy_stream.session = Some(session);
+                }
                 copied
             }
             Err(fault) => {

@@ -125,6 +125,7 @@ impl ScratchDatabase<'_> {
         let session = work_db
             .open_to_compute(&work_db.settings.for_tables())
             .await?;
+        session.wait_for_slow_reader().await?;
         if style == TextStyle::Exact {
             run(&session, CONTEXT, EXACT_TEXT).await?;
         }

@@ -78,7 +78,10 @@ pub async fn place(
         )
         .await?;
         let left = deadline.saturating_sub(env.clock.monotonic().saturating_sub(began));
-        wait_until_visible(env, dsn, &session, &slot, left, show).await?;
+        let snapshot = Snapshot::of_slot(env, dsn, &slot).await?;
+        // Any command releases the exported snapshot, which the wait does not need.
+        slots.identify().await?;
+        wait_until_visible(&session, &snapshot, left, show).await?;
         Ok::<_, Fault>(slot)
     };
     let slot = match ready.await {
@@ -179,17 +182,11 @@ fn overdue(what: &str, blockers: &[Blocker]) -> Fault {
 /// in the slot's snapshot. Other lock holders commit later, so the slot yields them. An ordinary
 /// snapshot cannot distinguish the two groups, because it lists both as running.
 async fn wait_until_visible(
-    env: &Env,
-    dsn: &Dsn,
     session: &Session,
-    created: &CreatedSlot,
+    snapshot: &Snapshot,
     deadline: Duration,
     show: &(dyn Fn(&HoldWait) + Send + Sync),
 ) -> Result<(), Fault> {
-    let inside = Session::connect(env, dsn, Purpose::Control).await?;
-    import(&inside, &created.snapshot).await?;
-    let snapshot = Snapshot::read(&inside).await?;
-    drop(inside);
     let waited: BTreeSet<u32> = writers(session)
         .await?
         .into_iter()
@@ -252,7 +249,9 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    async fn read(session: &Session) -> Result<Self, Fault> {
+    async fn of_slot(env: &Env, dsn: &Dsn, slot: &CreatedSlot) -> Result<Self, Fault> {
+        let session = Session::connect(env, dsn, Purpose::Control).await?;
+        import(&session, &slot.snapshot).await?;
         let row = session
             .query_one(
                 "SELECT pg_catalog.pg_snapshot_xmax(s)::text::int8,

@@ -110,8 +110,10 @@ impl TableRestore {
         self.rename(&session, &outside).await?;
         let mut expressions = expressions::capture(&session).await?;
         options.lookups.lend_paths(&mut expressions);
+        let is_direct = session.info().is_direct;
         drop((session, outside));
         let options = DumpOptions {
+            is_direct,
             schemas: self.stages.values().cloned().collect(),
             as_bytes: facts.locale.encoding == "SQL_ASCII",
             ..DumpOptions::default()

@@ -172,12 +172,8 @@ fn check_finding(database: Option<&str>, finding: Finding) -> CheckFinding {
 }
 
 impl Restorer {
-    /// See [`holdfast_source::LoggedSource::check_restore`].
-    ///
-    /// # Errors
-    /// Any error from the server or the layer reader, except those that mean that the restore is
-    /// impossible.
-    pub async fn check(
+    /// The work of [`Self::check`].
+    pub(crate) async fn check_restore(
         &self,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,

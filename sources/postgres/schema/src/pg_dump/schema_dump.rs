@@ -6,7 +6,7 @@ use super::process::Program;
 use super::tools::DumpTool;
 use crate::HIDDEN;
 use holdfast_postgres_server::dsn::{Binding, Dsn, Host, TlsMode};
-use holdfast_postgres_server::session::{LOCK_TIMEOUT, ServerInfo};
+use holdfast_postgres_server::session::{LOCK_TIMEOUT, ServerInfo, TCP_SETTINGS};
 use holdfast_types::Fault;
 
 /// The maximum archive size in bytes. A schema of a million objects fits.
@@ -27,17 +27,24 @@ pub struct DumpOptions {
     pub without: DumpExclusions,
     /// The maximum wait for a table lock, in milliseconds.
     pub lock_timeout: Option<u32>,
+    /// Whether no pooler is in between, which would reject connection options.
+    pub is_direct: bool,
 }
 
 impl DumpOptions {
-    /// Selects a database's whole schema under an exported snapshot, except `without`.
-    pub fn of_database(server: &ServerInfo, snapshot: &str, without: DumpExclusions) -> Self {
+    /// Selects a database's whole schema, except `without`.
+    pub fn of_database(
+        server: &ServerInfo,
+        snapshot: Option<&str>,
+        without: DumpExclusions,
+    ) -> Self {
         Self {
-            snapshot: Some(snapshot.to_owned()),
+            snapshot: snapshot.map(str::to_owned),
             schemas: Vec::new(),
             as_bytes: server.server_encoding == "SQL_ASCII",
             without,
             lock_timeout: Some(u32::try_from(LOCK_TIMEOUT.as_millis()).unwrap_or(u32::MAX)),
+            is_direct: server.is_direct,
         }
     }
 }
@@ -48,6 +55,11 @@ impl DumpOptions {
 /// # Errors
 /// Any pg_dump error, such as an unreadable table, a lock timeout or an expired snapshot.
 pub async fn dump(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<Vec<u8>, Fault> {
+    let mut dsn = dsn.clone();
+    if options.is_direct {
+        dsn.options = Some(add_tcp_settings(dsn.options.as_deref()));
+    }
+    let dsn = &dsn;
     let archive = dump_once(tool, dsn, options).await?;
     if !money::is_in(&archive) {
         return Ok(archive);
@@ -56,6 +68,13 @@ pub async fn dump(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<V
         Err(fault) if rejects_options(&fault) => Ok(archive),
         other => other,
     }
+}
+
+/// Returns connection options with which the server ends the pg_dump of a lost machine.
+fn add_tcp_settings(own: Option<&str>) -> String {
+    let mut options: Vec<String> = own.map(str::to_owned).into_iter().collect();
+    options.extend(TCP_SETTINGS.map(|(name, value)| format!("-c {name}={value}")));
+    options.join(" ")
 }
 
 fn rejects_options(fault: &Fault) -> bool {

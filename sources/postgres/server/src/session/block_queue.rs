@@ -12,7 +12,8 @@
 use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 use postgres_protocol::message::backend::{
-    COPY_DATA_TAG, COPY_DONE_TAG, ERROR_RESPONSE_TAG, Header, READY_FOR_QUERY_TAG,
+    BACKEND_KEY_DATA_TAG, COPY_DATA_TAG, COPY_DONE_TAG, ERROR_RESPONSE_TAG, Header,
+    READY_FOR_QUERY_TAG,
 };
 use std::collections::VecDeque;
 use std::io;
@@ -59,12 +60,18 @@ struct QueueState {
     received: u64,
     reader: Option<Waker>,
     driver: Option<Waker>,
-    /// Whether the server last reported that no transaction is open.
-    is_idle: bool,
+    /// The transaction status that the server last reported. An error makes it unknown.
+    status: Option<u8>,
+    /// The beginning of the key that the server sent at login, which is a pid.
+    backend_key: Vec<u8>,
 }
 
 /// The `ReadyForQuery` status that means no transaction is open.
-const IDLE: &[u8] = b"I";
+const IDLE: u8 = b'I';
+/// The status of an open transaction that has not failed.
+const IN_TRANSACTION: u8 = b'T';
+
+const PID_BYTES: usize = 4;
 
 /// One connection's queue of `COPY` rows, between its driver and their reader.
 #[derive(Debug, Clone, Default)]
@@ -86,7 +93,31 @@ impl BlockQueue {
 
     /// Returns whether no transaction was open at the end of the last statement.
     pub(super) fn is_idle(&self) -> bool {
-        self.lock().is_idle
+        self.lock().status == Some(IDLE)
+    }
+
+    /// Returns whether a usable transaction was open at the end of the last statement.
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.lock().status == Some(IN_TRANSACTION)
+    }
+
+    /// Returns the pid that the server sent at login. A pooler invents one.
+    pub(super) fn announced_pid(&self) -> Option<i32> {
+        let pid = *self.lock().backend_key.first_chunk()?;
+        Some(i32::from_be_bytes(pid))
+    }
+
+    /// Records a piece of the body of a message that describes the session.
+    fn observe(&self, tag: u8, piece: &[u8]) {
+        match tag {
+            READY_FOR_QUERY_TAG => self.lock().status = piece.first().copied(),
+            BACKEND_KEY_DATA_TAG => {
+                let key = &mut self.lock().backend_key;
+                key.extend(piece.iter().take(PID_BYTES));
+                key.truncate(PID_BYTES);
+            }
+            _ => {}
+        }
     }
 
     /// Signals that no more rows will arrive.
@@ -154,8 +185,8 @@ pub(super) struct RowSplitter {
     /// The remaining bytes of the current message. The next field is their destination.
     left: usize,
     to: RowRoute,
-    /// Whether the current message is `ReadyForQuery`, which ends a statement.
-    is_ready: bool,
+    /// The current message's tag.
+    tag: u8,
     /// The last observed destination of rows.
     rows_to: RowRoute,
     through: BytesMut,
@@ -173,7 +204,7 @@ impl RowSplitter {
             end: 0,
             left: 0,
             to: RowRoute::Through,
-            is_ready: false,
+            tag: 0,
             rows_to: RowRoute::Through,
             through: BytesMut::new(),
             block: BytesMut::new(),
@@ -248,9 +279,7 @@ impl RowSplitter {
                     return Poll::Ready(Ok(()));
                 }
                 let piece = input.get(..self.left).unwrap_or(input);
-                if self.is_ready {
-                    self.block_queue.lock().is_idle = piece == IDLE;
-                }
+                self.block_queue.observe(self.tag, piece);
                 match self.to {
                     RowRoute::Through => self.through.extend_from_slice(piece),
                     RowRoute::Queue => self.block.extend_from_slice(piece),
@@ -300,11 +329,11 @@ impl RowSplitter {
     fn begin(&mut self, header: Header) -> io::Result<()> {
         let length = usize::try_from(header.len()).unwrap_or_default();
         let body = length.saturating_sub(4);
-        self.is_ready = header.tag() == READY_FOR_QUERY_TAG;
+        self.tag = header.tag();
         if header.tag() == ERROR_RESPONSE_TAG {
             // The caller sees the error before the server reports whether a transaction remains
             // open.
-            self.block_queue.lock().is_idle = false;
+            self.block_queue.lock().status = None;
         }
         self.to = match header.tag() {
             COPY_DATA_TAG => self.rows_to,

@@ -3,7 +3,8 @@
 
 use holdfast_types::Fault;
 
-use super::{LOCK_TIMEOUT, ServerInfo, Session};
+use super::pooler::explain_sharing;
+use super::{IDLE_TIMEOUT, LOCK_TIMEOUT, ServerInfo, Session, TCP_SETTINGS};
 use crate::identifier::literal;
 
 /// The purpose of a session.
@@ -28,7 +29,7 @@ impl Purpose {
 }
 
 /// The pinned settings, with their values as `current_setting` shows them.
-const SETTINGS: [(&str, &str); 26] = [
+const SETTINGS: [(&str, &str); 24] = [
     // Force schema-qualified names, including those of types.
     ("search_path", ""),
     ("row_security", "off"),
@@ -44,8 +45,6 @@ const SETTINGS: [(&str, &str); 26] = [
     ("standard_conforming_strings", "on"),
     // Settings that abort or delay a long statement.
     ("statement_timeout", "0"),
-    ("idle_in_transaction_session_timeout", "0"),
-    ("idle_session_timeout", "0"),
     ("client_min_messages", "error"),
     // Settings that affect a statement's cost and row order.
     ("synchronize_seqscans", "off"),
@@ -67,8 +66,7 @@ const SETTINGS: [(&str, &str); 26] = [
 /// Settings that not every role may change. They are left alone where they are already correct.
 const PRIVILEGED: [&str; 1] = ["session_replication_role"];
 
-/// Pins the settings and checks that they persist into a later transaction. Behind a pooler that
-/// shares connections, they do not.
+/// Pins the settings, and checks that they persist into a later transaction.
 pub(super) async fn pin(session: &mut Session, purpose: Purpose) -> Result<(), Fault> {
     let lock_timeout = format!("{}s", LOCK_TIMEOUT.as_secs());
     let encoding = purpose.encoding(&session.info).to_owned();
@@ -77,15 +75,19 @@ pub(super) async fn pin(session: &mut Session, purpose: Purpose) -> Result<(), F
         .filter(|(name, _)| !PRIVILEGED.contains(name) || session.info.superuser)
         .collect();
     wanted.push(("lock_timeout", &lock_timeout));
+    wanted.push(("idle_in_transaction_session_timeout", IDLE_TIMEOUT));
+    wanted.push(("idle_session_timeout", IDLE_TIMEOUT));
     if session.info.major() >= 17 {
         wanted.push(("transaction_timeout", "0"));
     }
     wanted.push(("client_encoding", &encoding));
-    session.execute(&statements(&wanted)).await?;
-    // Not every platform can monitor a connection while a statement runs.
-    let _ = session
-        .execute("SET client_connection_check_interval = '5s'")
-        .await;
+    session.execute(&write_settings(&wanted)).await?;
+    let tcp_settings = write_settings(&TCP_SETTINGS);
+    // Not every platform can monitor a connection.
+    let _ = futures::join!(
+        session.execute(&tcp_settings),
+        session.execute("SET client_connection_check_interval = '5s'"),
+    );
     verify(session, &wanted).await?;
     session.info.client_encoding = encoding;
     Ok(())
@@ -96,10 +98,10 @@ pub fn data_settings(server: &ServerInfo) -> String {
     let mut wanted: Vec<(&str, &str)> = SETTINGS.to_vec();
     wanted.retain(|(name, _)| !PRIVILEGED.contains(name));
     wanted.push(("client_encoding", Purpose::Data.encoding(server)));
-    statements(&wanted)
+    write_settings(&wanted)
 }
 
-fn statements(wanted: &[(&str, &str)]) -> String {
+pub(crate) fn write_settings(wanted: &[(&str, &str)]) -> String {
     wanted
         .iter()
         .map(|(name, value)| match (*name, *value) {
@@ -125,12 +127,7 @@ async fn verify(session: &Session, wanted: &[(&str, &str)]) -> Result<(), Fault>
             &shown
         };
         if !shown.eq_ignore_ascii_case(value) {
-            return Err(Fault::unsupported(format!(
-                "the session does not keep its settings: {name} changed after it was set"
-            ))
-            .hint(
-                "connect to the server directly: a pooler that shares connections cannot be used",
-            ));
+            return Err(explain_sharing(&format!("{name} changed after it was set")));
         }
     }
     Ok(())

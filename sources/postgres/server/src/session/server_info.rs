@@ -36,6 +36,8 @@ pub struct ServerInfo {
     pub user: String,
     /// The backend's process id.
     pub pid: i32,
+    /// Whether the backend itself answered the login, so that no pooler is in between.
+    pub is_direct: bool,
     /// Whether the server is a standby.
     pub in_recovery: bool,
     /// Whether the role is a superuser.
@@ -74,13 +76,15 @@ pub(super) async fn read_server_info(session: &Session) -> Result<ServerInfo, Fa
             &[],
         )
         .await?;
+    let pid = row.get(5);
     let info = ServerInfo {
         version: u32::try_from(row.get::<_, i64>(0)).unwrap_or(0),
         server_encoding: row.get(1),
         client_encoding: row.get(2),
         database: row.get(3),
         user: row.get(4),
-        pid: row.get(5),
+        pid,
+        is_direct: session.connection.block_queue.announced_pid() == Some(pid),
         in_recovery: row.get(6),
         superuser: row.get(7),
         page_bytes: u64::try_from(row.get::<_, i64>(8)).unwrap_or(0),

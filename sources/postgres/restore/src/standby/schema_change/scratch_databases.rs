@@ -133,6 +133,7 @@ impl<'a> ScratchDatabases<'a> {
             .await?;
         let options = DumpOptions {
             as_bytes: session.info().server_encoding == "SQL_ASCII",
+            is_direct: session.info().is_direct,
             ..DumpOptions::default()
         };
         let mut archive = Archive::parse(&dump(&self.tool, &dsn, &options).await?)?;
