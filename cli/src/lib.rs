@@ -5,6 +5,7 @@
 pub mod args;
 mod collection_api;
 mod command_line;
+mod command_log;
 mod commands;
 mod config_file;
 pub mod context;
@@ -63,6 +64,7 @@ fn run_command(run: impl AsyncFnOnce(&Context, Command) -> Result<Exit, Fault>) 
         Ok(cli) => cli,
         Err(exit) => return exit.into(),
     };
+    let log = command_log::CommandLog::begin(&arguments);
     let output = Output::new(cli.globals.json);
     if cfg!(debug_assertions)
         && let Ok(name) = std::env::var(fail_point::VARIABLE)
@@ -93,5 +95,8 @@ fn run_command(run: impl AsyncFnOnce(&Context, Command) -> Result<Exit, Fault>) 
             }
         }
     });
+    if let Some(log) = log {
+        log.end(exit);
+    }
     exit.into()
 }

@@ -2,15 +2,8 @@
 //! remedy, and exit codes.
 
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Accounts, Cluster, Output, Process, Shape, run};
+use holdfast_tests::{Accounts, Cluster, Output, Process, SMALL, STEP_TIMEOUT, eventually, run};
 use std::time::Duration;
-
-const SMALL: Shape = Shape {
-    coordinators: 1,
-    zones: 1,
-    workers_per_zone: 1,
-    slots: 2,
-};
 
 /// Runs the binary's commands against one cluster.
 struct Cli {
@@ -293,7 +286,7 @@ async fn a_worker_with_a_duplicate_id_and_a_stranger_are_sent_away() {
         .to_vec()
     };
     let mut twin = Process::start("twin", cluster.directory(), worker("w0-0"));
-    assert_ne!(twin.wait(Duration::from_secs(20)), 0);
+    assert_ne!(twin.wait(STEP_TIMEOUT), 0);
     assert!(twin.log().contains("w0-0"), "{}", twin.log_tail());
 
     // A coordinator of another cluster is not added.
@@ -321,15 +314,10 @@ async fn a_worker_with_a_duplicate_id_and_a_stranger_are_sent_away() {
         cluster.directory(),
         arguments.map(ToOwned::to_owned).to_vec(),
     );
-    let mut made = run(&["--coordinator", &address, "init"]);
-    for _ in 0..50 {
-        if made.code == 0 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        made = run(&["--coordinator", &address, "init"]);
-    }
-    assert_eq!(made.code, 0, "{}", made.stderr);
+    eventually("the stranger is initialised", || async {
+        (run(&["--coordinator", &address, "init"]).code == 0).then_some(())
+    })
+    .await;
     let cli = Cli::of(&cluster);
     cli.fails(&format!("member add 9={address}"), 4, &["cluster"]);
 }

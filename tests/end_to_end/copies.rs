@@ -13,7 +13,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::exactness::follow_scene::{ORDERS, Scene};
+use crate::exactness::followed_database::{FollowedDatabase, ORDERS};
 
 fn list_chains(collection: &str) -> Vec<Value> {
     let listed = run(&["backups", "list", collection, "--local", "--json"]);
@@ -26,23 +26,22 @@ fn list_chains(collection: &str) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn a_copy_that_is_killed_again_and_again_outlives_the_first_store() {
-    let scene = Scene::new(
+    let shop = FollowedDatabase::new(
         "CREATE TABLE keyless AS SELECT n, md5(n::text) FROM generate_series(1, 50000) n",
     )
     .await;
     for round in 0..3 {
-        scene
-            .run_to_point(&format!(
-                "UPDATE orders SET state = '{round}'; DELETE FROM keyless WHERE n % 7 = {round}"
-            ))
-            .await;
+        shop.run_to_point(&format!(
+            "UPDATE orders SET state = '{round}'; DELETE FROM keyless WHERE n % 7 = {round}"
+        ))
+        .await;
     }
     let all = format!("{ORDERS}; SELECT sum(n) FROM keyless");
-    let expected = scene.server.psql(&scene.database, &all);
+    let expected = shop.server.psql(&shop.database, &all);
     let weed = Seaweed::shared();
     let place = TestDirectory::create();
     let stores = [
-        scene.followed.world.cluster.collection(),
+        shop.followed.system.cluster.collection(),
         weed.uri(&weed.bucket(), ""),
         place.collection(),
     ];
@@ -61,9 +60,9 @@ async fn a_copy_that_is_killed_again_and_again_outlives_the_first_store() {
         }
         run(&line).assert_ok();
     }
-    let server = scene.server;
-    let database = scene.database.clone();
-    drop(scene);
+    let server = shop.server;
+    let database = shop.database.clone();
+    drop(shop);
     for (store, name) in stores[1..].iter().zip(["of_s3", "of_directory"]) {
         run(&["verify", store, "--local"]).assert_ok();
         let options = [
@@ -129,6 +128,7 @@ fn a_copy_needs_no_keys_and_passes_no_damage_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_schedule_keeps_its_copy_current_through_an_outage() {
     let cluster = Cluster::start(Shape {
         coordinators: 1,

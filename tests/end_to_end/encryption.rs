@@ -31,6 +31,7 @@ fn keys(passphrase: &str, kms: &[&str]) -> Option<v1::EncryptionKeys> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn an_encrypted_backup_goes_on_after_every_process_was_killed() {
     let mut cluster = Cluster::start(Shape::default()).await;
     cluster.small_parts(256 << 10, 2 << 20).await;

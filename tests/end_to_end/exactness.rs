@@ -11,8 +11,8 @@ mod follow_drops;
 mod follow_gaps;
 mod follow_limits;
 mod follow_points;
-pub(crate) mod follow_scene;
 mod follow_slots;
+pub(crate) mod followed_database;
 mod injection;
 mod point_rules;
 mod points;
@@ -29,11 +29,12 @@ use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::World;
+use cluster::FaultyCluster;
 use truth::Truth;
 
 /// Every other seed also runs DDL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn restored_databases_are_the_truth_whatever_is_killed() {
     for seed in seeds() {
         run(seed, seed.is_multiple_of(2)).await;
@@ -71,8 +72,8 @@ async fn run(seed: u64, with_ddl: bool) {
         ddl::create(server, &database);
     }
     let cold = ColdCopy::of(server);
-    let mut world = World::start(server, &database).await;
-    let late = Arc::clone(&world.is_late);
+    let mut system = FaultyCluster::start(server, &database).await;
+    let late = Arc::clone(&system.is_late);
     let truncating = workload::Truncating {
         one_in: 200,
         is_paused: Arc::clone(&late),
@@ -85,9 +86,9 @@ async fn run(seed: u64, with_ddl: bool) {
     for number in 0..3 {
         let history = !with_ddl && number == 2;
         if history {
-            instants = world.instants(&mut random).await;
+            instants = system.instants(&mut random).await;
         }
-        layers.push(world.backup(number > 0, history, &mut random).await);
+        layers.push(system.backup(number > 0, history, &mut random).await);
         let pause = Duration::from_millis(random.random_range(0..800));
         tokio::time::sleep(pause).await;
     }
@@ -106,7 +107,7 @@ async fn run(seed: u64, with_ddl: bool) {
     }
     for (number, (as_of, lsn)) in positions.iter().enumerate() {
         let name = format!("then_{number}");
-        let missing = world.restore(as_of, &name, &mut random).await;
+        let missing = system.restore(as_of, &name, &mut random).await;
         let truth = cold.recovered_to(server, lsn);
         let mut want = Truth::read(&truth, &database);
         let mut got = Truth::read(server, &name);
@@ -120,6 +121,6 @@ async fn run(seed: u64, with_ddl: bool) {
     }
     println!(
         "seed {seed}: {transactions} transactions, {}",
-        world.event_counts()
+        system.event_counts()
     );
 }

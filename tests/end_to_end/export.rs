@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Stdio};
 
-use crate::exactness::follow_scene::{ORDERS, Scene};
+use crate::exactness::followed_database::{FollowedDatabase, ORDERS};
 
 const SHOP: &str = "
     CREATE ROLE clerk;
@@ -259,14 +259,14 @@ async fn an_opened_backup_leaves_nothing_behind_even_if_it_is_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_exports_any_instant_of_the_log() {
-    let scene = Scene::new("").await;
-    let time = scene
+    let source = FollowedDatabase::new("").await;
+    let time = source
         .run("UPDATE orders SET state = 'paid' WHERE id = 1; DELETE FROM orders WHERE id = 2")
         .await
         .to_string();
-    let expected = scene.server.psql(&scene.database, ORDERS);
-    scene.run("TRUNCATE orders").await;
-    let cluster = &scene.followed.world.cluster;
+    let expected = source.server.psql(&source.database, ORDERS);
+    source.run("TRUNCATE orders").await;
+    let cluster = &source.followed.system.cluster;
     let place = TestDirectory::create();
     cluster
         .command(&[
@@ -281,9 +281,9 @@ async fn a_cluster_exports_any_instant_of_the_log() {
     assert_eq!(
         run_program(
             "pg_restore",
-            &["-d", &scene.server.dsn("postgres"), &place.path("then")]
+            &["-d", &source.server.dsn("postgres"), &place.path("then")]
         ),
         ""
     );
-    assert_eq!(scene.server.psql("postgres", ORDERS), expected);
+    assert_eq!(source.server.psql("postgres", ORDERS), expected);
 }

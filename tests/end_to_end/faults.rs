@@ -8,7 +8,7 @@ use holdfast_proto::v1::mvcc_member_client::MvccMemberClient;
 use holdfast_proto::v1::worker_link_client::WorkerLinkClient;
 use holdfast_proto::{ChannelOptions, channel};
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Accounts, Cluster, Process, Shape, SmallDisk, eventually, run};
+use holdfast_tests::{Accounts, Cluster, Process, STEP_TIMEOUT, Shape, SmallDisk, eventually, run};
 use holdfast_types::ErrorCode;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -136,7 +136,7 @@ async fn a_coordinator_with_a_damaged_log_stays_down_and_is_replaced() {
     cluster.register("a-name-to-find-in-the-log").await;
     let leader = cluster.leader().await;
     let victim = (leader + 1) % 3;
-    cluster.coordinators[victim].terminate(Duration::from_secs(20));
+    cluster.coordinators[victim].terminate(STEP_TIMEOUT);
     let directory = cluster.directory().join(format!("c{}", victim + 1));
     let log = directory.join("raft.redb");
     let whole = std::fs::read(&log).expect("readable");
@@ -148,7 +148,7 @@ async fn a_coordinator_with_a_damaged_log_stays_down_and_is_replaced() {
         std::fs::write(&log, bytes).expect("writable");
         let process = &mut cluster.coordinators[victim];
         process.restart();
-        let code = process.wait(Duration::from_secs(20));
+        let code = process.wait(STEP_TIMEOUT);
         assert_eq!(code, 6, "{what}: {}", process.log_tail());
         let said = process.log();
         let said = said.lines().rev().take(3).collect::<Vec<_>>().join("\n");
@@ -296,7 +296,7 @@ async fn stream_without_end(cluster: &Cluster, address: &str) {
     let silence = futures::stream::pending::<v1::WorkerMessage>();
     let answers = client.session(silence).await;
     let mut answers = answers.expect("a stream").into_inner();
-    let answer = tokio::time::timeout(Duration::from_secs(10), answers.message());
+    let answer = tokio::time::timeout(STEP_TIMEOUT, answers.message());
     let answer = answer.await.expect("in time").expect("a message");
     let Some(v1::leader_message::Body::Dismissed(dismissed)) = answer.and_then(|it| it.body) else {
         panic!("not dismissed");
@@ -401,7 +401,7 @@ async fn a_worker_with_another_key_is_sent_away() {
     ];
     let arguments = arguments.map(ToOwned::to_owned).to_vec();
     let mut stranger = Process::start("stranger", cluster.directory(), arguments);
-    assert_eq!(stranger.wait(Duration::from_secs(20)), 4);
+    assert_eq!(stranger.wait(STEP_TIMEOUT), 4);
     let said = stranger.log();
     for word in [
         "was not issued by the cluster key",

@@ -6,6 +6,7 @@
     reason = "these tests use real threads and processes"
 )]
 
+mod administration;
 mod applications;
 mod bench_postgres;
 mod command_line;
@@ -24,6 +25,7 @@ mod notifications;
 mod one_shot;
 mod operations;
 mod ordinary;
+mod ordinary_team;
 mod postgres;
 mod protect;
 mod restore_test;

@@ -8,7 +8,6 @@ mod comparisons;
 mod omissions;
 mod protection;
 mod quiet_times;
-pub(crate) mod scene;
 mod schedules;
 mod targets;
 mod times;

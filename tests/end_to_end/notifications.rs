@@ -99,6 +99,7 @@ fn assert_told_once(hook: &Webhook, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_failed_schedule_fires_once_and_resolves_once_across_a_change_of_leader() {
     let mut alertmanager = Alertmanager::start().await;
     let mail = TlsServers::start().await;

@@ -1,7 +1,7 @@
 //! Backups and restores of one PostgreSQL server without any cluster: one command, as a person
 //! would type it.
 
-use holdfast_postgres_testing::{Options, Server, SessionPooler};
+use holdfast_postgres_testing::{Options, Pooler, Server};
 use holdfast_tests::{
     Process, SmallDisk, TestDirectory, backup_line, content, holdfast_binary, left_behind, run,
     server_with_bank,
@@ -308,7 +308,7 @@ fn a_pooler_of_sessions_is_a_way_to_the_server() {
     let (server, bank) = server_with_bank(1);
     // pg_dump gets a connection option for this type, which the pooler rejects.
     server.psql(&bank, "CREATE DOMAIN fee AS money");
-    let pooler = SessionPooler::start(&server);
+    let pooler = Pooler::of_sessions(&server);
     let place = TestDirectory::create();
     let dsn = pooler.dsn(&bank);
     let into = place.collection();
@@ -350,9 +350,9 @@ fn money_constants_behind_a_pooler_are_noted_with_their_remedy() {
         output.stderr.contains(REMEDY)
     };
     assert!(!is_noted(&server.dsn("postgres")));
-    assert!(is_noted(&SessionPooler::start(&server).dsn("postgres")));
+    assert!(is_noted(&Pooler::of_sessions(&server).dsn("postgres")));
     server.psql("postgres", REMEDY);
-    assert!(!is_noted(&SessionPooler::start(&server).dsn("postgres")));
+    assert!(!is_noted(&Pooler::of_sessions(&server).dsn("postgres")));
 }
 
 /// Backups and restores skip and report objects that they cannot read or create, and omit excluded

@@ -3,8 +3,8 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_test_ports::free_port;
 use holdfast_tests::{
-    Accounts, Cluster, Process, Shape, create_database, databases, eventually, run, scrape,
-    workspace_path,
+    Accounts, Cluster, Process, STEP_TIMEOUT, Shape, create_database, databases, eventually, run,
+    scrape, workspace_path,
 };
 use holdfast_types::ErrorCode;
 use std::time::Duration;
@@ -26,18 +26,13 @@ async fn every_process_is_restarted_in_turn_during_a_backup() {
     cluster.until_fraction(job, 0.05).await;
     for index in 0..cluster.workers.len() {
         let worker = &mut cluster.workers[index];
-        assert_eq!(
-            worker.terminate(Duration::from_secs(20)),
-            0,
-            "{}",
-            worker.log_tail()
-        );
+        assert_eq!(worker.terminate(STEP_TIMEOUT), 0, "{}", worker.log_tail());
         worker.restart();
     }
     for index in 0..cluster.coordinators.len() {
         let coordinator = &mut cluster.coordinators[index];
         assert_eq!(
-            coordinator.terminate(Duration::from_secs(20)),
+            coordinator.terminate(STEP_TIMEOUT),
             0,
             "{}",
             coordinator.log_tail()
@@ -259,6 +254,7 @@ async fn a_member_that_cannot_be_reached_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_job_waits_for_a_worker_in_the_locality_and_goes_on_when_one_comes() {
     let shape = Shape {
         coordinators: 1,

@@ -1,15 +1,15 @@
 //! The cluster of one process that `holdfast protect` starts.
 
-mod application;
 mod bill;
 mod life;
+mod machine;
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_store_testing::Seaweed;
 use holdfast_test_ports::free_port;
 use holdfast_tests::{Process, TestDirectory, eventually, type_line};
 
-use crate::mishaps::scene::assert_ends;
+pub(crate) use machine::Machine;
 
 /// Stops the background process when it is dropped.
 struct Background<'a>(&'a TestDirectory);
@@ -109,44 +109,4 @@ async fn it_moves_to_another_address_and_grows_to_three_without_losing_anything(
         (command(&format!("{second},{third}"), &query).stdout == "id\n7\n").then_some(())
     })
     .await;
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn it_sets_up_a_standby_to_which_the_database_moves() {
-    let [old, new] = [(); 2].map(|()| Server::start(Options::default()));
-    let place = TestDirectory::create();
-    old.psql("postgres", "CREATE DATABASE shop");
-    old.psql("shop", "CREATE TABLE orders (id int PRIMARY KEY)");
-    let [listen, console] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
-    let [from, to] = [&old, &new].map(|it| it.dsn("shop"));
-    let _background = Background(&place);
-    let protect = format!(
-        "holdfast protect {from} INTO ./c --standby {to} --prove never --yes --data-dir one --listen {listen} --http-addr {console}"
-    );
-    for expected in ["keeps the standby", "has the standby already"] {
-        assert_ends(&type_line(place.root(), &protect), 0, expected);
-    }
-    let command = |line: &str| {
-        type_line(
-            place.root(),
-            &format!("holdfast {line} --coordinator {listen} --key-file one/cluster.key"),
-        )
-    };
-    let health = command("health");
-    assert!(!health.stdout.contains("source remove"), "{health:?}");
-    old.psql("shop", "INSERT INTO orders VALUES (7)");
-    assert_ends(
-        &command(&format!(
-            "standby cutover shop --into-source shop_standby --to {to} --old {from} --yes"
-        )),
-        0,
-        "can be used",
-    );
-    assert_eq!(new.psql("shop", "TABLE orders"), "7");
-    type_line(place.root(), "holdfast unprotect shop --yes --data-dir one").assert_ok();
-    assert_eq!(
-        old.psql("postgres", "SELECT count(*) FROM pg_replication_slots"),
-        "0"
-    );
 }

@@ -275,6 +275,7 @@ fn files_below(directory: &std::path::Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn what_is_locked_does_not_expire() {
     let weed = Seaweed::shared();
     let (cluster, _) = start(1, 1).await;

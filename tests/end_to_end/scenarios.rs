@@ -4,7 +4,9 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Proxy, Server};
-use holdfast_tests::{Cluster, Pgbench, Shape, adds_up, eventually, server_with_bank};
+use holdfast_tests::{
+    Cluster, Pgbench, STEP_TIMEOUT, Shape, adds_up, eventually, server_with_bank,
+};
 use std::time::Duration;
 
 const SOURCE: &str = "shop";
@@ -16,7 +18,7 @@ const PART: u64 = 128 << 10;
 const REDONE: u64 = PART + (1 << 20);
 
 /// A cluster, a server under continuous writes, and the proxy between them.
-struct World {
+struct ProxiedBank {
     cluster: Cluster,
     server: Server,
     proxy: Proxy,
@@ -24,7 +26,7 @@ struct World {
     writers: Pgbench,
 }
 
-impl World {
+impl ProxiedBank {
     async fn start() -> Self {
         let (server, bank) = server_with_bank(2);
         let shape = Shape {
@@ -123,21 +125,21 @@ impl World {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_worker_that_slept_through_its_lease_is_fenced() {
-    let world = World::start().await;
-    let job = world.backup().await;
-    world.cluster.until_fraction(job, 0.2).await;
-    world.cluster.workers[0].freeze(true);
+    let system = ProxiedBank::start().await;
+    let job = system.backup().await;
+    system.cluster.until_fraction(job, 0.2).await;
+    system.cluster.workers[0].freeze(true);
     tokio::time::sleep(LEASE * 3).await;
-    world.cluster.workers[0].freeze(false);
+    system.cluster.workers[0].freeze(false);
     let fenced = |log: &str| {
         log.contains("the leader refused a report, dropping its task")
             || log.contains("the leader no longer knows this lease, dropping its task")
     };
     eventually("the zombie finds out", || async {
-        fenced(&world.cluster.workers[0].log()).then_some(())
+        fenced(&system.cluster.workers[0].log()).then_some(())
     })
     .await;
-    let done = world.succeeds(job).await;
+    let done = system.succeeds(job).await;
     assert!(done.bytes_redone <= 2 * REDONE, "{}", done.bytes_redone);
 }
 
@@ -146,16 +148,16 @@ async fn a_worker_that_slept_through_its_lease_is_fenced() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn the_leader_dies_again_and_again_until_the_manifest() {
-    let mut world = World::start().await;
-    let job = world.backup().await;
+    let mut system = ProxiedBank::start().await;
+    let job = system.backup().await;
     for fraction in [0.2, 0.6, 0.95] {
-        world.cluster.until_fraction(job, fraction).await;
-        let leader = world.cluster.leader().await;
-        world.cluster.coordinators[leader].kill();
-        world.cluster.leader().await;
-        world.cluster.coordinators[leader].restart();
+        system.cluster.until_fraction(job, fraction).await;
+        let leader = system.cluster.leader().await;
+        system.cluster.coordinators[leader].kill();
+        system.cluster.leader().await;
+        system.cluster.coordinators[leader].restart();
     }
-    let done = world.succeeds(job).await;
+    let done = system.succeeds(job).await;
     assert_eq!(done.bytes_redone, 0, "workers keep what they hold");
 }
 
@@ -163,15 +165,15 @@ async fn the_leader_dies_again_and_again_until_the_manifest() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn coordinators_are_restarted_in_turn() {
-    let mut world = World::start().await;
-    let job = world.backup().await;
-    world.cluster.until_fraction(job, 0.1).await;
+    let mut system = ProxiedBank::start().await;
+    let job = system.backup().await;
+    system.cluster.until_fraction(job, 0.1).await;
     for node in 0..3 {
-        world.cluster.coordinators[node].terminate(Duration::from_secs(20));
-        world.cluster.coordinators[node].restart();
-        world.cluster.leader().await;
+        system.cluster.coordinators[node].terminate(STEP_TIMEOUT);
+        system.cluster.coordinators[node].restart();
+        system.cluster.leader().await;
     }
-    let done = world.succeeds(job).await;
+    let done = system.succeeds(job).await;
     assert_eq!(done.bytes_redone, 0, "workers keep what they hold");
 }
 
@@ -179,17 +181,17 @@ async fn coordinators_are_restarted_in_turn() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_job_is_paused_and_resumed_again_and_again() {
-    let world = World::start().await;
-    let job = world.backup().await;
+    let system = ProxiedBank::start().await;
+    let job = system.backup().await;
     let mut pauses = 0;
     for fraction in [0.1, 0.3, 0.5, 0.7] {
-        world.cluster.until_fraction(job, fraction).await;
+        system.cluster.until_fraction(job, fraction).await;
         // The job may have finished meanwhile.
-        if world.cluster.control(job, "pause").await.is_err() {
+        if system.cluster.control(job, "pause").await.is_err() {
             break;
         }
         let paused = eventually("it pauses or ends", || async {
-            let now = world.look(job).await;
+            let now = system.look(job).await;
             matches!(now.state.as_str(), "paused" | "succeeded").then_some(now)
         })
         .await;
@@ -197,14 +199,14 @@ async fn a_job_is_paused_and_resumed_again_and_again() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
-        let later = world.look(job).await;
+        let later = system.look(job).await;
         assert_eq!(later.bytes_written, paused.bytes_written, "it rests");
-        let resumed = world.cluster.control(job, "resume").await;
+        let resumed = system.cluster.control(job, "resume").await;
         resumed.expect("a paused job can be resumed");
         pauses += 1;
     }
     assert!(pauses > 1, "{pauses}");
-    world.succeeds(job).await;
+    system.succeeds(job).await;
 }
 
 /// `fuzzy-base` with the fault class `source-connections`: all connections to the server are cut
@@ -212,15 +214,15 @@ async fn a_job_is_paused_and_resumed_again_and_again() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn connections_to_the_source_are_cut_again_and_again() {
-    let world = World::start().await;
-    let job = world.backup().await;
+    let system = ProxiedBank::start().await;
+    let job = system.backup().await;
     let mut cut = 0;
     for fraction in [0.1, 0.2, 0.4, 0.6, 0.8] {
-        world.cluster.until_fraction(job, fraction).await;
-        cut += world.proxy.cut();
+        system.cluster.until_fraction(job, fraction).await;
+        cut += system.proxy.cut();
     }
     assert!(cut > 0, "there was nothing to cut");
-    let done = world.succeeds(job).await;
+    let done = system.succeeds(job).await;
     let bound = 5 * 4 * REDONE;
     assert!(done.bytes_redone <= bound, "{}", done.bytes_redone);
 }

@@ -11,12 +11,12 @@ const DAY: u64 = 24 * 3_600_000;
 const ACCOUNTS: u64 = 500;
 const ROW: usize = 100;
 
-struct World {
+struct ScheduledBank {
     cluster: Cluster,
     accounts: Accounts,
 }
 
-impl World {
+impl ScheduledBank {
     async fn start() -> Self {
         let cluster = Cluster::start(Shape::default()).await;
         let accounts = Accounts::create(cluster.member_addresses(), "bank", ACCOUNTS, ROW).await;
@@ -115,18 +115,18 @@ impl World {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pair_takes_a_full_first_and_then_incrementals_on_it() {
-    let world = World::start().await;
-    let (incremental, full) = world.create(world.request()).await;
+    let bank = ScheduledBank::start().await;
+    let (incremental, full) = bank.create(bank.request()).await;
     // The cluster chose the cadence of fulls, so the first one is taken immediately.
-    let first = world.ran(full, 1).await;
+    let first = bank.ran(full, 1).await;
     assert_eq!(first.schedule, full);
-    let found = world.until_active(incremental).await;
+    let found = bank.until_active(incremental).await;
     assert!(found.next_run.ends_with(":00:00Z"), "{}", found.next_run);
     assert_eq!(found.state, "");
 
-    let writers = world.accounts.start_writers(ROW);
-    world.control(incremental, "run").await;
-    let second = world.ran(incremental, 1).await;
+    let writers = bank.accounts.start_writers(ROW);
+    bank.control(incremental, "run").await;
+    let second = bank.ran(incremental, 1).await;
     assert!(writers.stop().await > 0);
     assert!(
         second
@@ -135,37 +135,37 @@ async fn a_pair_takes_a_full_first_and_then_incrementals_on_it() {
         "{}",
         second.path
     );
-    let restore = world.cluster.restore(&second.as_of, "copy").await;
-    world.cluster.succeeded(restore).await;
-    world.accounts.assert_restored("copy", &second.as_of).await;
+    let restore = bank.cluster.restore(&second.as_of, "copy").await;
+    bank.cluster.succeeded(restore).await;
+    bank.accounts.assert_restored("copy", &second.as_of).await;
 
-    let paused = world.control(incremental, "pause").await;
+    let paused = bank.control(incremental, "pause").await;
     assert_eq!(paused.schedule.expect("a view").status, "PAUSED");
-    assert!(world.control(incremental, "pause").await.no_op);
+    assert!(bank.control(incremental, "pause").await.no_op);
     let request = v1::ControlScheduleRequest {
         schedule: incremental,
         verb: "run".to_owned(),
     };
-    let fault = world
+    let fault = bank
         .cluster
         .client()
         .control_schedule(request)
         .await
         .expect_err("it is paused");
     assert!(fault.message.contains("paused"), "{fault}");
-    world.control(full, "drop").await;
-    assert!(world.schedule(full).await.is_none());
-    assert!(world.schedule(incremental).await.is_none());
+    bank.control(full, "drop").await;
+    assert!(bank.schedule(full).await.is_none());
+    assert!(bank.schedule(incremental).await.is_none());
 
     // The collection has backups now.
-    let client = world.cluster.client();
-    let fault = client.create_schedule(world.request()).await;
+    let client = bank.cluster.client();
+    let fault = client.create_schedule(bank.request()).await;
     let fault = fault.expect_err("backups are there");
     assert!(fault.message.contains("already"), "{fault}");
     let again = v1::CreateScheduleRequest {
         ignore_existing_backups: true,
         full_backup: "ALWAYS".to_owned(),
-        ..world.request()
+        ..bank.request()
     };
     let made = client.create_schedule(again).await.expect("a schedule");
     assert_eq!(made.schedules.len(), 1);
@@ -173,19 +173,19 @@ async fn a_pair_takes_a_full_first_and_then_incrementals_on_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_is_made_once_whoever_leads() {
-    let mut world = World::start().await;
-    let (incremental, full) = world.create(world.seldom()).await;
-    world.ran(full, 1).await;
-    world.until_active(incremental).await;
+    let mut bank = ScheduledBank::start().await;
+    let (incremental, full) = bank.create(bank.seldom()).await;
+    bank.ran(full, 1).await;
+    bank.until_active(incremental).await;
     for round in 1..=3 {
-        world.control(incremental, "run").await;
+        bank.control(incremental, "run").await;
         // Kill the leader at an arbitrary point of the run.
-        let leader = world.cluster.leader().await;
-        world.cluster.coordinators[leader].kill();
-        world.ran(incremental, round).await;
-        world.cluster.coordinators[leader].restart();
+        let leader = bank.cluster.leader().await;
+        bank.cluster.coordinators[leader].kill();
+        bank.ran(incremental, round).await;
+        bank.cluster.coordinators[leader].restart();
     }
-    let runs = world.runs(incremental).await;
+    let runs = bank.runs(incremental).await;
     assert_eq!(runs.len(), 3);
     let dues: std::collections::BTreeSet<_> = runs.iter().map(|job| &job.schedule_due).collect();
     assert_eq!(dues.len(), 3);
@@ -193,7 +193,7 @@ async fn a_run_is_made_once_whoever_leads() {
 
 /// A server with a one-row table in database `app`, and its pair of full and incremental schedules.
 struct ScheduledServer {
-    world: World,
+    bank: ScheduledBank,
     server: Server,
     incremental: u64,
     full: u64,
@@ -201,24 +201,24 @@ struct ScheduledServer {
 
 impl ScheduledServer {
     async fn start() -> Self {
-        let world = World::start().await;
+        let bank = ScheduledBank::start().await;
         let server = Server::start(Options::default());
         server.psql("postgres", "CREATE DATABASE app TEMPLATE template0");
         server.psql("app", "CREATE TABLE t (id int PRIMARY KEY)");
         server.psql("app", "INSERT INTO t VALUES (1)");
-        register_servers(&world.cluster, "shop", &[("m0", &server, 0)]).await;
+        register_servers(&bank.cluster, "shop", &[("m0", &server, 0)]).await;
         let request = v1::CreateScheduleRequest {
             source: "shop".to_owned(),
             target: app(),
-            ..world.seldom()
+            ..bank.seldom()
         };
-        let (incremental, full) = world.create(request).await;
-        world.ran(full, 1).await;
-        world.until_active(incremental).await;
-        world.control(incremental, "run").await;
-        world.ran(incremental, 1).await;
+        let (incremental, full) = bank.create(request).await;
+        bank.ran(full, 1).await;
+        bank.until_active(incremental).await;
+        bank.control(incremental, "run").await;
+        bank.ran(incremental, 1).await;
         Self {
-            world,
+            bank,
             server,
             incremental,
             full,
@@ -228,18 +228,18 @@ impl ScheduledServer {
     /// Runs an incremental that finds no log. Checks that a full follows immediately and that the
     /// next incremental builds on it.
     async fn goes_on_with_another_chain(&self) {
-        let world = &self.world;
-        world.control(self.incremental, "run").await;
-        let full = world.ran(self.full, 2).await;
-        world.control(self.incremental, "run").await;
+        let bank = &self.bank;
+        bank.control(self.incremental, "run").await;
+        let full = bank.ran(self.full, 2).await;
+        bank.control(self.incremental, "run").await;
         let chain = format!("incrementals/{}", full.path);
         eventually("an incremental goes on with it", || async {
-            let runs = world.runs(self.incremental).await;
+            let runs = bank.runs(self.incremental).await;
             let newest = runs.first()?;
             (newest.state == "succeeded" && newest.path.starts_with(&chain)).then_some(())
         })
         .await;
-        let found = world.schedule(self.incremental).await;
+        let found = bank.schedule(self.incremental).await;
         assert_eq!(found.expect("it is there").state, "");
     }
 }
@@ -281,7 +281,7 @@ async fn a_full_follows_when_a_standby_was_promoted() {
         kind: "postgres".to_owned(),
         members: vec![member],
     };
-    let updated = shop.world.cluster.client().update_source(moved).await;
+    let updated = shop.bank.cluster.client().update_source(moved).await;
     updated.expect("members may move at any time");
     shop.goes_on_with_another_chain().await;
 }
@@ -289,33 +289,33 @@ async fn a_full_follows_when_a_standby_was_promoted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_instant_between_two_chains_is_restored() {
     let shop = ScheduledServer::start().await;
-    let world = &shop.world;
+    let bank = &shop.bank;
     let server = &shop.server;
     server.psql("app", "INSERT INTO t VALUES (2)");
     let now =
         r#"SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')"#;
     let instant = server.psql("app", now);
     server.psql("app", "INSERT INTO t VALUES (3)");
-    world.control(shop.full, "run").await;
-    world.ran(shop.full, 2).await;
+    bank.control(shop.full, "run").await;
+    bank.ran(shop.full, 2).await;
     let restore = v1::SubmitRestoreRequest {
         target: app(),
-        ..world.cluster.restore_request(&instant, "copy")
+        ..bank.cluster.restore_request(&instant, "copy")
     };
     let submitted = eventually("the older chain has its last incremental", || async {
-        let client = world.cluster.client();
+        let client = bank.cluster.client();
         client.submit_restore(restore.clone()).await.ok()
     })
     .await;
     let notes = submitted.notes.join("; ");
     assert!(notes.contains("restored from the chain"), "{notes}");
-    world.cluster.succeeded(submitted.job).await;
+    bank.cluster.succeeded(submitted.job).await;
     assert_eq!(server.psql("copy", "SELECT max(id) FROM t"), "2");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_schedule_cannot_be_is_refused_by_name() {
-    let world = World::start().await;
+    let bank = ScheduledBank::start().await;
     type Change = fn(&mut v1::CreateScheduleRequest);
     let cases: [(Change, &str); 6] = [
         (|it| it.source = "nowhere".into(), "nowhere"),
@@ -333,12 +333,12 @@ async fn what_a_schedule_cannot_be_is_refused_by_name() {
         (|it| it.into = "nonsense".into(), "not a URI"),
     ];
     for (change, text) in cases {
-        let mut request = world.request();
+        let mut request = bank.request();
         change(&mut request);
-        let fault = world.cluster.client().create_schedule(request).await;
+        let fault = bank.cluster.client().create_schedule(request).await;
         let fault = fault.expect_err(text);
         assert!(fault.message.contains(text), "{text}: {fault}");
     }
-    let listed = world.cluster.client().list_schedules().await;
+    let listed = bank.cluster.client().list_schedules().await;
     assert_eq!(listed.expect("a list").schedules, []);
 }

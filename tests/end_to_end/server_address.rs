@@ -11,12 +11,12 @@ const PASSWORD: &str = "s3cret: of \\ the fleet";
 
 /// A server on which the role `backup` needs a password, and a home directory whose files contain
 /// it.
-struct Scene {
+struct PasswordServer {
     server: Server,
     home: tempfile::TempDir,
 }
 
-impl Scene {
+impl PasswordServer {
     fn new() -> Self {
         let hba = "local all all trust
                    host all backup 127.0.0.1/32 scram-sha-256
@@ -28,14 +28,14 @@ impl Scene {
         server.psql("postgres", "CREATE DATABASE shop");
         server.psql("shop", "CREATE TABLE t AS SELECT 7 AS a");
         let home = tempfile::tempdir().expect("a temporary directory");
-        let scene = Self { server, home };
-        scene.write_password(PASSWORD, 0o600);
+        let guarded = Self { server, home };
+        guarded.write_password(PASSWORD, 0o600);
         let service = format!(
             "\u{feff}# of the fleet\r\n[shop]\r\nhost=127.0.0.1\r\nport={} \r\nuser=backup\r\ndbname=shop\r\n",
-            scene.server.port()
+            guarded.server.port()
         );
-        std::fs::write(scene.path(".pg_service.conf"), service).expect("a file");
-        scene
+        std::fs::write(guarded.path(".pg_service.conf"), service).expect("a file");
+        guarded
     }
 
     fn path(&self, name: &str) -> String {
@@ -80,60 +80,60 @@ impl Scene {
 
 #[test]
 fn servers_are_found_by_variables_services_sockets_and_lists() {
-    let scene = Scene::new();
-    let port = scene.server.port().to_string();
+    let guarded = PasswordServer::new();
+    let port = guarded.server.port().to_string();
     let variables = [
         ("PGHOST", "127.0.0.1"),
         ("PGPORT", port.as_str()),
         ("PGUSER", "backup"),
     ];
-    let (succeeded, said) = scene.backup("postgres://", "by-environment", &variables);
+    let (succeeded, said) = guarded.backup("postgres://", "by-environment", &variables);
     assert!(succeeded, "{said}");
     let address = format!("postgres://backup@127.0.0.1:{port}: host from PGHOST");
     assert!(said.contains(&address), "{said}");
     // An unset shell variable expands to an empty address.
-    let (succeeded, said) = scene.backup("", "refused", &variables);
+    let (succeeded, said) = guarded.backup("", "refused", &variables);
     assert!(!succeeded && said.contains("is empty"), "{said}");
 
-    let (succeeded, said) = scene.backup("service=shop", "by-service", &[]);
+    let (succeeded, said) = guarded.backup("service=shop", "by-service", &[]);
     assert!(succeeded, "{said}");
     assert!(said.contains("host from service shop"), "{said}");
 
-    let socket = scene.server.directory().display();
+    let socket = guarded.server.directory().display();
     let local = format!("host={socket} port={port} user=postgres");
-    let (succeeded, said) = scene.backup(&local, "by-socket", &[]);
+    let (succeeded, said) = guarded.backup(&local, "by-socket", &[]);
     assert!(succeeded, "{said}");
 
     let nobody = free_port();
     let servers = format!("127.0.0.1:{nobody},127.0.0.1:{port}");
     let list = format!("postgres://backup@{servers}/shop?target_session_attrs=primary");
-    let (succeeded, said) = scene.backup(&list, "by-list", &[]);
+    let (succeeded, said) = guarded.backup(&list, "by-list", &[]);
     assert!(succeeded, "{said}");
     let taken = format!("using 127.0.0.1:{port}: 127.0.0.1:{nobody} cannot be reached");
     assert!(said.contains(&taken), "{said}");
 
     let target = Server::start(Options::default());
-    let from = format!("file://{}", scene.path("by-service"));
+    let from = format!("file://{}", guarded.path("by-service"));
     let to = format!(
         "host='{}' port={} user=postgres",
         target.directory().display(),
         target.port()
     );
-    let (succeeded, said) = scene.run(&["restore", "FROM", &from, "--to", &to], &[]);
+    let (succeeded, said) = guarded.run(&["restore", "FROM", &from, "--to", &to], &[]);
     assert!(succeeded, "{said}");
     assert_eq!(target.psql("shop", "SELECT a FROM t"), "7");
 
-    scene.write_password("another one", 0o600);
-    let (succeeded, said) = scene.backup("service=shop", "refused", &[]);
+    guarded.write_password("another one", 0o600);
+    let (succeeded, said) = guarded.backup("service=shop", "refused", &[]);
     assert!(
         !succeeded && said.contains("the password is from"),
         "{said}"
     );
-    scene.write_password(PASSWORD, 0o644);
-    let (succeeded, said) = scene.backup("service=shop", "refused", &[]);
+    guarded.write_password(PASSWORD, 0o644);
+    let (succeeded, said) = guarded.backup("service=shop", "refused", &[]);
     assert!(!succeeded, "{said}");
     assert!(said.contains("has group or world access"), "{said}");
-    let (succeeded, said) = scene.backup("host=127.0.0.1 user=nobody", "refused", &variables);
+    let (succeeded, said) = guarded.backup("host=127.0.0.1 user=nobody", "refused", &variables);
     assert!(!succeeded && said.contains("nobody"), "{said}");
 }
 
@@ -148,22 +148,22 @@ async fn workers_need_nothing_of_the_machine_where_a_source_was_added() {
     let cluster = Cluster::start(shape).await;
     let coordinator = cluster.coordinator_addresses().join(",");
     tokio::task::block_in_place(|| {
-        let scene = Scene::new();
+        let guarded = PasswordServer::new();
         let run = |arguments: &[&str]| {
             let line = [&["--coordinator", coordinator.as_str()][..], arguments].concat();
-            let (succeeded, said) = scene.run(&line, &[]);
+            let (succeeded, said) = guarded.run(&line, &[]);
             assert!(succeeded, "{said}");
             said
         };
         let member = ["shop", "--member", "m1=service=shop@zone=z0"];
         let said = run(&[&["source", "add"][..], &member].concat());
         assert!(said.contains("the password is from"), "{said}");
-        let port = scene.server.port();
+        let port = guarded.server.port();
         let address = format!("postgres://backup@127.0.0.1:{port}/shop");
         assert!(said.contains(&address), "{said}");
         run(&["source", "check", "shop"]);
 
-        scene.write_password("another one", 0o600);
+        guarded.write_password("another one", 0o600);
         let said = run(&[&["source", "update"][..], &member].concat());
         assert!(
             said.contains("the cluster keeps the stored password"),

@@ -9,11 +9,10 @@ mod schema_changes;
 use holdfast_env::Env;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres_testing::{Options, Server, connect};
-use holdfast_tests::{Output, Process, eventually};
+use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
 use holdfast_types::Timestamp;
 use std::time::{Duration, Instant};
 
-use crate::mishaps::scene::{Scene, assert_ends};
 use crate::ordinary::compare::differences;
 
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -53,15 +52,15 @@ pub(crate) async fn wait_for_time(
 }
 
 /// A followed database, and the server of its standby. The role there is no superuser.
-struct StandbyScene {
-    source: Scene,
+struct StandbyPair {
+    source: ShopServer,
     follower: Process,
     spare: Server,
 }
 
-impl StandbyScene {
+impl StandbyPair {
     async fn new() -> Self {
-        let source = Scene::new(SHOP);
+        let source = ShopServer::new(SHOP);
         let spare = Server::start(Options::default());
         let roles = "CREATE ROLE app LOGIN; CREATE ROLE analyst LOGIN; CREATE ROLE keeper LOGIN CREATEDB IN ROLE app, analyst";
         spare.psql("postgres", roles);
@@ -163,29 +162,29 @@ impl StandbyScene {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_standby_follows_and_is_promoted_without_its_source() {
-    let mut scene = StandbyScene::new().await;
-    assert_ends(&scene.run("promote", ""), 1, "no standby shop");
-    let mut keeper = scene.keep(&["--reader", "analyst"]);
-    scene.wait_until_equal(ROWS).await;
-    scene.source.sql(
+    let mut shop = StandbyPair::new().await;
+    assert_ends(&shop.run("promote", ""), 1, "no standby shop");
+    let mut keeper = shop.keep(&["--reader", "analyst"]);
+    shop.wait_until_equal(ROWS).await;
+    shop.source.sql(
         "UPDATE orders SET id = id + 10, place = -place; UPDATE orders SET place = 3 + place; INSERT INTO orders DEFAULT VALUES;
          SET ROLE app; SELECT lo_from_bytea(7, 'kept'), lo_from_bytea(8, 'removed')",
     );
-    scene.wait_until_equal(ROWS).await;
-    assert_eq!(scene.spare.psql("shop", "SELECT length(lo_get(7))"), "4");
+    shop.wait_until_equal(ROWS).await;
+    assert_eq!(shop.spare.psql("shop", "SELECT length(lo_get(7))"), "4");
     assert_eq!(
-        scene
-            .spare
+        shop.spare
             .psql("shop", &format!("SET ROLE analyst; {ROWS}")),
-        scene.source.sql(ROWS)
+        shop.source.sql(ROWS)
     );
     for (role, write) in [
         ("app", "DELETE FROM audit"),
         ("analyst", "DELETE FROM audit"),
         ("analyst", "SELECT wipe()"),
     ] {
-        let written = scene.spare.try_psql(
+        let written = shop.spare.try_psql(
             "shop",
             &format!("BEGIN READ WRITE; SET ROLE {role}; {write}"),
         );
@@ -196,213 +195,204 @@ async fn a_standby_follows_and_is_promoted_without_its_source() {
     }
 
     keeper.kill();
-    scene
+    shop
         .source
         .sql("INSERT INTO orders DEFAULT VALUES; GRANT SELECT ON lines TO PUBLIC; ALTER TABLE lines ADD amount int NOT NULL DEFAULT 7");
-    scene
-        .source
+    shop.source
         .sql("SET ROLE app; SELECT lo_put(7, 9000, 'more'), lo_unlink(8), lo_create(9)");
-    scene.name_point("last");
-    scene.follower.kill();
-    scene.source.server.stop();
-    assert_ends(&scene.run("promote", "--as-of last"), 0, "promoted:  shop");
-    scene.source.server.launch();
-    scene.assert_promoted();
+    shop.name_point("last");
+    shop.follower.kill();
+    shop.source.server.stop();
+    assert_ends(&shop.run("promote", "--as-of last"), 0, "promoted:  shop");
+    shop.source.server.launch();
+    shop.assert_promoted();
 
     keeper.restart();
     assert_eq!(keeper.wait(PATIENCE), 0, "{}", keeper.log_tail());
-    assert_ends(&scene.run("create", ""), 1, "already exists");
-    assert_eq!(scene.spare.psql("shop", "SELECT count(*) FROM orders"), "5");
+    assert_ends(&shop.run("create", ""), 1, "already exists");
+    assert_eq!(shop.spare.psql("shop", "SELECT count(*) FROM orders"), "5");
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_delayed_standby_stops_before_the_accident() {
-    let scene = StandbyScene::new().await;
-    let _keeper = scene.keep(&["--delay", "1h"]);
-    scene.wait_until_equal(ROWS).await;
-    let first = scene.source.sql(ROWS);
-    scene.source.sql("INSERT INTO orders DEFAULT VALUES");
-    let good = scene.source.sql(ROWS);
-    scene.name_point("good");
-    scene
-        .source
+    let shop = StandbyPair::new().await;
+    let _keeper = shop.keep(&["--delay", "1h"]);
+    shop.wait_until_equal(ROWS).await;
+    let first = shop.source.sql(ROWS);
+    shop.source.sql("INSERT INTO orders DEFAULT VALUES");
+    let good = shop.source.sql(ROWS);
+    shop.name_point("good");
+    shop.source
         .sql("DELETE FROM orders; DROP TABLE lines CASCADE");
-    scene.name_point("bad");
-    assert_ends(&scene.run("promote", ""), 1, "needs a time");
-    assert_eq!(scene.spare.psql("shop", ROWS), first);
-    scene.run("promote", "--as-of good").assert_ok();
-    assert_eq!(scene.spare.psql("shop", ROWS), good);
+    shop.name_point("bad");
+    assert_ends(&shop.run("promote", ""), 1, "needs a time");
+    assert_eq!(shop.spare.psql("shop", ROWS), first);
+    shop.run("promote", "--as-of good").assert_ok();
+    assert_eq!(shop.spare.psql("shop", ROWS), good);
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_standby_is_rebuilt_corrects_itself_and_can_go_back() {
-    let scene = StandbyScene::new().await;
-    let mut keeper = scene.keep(&[]);
-    scene.wait_until_equal(ROWS).await;
+    let shop = StandbyPair::new().await;
+    let mut keeper = shop.keep(&[]);
+    shop.wait_until_equal(ROWS).await;
     // No dump shows this comment.
-    scene
-        .source
+    shop.source
         .sql("ALTER TABLE lines ADD amount int DEFAULT 7; COMMENT ON SCHEMA public IS NULL");
-    scene.wait_until_equal(ROWS).await;
+    shop.wait_until_equal(ROWS).await;
     assert!(
         keeper.log().contains("cannot be changed in place"),
         "{}",
         keeper.log()
     );
-    scene.spare.psql(
+    shop.spare.psql(
         "shop",
         "BEGIN READ WRITE; UPDATE orders SET note = 'drift'; COMMIT",
     );
     eventually("the drift is reported", || async {
-        scene.source.sql("UPDATE lines SET amount = amount + 1");
+        shop.source.sql("UPDATE lines SET amount = amount + 1");
         keeper
             .log()
             .contains("public.orders of the standby differed")
             .then_some(())
     })
     .await;
-    scene.wait_until_equal(ROWS).await;
-    let good = scene.source.sql(ROWS);
-    scene.name_point("good");
-    scene.source.sql("DELETE FROM orders");
-    scene.wait_until_equal(ROWS).await;
-    scene.run("promote", "--as-of good").assert_ok();
-    assert_eq!(scene.spare.psql("shop", ROWS), good);
+    shop.wait_until_equal(ROWS).await;
+    let good = shop.source.sql(ROWS);
+    shop.name_point("good");
+    shop.source.sql("DELETE FROM orders");
+    shop.wait_until_equal(ROWS).await;
+    shop.run("promote", "--as-of good").assert_ok();
+    assert_eq!(shop.spare.psql("shop", ROWS), good);
     assert_eq!(keeper.wait(PATIENCE), 0, "{}", keeper.log_tail());
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_promotion_has_the_latest_roles_and_outlasts_the_settings_of_its_database() {
-    let scene = StandbyScene::new().await;
-    scene.spare.psql("postgres", "ALTER ROLE keeper CREATEROLE");
+    let shop = StandbyPair::new().await;
+    shop.spare.psql("postgres", "ALTER ROLE keeper CREATEROLE");
     // With keys everywhere, the log needs no complete point.
-    scene.source.sql(
+    shop.source.sql(
         "ALTER TABLE audit ADD PRIMARY KEY (order_id); CREATE ROLE web; GRANT SELECT ON lines TO web;
          ALTER ROLE postgres SET role = postgres; ALTER DATABASE shop SET role = app; ALTER DATABASE shop CONNECTION LIMIT 0",
     );
-    scene.wait_for_layer().await;
-    let _keeper = scene.keep(&[]);
-    scene.wait_until_equal(ROWS).await;
-    scene.source.sql("ALTER ROLE web CONNECTION LIMIT 7");
-    scene.name_point("last");
-    scene.run("promote", "").assert_ok();
+    shop.wait_for_layer().await;
+    let _keeper = shop.keep(&[]);
+    shop.wait_until_equal(ROWS).await;
+    shop.source.sql("ALTER ROLE web CONNECTION LIMIT 7");
+    shop.name_point("last");
+    shop.run("promote", "").assert_ok();
     let limits = "SELECT rolconnlimit, datconnlimit, (SELECT count(*) FROM line_ids) FROM pg_roles, pg_database
         WHERE rolname = 'web' AND datname = 'shop'";
-    assert_eq!(scene.spare.psql("shop", limits), "7|0|2");
+    assert_eq!(shop.spare.psql("shop", limits), "7|0|2");
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_source_that_was_set_back_does_not_mix_two_histories() {
-    let mut scene = StandbyScene::new().await;
-    let server = &scene.source.server;
+    let mut shop = StandbyPair::new().await;
+    let server = &shop.source.server;
     let copy_while_stopped = |line: &str| {
         server.stop();
-        scene
-            .source
+        shop.source
             .types(&line.replace("$DATA", &server.data().display().to_string()))
             .assert_ok();
         server.launch();
     };
     let insert = |ids: &str| {
-        scene
-            .source
+        shop.source
             .sql(&format!("INSERT INTO lines SELECT generate_series({ids})"))
     };
     let counts = "SELECT count(*), sum(id) FROM lines";
     copy_while_stopped("cp -a $DATA snapshot");
-    let keeper = scene.keep(&[]);
+    let keeper = shop.keep(&[]);
     insert("10, 5000");
-    scene.wait_until_equal(counts).await;
+    shop.wait_until_equal(counts).await;
     drop(keeper);
-    scene.follower.kill();
+    shop.follower.kill();
     copy_while_stopped("rm -r $DATA follower && cp -a snapshot $DATA");
 
-    let _follower = scene.source.follow().await;
+    let _follower = shop.source.follow().await;
     insert("5001, 5100");
     insert("10000, 30000");
-    scene.name_point("last");
-    scene.run("promote", "").assert_ok();
-    assert_eq!(scene.spare.psql("shop", counts), scene.source.sql(counts));
+    shop.name_point("last");
+    shop.run("promote", "").assert_ok();
+    assert_eq!(shop.spare.psql("shop", counts), shop.source.sql(counts));
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn an_interrupted_promotion_is_completed_only_with_its_own_state() {
-    let scene = StandbyScene::new().await;
+    let shop = StandbyPair::new().await;
     // The view's refresh waits for the test.
-    scene.source.sql(
+    shop.source.sql(
         "DROP TRIGGER audited ON orders; ALTER TABLE audit ADD PRIMARY KEY (order_id); SET ROLE app;
          CREATE FUNCTION wait() RETURNS int LANGUAGE plpgsql AS $$ BEGIN
              WHILE pg_has_role('app', 'pg_monitor', 'member') LOOP PERFORM pg_sleep(0.1); END LOOP; RETURN 1; END $$;
          CREATE MATERIALIZED VIEW slow AS SELECT wait()",
     );
-    scene.wait_for_layer().await;
-    scene.spare.psql("postgres", "GRANT pg_monitor TO app");
-    let keeper = scene.keep(&[]);
-    scene.wait_until_equal(ROWS).await;
+    shop.wait_for_layer().await;
+    shop.spare.psql("postgres", "GRANT pg_monitor TO app");
+    let keeper = shop.keep(&[]);
+    shop.wait_until_equal(ROWS).await;
     drop(keeper);
     let insert =
         "WITH new AS (INSERT INTO orders DEFAULT VALUES) SELECT 'after:' || txid_current()";
-    let [first, second] = [insert; 2].map(|it| scene.source.sql(it));
-    scene.name_point("last");
+    let [first, second] = [insert; 2].map(|it| shop.source.sql(it));
+    shop.name_point("last");
 
-    let promoter = scene.start("promote", &["--as-of", &second]);
+    let promoter = shop.start("promote", &["--as-of", &second]);
     eventually("the database opens", || async {
         promoter.log().contains("can be used").then_some(())
     })
     .await;
     drop(promoter);
     let release = "REVOKE pg_monitor FROM app; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'shop'";
-    scene.spare.psql("postgres", release);
+    shop.spare.psql("postgres", release);
     for other in [String::new(), format!("--as-of {first}")] {
-        assert_ends(&scene.run("promote", &other), 1, "begun with another state");
+        assert_ends(&shop.run("promote", &other), 1, "begun with another state");
     }
-    scene
-        .run("promote", &format!("--as-of {second}"))
+    shop.run("promote", &format!("--as-of {second}"))
         .assert_ok();
-    assert_eq!(scene.spare.psql("shop", ROWS), scene.source.sql(ROWS));
-    scene
-        .spare
+    assert_eq!(shop.spare.psql("shop", ROWS), shop.source.sql(ROWS));
+    shop.spare
         .psql("shop", "TABLE slow; INSERT INTO orders DEFAULT VALUES");
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_standby_outlives_its_dropped_database() {
-    let mut scene = StandbyScene::new().await;
-    let mut keeper = scene.keep(&[]);
-    scene.source.sql("INSERT INTO orders DEFAULT VALUES");
-    scene.wait_until_equal(ROWS).await;
-    let last = scene.source.sql(ROWS);
-    scene.follower.kill();
-    scene
-        .source
+    let mut shop = StandbyPair::new().await;
+    let mut keeper = shop.keep(&[]);
+    shop.source.sql("INSERT INTO orders DEFAULT VALUES");
+    shop.wait_until_equal(ROWS).await;
+    let last = shop.source.sql(ROWS);
+    shop.follower.kill();
+    shop.source
         .server
         .psql("postgres", "DROP DATABASE shop WITH (FORCE)");
-    scene
-        .source
+    shop.source
         .types("holdfast backup $SERVER/postgres INTO ./c")
         .assert_ok();
-    scene.run("promote", "").assert_ok();
-    assert_eq!(scene.spare.psql("shop", ROWS), last);
+    shop.run("promote", "").assert_ok();
+    assert_eq!(shop.spare.psql("shop", ROWS), last);
     assert_eq!(keeper.wait(PATIENCE), 0, "{}", keeper.log_tail());
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_rejected_row_is_named_and_stops_no_other() {
-    let scene = StandbyScene::new().await;
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
-    scene.source.sql(
+    let shop = StandbyPair::new().await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    shop.source.sql(
         "CREATE ROLE early; CREATE ROLE never; SET ROLE app; CREATE TABLE roles (name regrole);
          INSERT INTO roles VALUES ('app'), ('early'), ('never'); INSERT INTO orders DEFAULT VALUES",
     );
-    scene.wait_until_equal(ROWS).await;
+    shop.wait_until_equal(ROWS).await;
     eventually("the status names the table", || async {
         keeper
             .log()
@@ -410,15 +400,14 @@ async fn a_rejected_row_is_named_and_stops_no_other() {
             .then_some(())
     })
     .await;
-    scene.spare.psql("postgres", "CREATE ROLE early");
+    shop.spare.psql("postgres", "CREATE ROLE early");
     assert_ends(
-        &scene.run("promote", ""),
+        &shop.run("promote", ""),
         8,
         "public.roles lacks 1 of its rows",
     );
     assert_eq!(
-        scene
-            .spare
+        shop.spare
             .psql("shop", "SELECT name::text FROM roles ORDER BY 1"),
         "app\nearly"
     );
@@ -427,19 +416,19 @@ async fn a_rejected_row_is_named_and_stops_no_other() {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_session_that_came_in_during_the_promotion_does_not_stay_read_only() {
-    let scene = StandbyScene::new().await;
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
+    let shop = StandbyPair::new().await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
     // This holds the promotion up once the owner has its database.
-    let reader = connect(&scene.spare, "shop").await;
+    let reader = connect(&shop.spare, "shop").await;
     reader
         .batch_execute("BEGIN; TABLE lines")
         .await
         .expect("a lock");
-    scene.name_point("last");
-    let mut promoter = scene.start("promote", &["--as-of", "last"]);
-    scene.wait_for_owner().await;
-    let dsn = scene
+    shop.name_point("last");
+    let mut promoter = shop.start("promote", &["--as-of", "last"]);
+    shop.wait_for_owner().await;
+    let dsn = shop
         .spare
         .dsn_as("app", "shop")
         .parse()
@@ -458,54 +447,53 @@ async fn a_session_that_came_in_during_the_promotion_does_not_stay_read_only() {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_promotion_names_the_unlogged_table_that_a_crash_has_emptied() {
-    let scene = StandbyScene::new().await;
-    scene
-        .source
+    let shop = StandbyPair::new().await;
+    shop.source
         .sql("SET ROLE app; CREATE UNLOGGED TABLE carts AS SELECT 1");
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
     drop(keeper);
     // This holds the promotion up after its last step.
-    let reader = connect(&scene.spare, "shop").await;
+    let reader = connect(&shop.spare, "shop").await;
     reader
         .batch_execute("BEGIN; TABLE lines")
         .await
         .expect("a lock");
-    scene.name_point("last");
-    let promoter = scene.start("promote", &["--as-of", "last"]);
-    scene.wait_for_owner().await;
+    shop.name_point("last");
+    let promoter = shop.start("promote", &["--as-of", "last"]);
+    shop.wait_for_owner().await;
     drop(promoter);
-    scene.spare.psql("postgres", "CHECKPOINT");
-    scene.spare.kill();
-    scene.spare.launch();
+    shop.spare.psql("postgres", "CHECKPOINT");
+    shop.spare.kill();
+    shop.spare.launch();
     assert_ends(
-        &scene.run("promote", "--as-of last"),
+        &shop.run("promote", "--as-of last"),
         8,
         "public.carts lost its rows",
     );
-    assert_eq!(scene.spare.psql("shop", ROWS), scene.source.sql(ROWS));
+    assert_eq!(shop.spare.psql("shop", ROWS), shop.source.sql(ROWS));
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_standby_goes_on_from_an_lsn_after_the_full_of_an_idle_server() {
-    let scene = StandbyScene::new().await;
-    scene.source.sql("ALTER SYSTEM SET autovacuum = off");
-    scene.source.sql("SELECT pg_reload_conf()");
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
+    let shop = StandbyPair::new().await;
+    shop.source.sql("ALTER SYSTEM SET autovacuum = off");
+    shop.source.sql("SELECT pg_reload_conf()");
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
     drop(keeper);
     // The chain before a full may leave a standby there, if the server writes WAL between their ends.
-    scene.source.sql("CHECKPOINT");
-    let lsn = scene.source.sql("SELECT pg_current_wal_lsn() - '0/0'");
+    shop.source.sql("CHECKPOINT");
+    let lsn = shop.source.sql("SELECT pg_current_wal_lsn() - '0/0'");
     let sql = format!(
         "BEGIN READ WRITE; UPDATE holdfast_standby.marks SET note = jsonb_set(note::jsonb, '{{commits,end}}', '{lsn}')
          WHERE mark = 'position'; COMMIT"
     );
-    scene.spare.psql("shop", &sql);
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
-    scene.source.sql("INSERT INTO orders DEFAULT VALUES");
-    scene.wait_until_equal(ROWS).await;
+    shop.spare.psql("shop", &sql);
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    shop.source.sql("INSERT INTO orders DEFAULT VALUES");
+    shop.wait_until_equal(ROWS).await;
     assert!(!keeper.log().contains("differed"), "{}", keeper.log());
 }

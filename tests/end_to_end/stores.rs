@@ -217,6 +217,7 @@ async fn a_whole_cycle_in_a_bucket_where_nothing_can_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn data_of_each_locality_stays_in_its_bucket_and_comes_back() {
     let weed = Seaweed::shared();
     let (mut cluster, accounts) = start(3).await;

@@ -11,7 +11,7 @@ mod rows;
 use holdfast_tests::Output;
 use serde_json::Value;
 
-use crate::exactness::follow_scene::Scene;
+use crate::exactness::followed_database::FollowedDatabase;
 
 /// Customers whose orders go with them.
 const SHOP: &str = "
@@ -46,7 +46,7 @@ fn assert_refused(output: &Output, reason: &str) {
     );
 }
 
-impl Scene {
+impl FollowedDatabase {
     fn psql(&self, sql: &str) -> String {
         self.server.psql(&self.database, sql)
     }
@@ -64,7 +64,7 @@ impl Scene {
 
     /// Runs a command on the collection.
     fn holdfast(&self, command: &str, more: &[&str]) -> Output {
-        let cluster = &self.followed.world.cluster;
+        let cluster = &self.followed.system.cluster;
         cluster.command(&[&[command, &cluster.collection()], more].concat())
     }
 

@@ -11,13 +11,12 @@ use holdfast_proto::v1::raft_transport_client::RaftTransportClient;
 use holdfast_proto::v1::worker_link_client::WorkerLinkClient;
 use holdfast_proto::{ChannelOptions, channel};
 use holdfast_tests::{
-    Cluster, Pgbench, Shape, Truth, content, eventually, holdfast_binary, record, server_with_bank,
+    Cluster, Pgbench, Shape, ShopServer, Truth, content, eventually, holdfast_binary, record,
+    server_with_bank,
 };
 use holdfast_types::ErrorCode;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-use crate::mishaps::scene::Scene;
 
 const SHAPE: Shape = Shape {
     coordinators: 3,
@@ -37,7 +36,7 @@ const TRANSFERS: u64 = 100;
 /// The number of log entries by which a coordinator may lag behind the leader.
 const MAX_LOG_LAG: u64 = 100;
 
-struct World {
+struct UpgradedCluster {
     cluster: Cluster,
     server: Server,
     bank: String,
@@ -47,7 +46,7 @@ struct World {
     truths: Vec<Truth>,
 }
 
-impl World {
+impl UpgradedCluster {
     /// Starts a cluster from `binary`, with a schedule that has taken its first full. The archive's
     /// source is read at `archive_rate`.
     async fn start(binary: &Path, archive_rate: u64) -> Self {
@@ -256,34 +255,37 @@ async fn jobs_go_on_while_every_process_is_replaced() {
     } else {
         ARCHIVE_RATE_IN_CI
     };
-    let mut world = World::start(&before, rate).await;
-    world.write_and_back_up().await;
-    let archive = world.begin_archive().await;
+    let mut system = UpgradedCluster::start(&before, rate).await;
+    system.write_and_back_up().await;
+    let archive = system.begin_archive().await;
 
     if is_upgrade {
         // A rollback is possible until the last coordinator is replaced.
-        world.replace_coordinator(0, &today).await;
-        world.replace_coordinator(0, &before).await;
+        system.replace_coordinator(0, &today).await;
+        system.replace_coordinator(0, &before).await;
     }
     for index in 0..SHAPE.coordinators {
-        world.replace_coordinator(index, &today).await;
+        system.replace_coordinator(index, &today).await;
         if is_upgrade {
-            world.write_and_back_up().await;
+            system.write_and_back_up().await;
         }
         if is_from_first_release && index == 1 {
-            let refused = world.client_of(0).alter_schedule(world.new_change()).await;
+            let refused = system
+                .client_of(0)
+                .alter_schedule(system.new_change())
+                .await;
             let fault = refused.expect_err("coordinator 3 does not know it");
             assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
             assert!(fault.message.contains("earlier release"), "{fault}");
         }
     }
     if is_upgrade {
-        let allows_plaintext = !world.refuses_plaintext(0).await;
+        let allows_plaintext = !system.refuses_plaintext(0).await;
         assert_eq!(allows_plaintext, is_from_first_release);
         eventually(
             "it is told that the workers are of another release",
             || async {
-                let health = world.cluster.command(&["health"]).stdout;
+                let health = system.cluster.command(&["health"]).stdout;
                 health
                     .contains("processes run different releases")
                     .then_some(())
@@ -293,26 +295,26 @@ async fn jobs_go_on_while_every_process_is_replaced() {
     }
 
     // Replace all workers of a zone at once. Jobs wait for them.
-    for worker in &mut world.cluster.workers {
+    for worker in &mut system.cluster.workers {
         worker.terminate(PATIENCE);
     }
-    for worker in &mut world.cluster.workers {
+    for worker in &mut system.cluster.workers {
         worker.replace_binary(&today, PATIENCE);
     }
-    world.write_and_back_up().await;
+    system.write_and_back_up().await;
     eventually("what is new can be used", || async {
-        let client = world.cluster.client();
-        client.alter_schedule(world.new_change()).await.ok()
+        let client = system.cluster.client();
+        client.alter_schedule(system.new_change()).await.ok()
     })
     .await;
-    world.cluster.succeeded(archive).await;
-    world.assert_restored().await;
+    system.cluster.succeeded(archive).await;
+    system.assert_restored().await;
     eventually("all is well", || async {
-        (world.cluster.command(&["health"]).code == 0).then_some(())
+        (system.cluster.command(&["health"]).code == 0).then_some(())
     })
     .await;
     let without_tls = is_from_first_release.then_some(before.as_path());
-    world.assert_only_tls(without_tls).await;
+    system.assert_only_tls(without_tls).await;
 }
 
 #[tokio::test]
@@ -327,25 +329,25 @@ async fn a_followed_chain_continues() {
         // These have no complete points.
         return;
     }
-    let scene =
-        Scene::new("CREATE TABLE orders (id serial PRIMARY KEY); CREATE TABLE visits (id serial)");
-    let write =
-        || scene.sql("INSERT INTO orders DEFAULT VALUES; INSERT INTO visits DEFAULT VALUES");
-    let mut follower = scene.start_follower_of(&before, &scene.directory.path("c"));
-    scene.wait_for_log().await;
+    let shop = ShopServer::new(
+        "CREATE TABLE orders (id serial PRIMARY KEY); CREATE TABLE visits (id serial)",
+    );
+    let write = || shop.sql("INSERT INTO orders DEFAULT VALUES; INSERT INTO visits DEFAULT VALUES");
+    let mut follower = shop.start_follower_of(&before, &shop.directory.path("c"));
+    shop.wait_for_log().await;
     write();
-    scene.types("holdfast point add released ./c").assert_ok();
+    shop.types("holdfast point add released ./c").assert_ok();
     follower.replace_binary(&today, PATIENCE);
     write();
-    scene.types("holdfast point add upgraded ./c").assert_ok();
-    assert_eq!(scene.files("c", "MANIFEST").len(), 1, "no new full");
-    scene.sql("ALTER TABLE orders ADD note text");
+    shop.types("holdfast point add upgraded ./c").assert_ok();
+    assert_eq!(shop.files("c", "MANIFEST").len(), 1, "no new full");
+    shop.sql("ALTER TABLE orders ADD note text");
     eventually("an incremental reads the log of both", || async {
-        (scene.files("c", "MANIFEST").len() > 1).then_some(())
+        (shop.files("c", "MANIFEST").len() > 1).then_some(())
     })
     .await;
     write();
-    scene.types("holdfast point add appended ./c").assert_ok();
+    shop.types("holdfast point add appended ./c").assert_ok();
 
     let counts = "SELECT (SELECT count(*) FROM orders), count(*) FROM visits";
     for (point, rows) in [
@@ -356,7 +358,7 @@ async fn a_followed_chain_continues() {
         let restore = format!(
             "holdfast restore FROM ./c --to $SERVER/postgres --database shop --new-db-name {point} --as-of {point}"
         );
-        scene.types(&restore).assert_ok();
-        assert_eq!(scene.server.psql(point, counts), rows);
+        shop.types(&restore).assert_ok();
+        assert_eq!(shop.server.psql(point, counts), rows);
     }
 }

@@ -1,12 +1,12 @@
 //! A copy never looks better than its source, or than itself.
 
-use holdfast_tests::{Output, run};
+use holdfast_tests::{Output, assert_ends, run};
 use std::fs;
 use std::path::Path;
 
-use crate::shop::{ShopServer, assert_ends, find_files, find_segments, list_chains};
+use crate::shop::{ShopCollection, find_files, find_segments, list_chains};
 
-fn copy(shop: &ShopServer, to: &str) -> Output {
+fn copy(shop: &ShopCollection, to: &str) -> Output {
     run(&["copy", &shop.first, to, "--local"])
 }
 
@@ -20,8 +20,9 @@ fn cut_short(file: &Path) {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_encrypted_copy_gets_back_what_it_lost_and_shows_what_its_source_lost() {
-    let shop = ShopServer::create();
+    let shop = ShopCollection::create();
     let second = shop.place.path("second");
     shop.back_up(&[&shop.new_key()[..], &["--start-chain"]].concat());
     copy(&shop, &second).assert_ok();
@@ -45,7 +46,7 @@ fn an_encrypted_copy_gets_back_what_it_lost_and_shows_what_its_source_lost() {
 
 #[test]
 fn a_chain_that_the_source_has_lost_is_missing_in_the_copy_too() {
-    let shop = ShopServer::create();
+    let shop = ShopCollection::create();
     shop.back_up(&[]);
     shop.back_up(&[]);
     let chains = list_chains(&shop.first);
@@ -58,7 +59,7 @@ fn a_chain_that_the_source_has_lost_is_missing_in_the_copy_too() {
 
 #[tokio::test]
 async fn a_copy_mends_its_log_and_reports_that_of_its_source() {
-    let shop = ShopServer::create();
+    let shop = ShopCollection::create();
     let mut follower = shop.follow().await;
     shop.wait_for_segments(4).await;
     follower.kill();
@@ -86,7 +87,7 @@ async fn a_copy_mends_its_log_and_reports_that_of_its_source() {
 
 #[test]
 fn a_target_that_is_the_source_or_has_vanished_is_reported() {
-    let shop = ShopServer::create();
+    let shop = ShopCollection::create();
     shop.back_up(&[]);
     let link = shop.place.path("link");
     std::os::unix::fs::symlink(&shop.first, &link).expect("a link");
@@ -102,7 +103,7 @@ fn a_target_that_is_the_source_or_has_vanished_is_reported() {
 
 #[test]
 fn pins_are_passed_on_and_a_copy_keeps_its_own() {
-    let shop = ShopServer::create();
+    let shop = ShopCollection::create();
     shop.back_up(&[]);
     let second = shop.place.path("second");
     let pin_after_copy = || {

@@ -13,12 +13,12 @@ const SPAN: u64 = 2 << 20;
 const ACCOUNTS: u64 = 12_000;
 const ROW: usize = 1_000;
 
-struct World {
+struct BankCluster {
     cluster: Cluster,
     accounts: Accounts,
 }
 
-impl World {
+impl BankCluster {
     async fn start(shape: Shape) -> Self {
         let cluster = Cluster::start(shape).await;
         cluster.small_parts(PART, SPAN).await;
@@ -50,42 +50,43 @@ impl World {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_worker_is_killed_in_the_middle_of_a_backup_and_of_a_restore() {
-    let mut world = World::start(Shape::default()).await;
+    let mut bank = BankCluster::start(Shape::default()).await;
     // Start no writers yet, because their reads would count as served bytes.
-    let before = world.accounts.bytes_served().await;
-    let job = world.cluster.backup(false, false).await;
-    world.cluster.until_fraction(job, 0.2).await;
-    world.cluster.workers[0].kill();
-    let backup = world.cluster.succeeded(job).await;
-    let served = world.accounts.bytes_served().await - before;
-    world.assert_redo(&backup, 2, served);
-    world.cluster.workers[0].restart();
-    let writers = world.accounts.start_writers(ROW);
+    let before = bank.accounts.bytes_served().await;
+    let job = bank.cluster.backup(false, false).await;
+    bank.cluster.until_fraction(job, 0.2).await;
+    bank.cluster.workers[0].kill();
+    let backup = bank.cluster.succeeded(job).await;
+    let served = bank.accounts.bytes_served().await - before;
+    bank.assert_redo(&backup, 2, served);
+    bank.cluster.workers[0].restart();
+    let writers = bank.accounts.start_writers(ROW);
 
-    let restore = world.cluster.restore(&backup.as_of, "copy").await;
-    world.cluster.until_fraction(restore, 0.2).await;
-    world.cluster.workers[3].kill();
-    let restored = world.cluster.succeeded(restore).await;
+    let restore = bank.cluster.restore(&backup.as_of, "copy").await;
+    bank.cluster.until_fraction(restore, 0.2).await;
+    bank.cluster.workers[3].kill();
+    let restored = bank.cluster.succeeded(restore).await;
     assert!(
         restored.bytes_redone <= 2 * (PART + (1 << 20)),
         "{}",
         restored.bytes_redone
     );
     assert!(writers.stop().await > 0);
-    world.accounts.assert_restored("copy", &backup.as_of).await;
+    bank.accounts.assert_restored("copy", &backup.as_of).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_is_killed_and_nothing_is_done_again() {
-    let mut world = World::start(Shape::default()).await;
-    let before = world.accounts.bytes_served().await;
-    let job = world.cluster.backup(false, false).await;
-    world.cluster.until_fraction(job, 0.2).await;
-    let leader = world.cluster.leader().await;
-    world.cluster.coordinators[leader].kill();
+    let mut bank = BankCluster::start(Shape::default()).await;
+    let before = bank.accounts.bytes_served().await;
+    let job = bank.cluster.backup(false, false).await;
+    bank.cluster.until_fraction(job, 0.2).await;
+    let leader = bank.cluster.leader().await;
+    bank.cluster.coordinators[leader].kill();
     let killed = Instant::now();
-    let client = world.cluster.client().clone();
+    let client = bank.cluster.client().clone();
     let first = eventually("somebody answers again", || async {
         client.get_job(job).await.ok()
     })
@@ -99,69 +100,70 @@ async fn the_leader_is_killed_and_nothing_is_done_again() {
         "leader failover: the job moved again after {:?}",
         killed.elapsed()
     );
-    let backup = world.cluster.succeeded(job).await;
-    let served = world.accounts.bytes_served().await - before;
+    let backup = bank.cluster.succeeded(job).await;
+    let served = bank.accounts.bytes_served().await - before;
     assert_eq!(
         backup.bytes_redone, 0,
         "workers keep what they hold when the leader dies"
     );
-    world.assert_redo(&backup, 0, served);
-    world.cluster.coordinators[leader].restart();
-    world.restore_and_compare(&backup, "copy").await;
+    bank.assert_redo(&backup, 0, served);
+    bank.cluster.coordinators[leader].restart();
+    bank.restore_and_compare(&backup, "copy").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_is_killed_and_nobody_notices() {
-    let mut world = World::start(Shape::default()).await;
-    let job = world.cluster.backup(false, false).await;
-    world.cluster.until_fraction(job, 0.1).await;
-    let follower = (world.cluster.leader().await + 1) % 3;
-    world.cluster.coordinators[follower].kill();
-    let backup = world.cluster.succeeded(job).await;
+    let mut bank = BankCluster::start(Shape::default()).await;
+    let job = bank.cluster.backup(false, false).await;
+    bank.cluster.until_fraction(job, 0.1).await;
+    let follower = (bank.cluster.leader().await + 1) % 3;
+    bank.cluster.coordinators[follower].kill();
+    let backup = bank.cluster.succeeded(job).await;
     assert_eq!(backup.bytes_redone, 0);
-    world.cluster.coordinators[follower].restart();
-    world.restore_and_compare(&backup, "copy").await;
+    bank.cluster.coordinators[follower].restart();
+    bank.restore_and_compare(&backup, "copy").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn every_process_is_killed_at_once_and_the_job_goes_on() {
-    let mut world = World::start(Shape::default()).await;
-    let before = world.accounts.bytes_served().await;
-    let job = world.cluster.backup(false, false).await;
-    let stopped = world.cluster.until_fraction(job, 0.3).await;
-    for process in &mut world.cluster.workers {
+    let mut bank = BankCluster::start(Shape::default()).await;
+    let before = bank.accounts.bytes_served().await;
+    let job = bank.cluster.backup(false, false).await;
+    let stopped = bank.cluster.until_fraction(job, 0.3).await;
+    for process in &mut bank.cluster.workers {
         process.kill();
     }
-    for process in &mut world.cluster.coordinators {
+    for process in &mut bank.cluster.coordinators {
         process.kill();
     }
-    let served_until_kill = world.accounts.bytes_served().await - before;
-    for process in &mut world.cluster.members {
+    let served_until_kill = bank.accounts.bytes_served().await - before;
+    for process in &mut bank.cluster.members {
         process.kill();
         process.restart();
     }
-    for process in &mut world.cluster.coordinators {
+    for process in &mut bank.cluster.coordinators {
         process.restart();
     }
-    for process in &mut world.cluster.workers {
+    for process in &mut bank.cluster.workers {
         process.restart();
     }
-    let backup = world.cluster.succeeded(job).await;
+    let backup = bank.cluster.succeeded(job).await;
     assert!(
         backup.done_weight >= stopped.done_weight,
         "progress never goes back"
     );
     // The members' counters restart from zero.
-    let served = served_until_kill + world.accounts.bytes_served().await;
-    world.assert_redo(&backup, 12, served);
-    world.restore_and_compare(&backup, "copy").await;
+    let served = served_until_kill + bank.accounts.bytes_served().await;
+    bank.assert_redo(&backup, 12, served);
+    bank.restore_and_compare(&backup, "copy").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn twenty_kills_at_random_instants_in_one_run() {
-    let mut world = World::start(Shape::default()).await;
-    let writers = world.accounts.start_writers(ROW);
+    let mut bank = BankCluster::start(Shape::default()).await;
+    let writers = bank.accounts.start_writers(ROW);
     let mut state = 0x5DEE_CE66_D1CE_4E5B_u64;
     let mut draw = move |below: u64| {
         state ^= state << 13;
@@ -174,15 +176,15 @@ async fn twenty_kills_at_random_instants_in_one_run() {
     let mut lost_streams = 0;
     let mut redone = 0;
     while kills < 20 {
-        let job = world.cluster.backup(!backups.is_empty(), true).await;
+        let job = bank.cluster.backup(!backups.is_empty(), true).await;
         for _ in 0..5 {
             tokio::time::sleep(Duration::from_millis(200 + draw(1_300))).await;
             let victim = draw(9) as usize;
             let process = match victim {
-                0..3 => &mut world.cluster.coordinators[victim],
+                0..3 => &mut bank.cluster.coordinators[victim],
                 _ => {
                     lost_streams += 2;
-                    &mut world.cluster.workers[victim - 3]
+                    &mut bank.cluster.workers[victim - 3]
                 }
             };
             process.kill();
@@ -190,7 +192,7 @@ async fn twenty_kills_at_random_instants_in_one_run() {
             tokio::time::sleep(Duration::from_millis(draw(500))).await;
             process.restart();
         }
-        let backup = world.cluster.succeeded(job).await;
+        let backup = bank.cluster.succeeded(job).await;
         redone += backup.bytes_redone;
         backups.push(backup);
     }
@@ -202,8 +204,7 @@ async fn twenty_kills_at_random_instants_in_one_run() {
     );
     assert!(redone <= bound, "{redone} redone, bound {bound}");
     for (index, backup) in backups.iter().enumerate() {
-        world
-            .restore_and_compare(backup, &format!("copy{index}"))
+        bank.restore_and_compare(backup, &format!("copy{index}"))
             .await;
     }
 }
@@ -211,40 +212,38 @@ async fn twenty_kills_at_random_instants_in_one_run() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn pause_while_a_worker_is_being_killed() {
-    let mut world = World::start(Shape::default()).await;
-    let job = world.cluster.backup(false, false).await;
-    world.cluster.until_fraction(job, 0.2).await;
-    world
-        .cluster
+    let mut bank = BankCluster::start(Shape::default()).await;
+    let job = bank.cluster.backup(false, false).await;
+    bank.cluster.until_fraction(job, 0.2).await;
+    bank.cluster
         .control(job, "pause")
         .await
         .expect("a running job can be paused");
-    world.cluster.workers[1].kill();
-    let paused = world
+    bank.cluster.workers[1].kill();
+    let paused = bank
         .cluster
         .until(job, "paused", |job| job.state == "paused")
         .await;
-    let served = world.accounts.bytes_served().await;
-    let objects = count_objects(world.cluster.directory());
+    let served = bank.accounts.bytes_served().await;
+    let objects = count_objects(bank.cluster.directory());
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(
-        world.accounts.bytes_served().await,
+        bank.accounts.bytes_served().await,
         served,
         "no worker reads while paused"
     );
     assert_eq!(
-        count_objects(world.cluster.directory()),
+        count_objects(bank.cluster.directory()),
         objects,
         "no worker writes while paused"
     );
     assert!(paused.hold != 0, "a paused job keeps its hold");
-    world
-        .cluster
+    bank.cluster
         .control(job, "resume")
         .await
         .expect("a paused job can be resumed");
-    let backup = world.cluster.succeeded(job).await;
-    world.restore_and_compare(&backup, "copy").await;
+    let backup = bank.cluster.succeeded(job).await;
+    bank.restore_and_compare(&backup, "copy").await;
 }
 
 fn count_objects(directory: &std::path::Path) -> usize {
@@ -266,7 +265,7 @@ fn count_objects(directory: &std::path::Path) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn a_followed_store_is_restored_exactly_although_its_workers_are_killed() {
-    let mut world = World::start(Shape::default()).await;
+    let mut bank = BankCluster::start(Shape::default()).await;
     let recovery_point = v1::JobOption {
         name: "recovery_point".to_owned(),
         values: vec!["2s".to_owned()],
@@ -275,41 +274,41 @@ async fn a_followed_store_is_restored_exactly_although_its_workers_are_killed() 
         options: Some(v1::JobOptions {
             given: vec![recovery_point],
         }),
-        ..world.cluster.backup_request(false, false)
+        ..bank.cluster.backup_request(false, false)
     };
-    let client = world.cluster.client().clone();
+    let client = bank.cluster.client().clone();
     let backup = client.submit_backup(request).await.expect("a backup");
-    world.cluster.succeeded(backup.job).await;
+    bank.cluster.succeeded(backup.job).await;
     let jobs = client.list_jobs(v1::ListJobsRequest::default()).await;
     let mut jobs = jobs.expect("jobs").jobs.into_iter();
     let follower = jobs.find(|job| job.kind == "FOLLOW").expect("a follower");
 
-    let writers = world.accounts.start_writers(ROW);
+    let writers = bank.accounts.start_writers(ROW);
     let mut instants = Vec::new();
     for round in 1..=3 {
         let transferred = || async { (writers.transfers() >= 50 * round).then_some(()) };
         eventually("the writers make progress", transferred).await;
-        instants.push(world.accounts.now().await);
-        for worker in &mut world.cluster.workers {
+        instants.push(bank.accounts.now().await);
+        for worker in &mut bank.cluster.workers {
             worker.kill();
             worker.restart();
         }
     }
     writers.stop().await;
     // Positions have the same number of digits, so they compare as text.
-    let end = world.accounts.now().await;
+    let end = bank.accounts.now().await;
     let has_end = |job: &v1::Job| job.followed.iter().all(|database| database.position > end);
     let what = "the log has every transfer";
-    world.cluster.until(follower.id, what, has_end).await;
+    bank.cluster.until(follower.id, what, has_end).await;
     for (number, at) in instants.iter().enumerate() {
         let name = format!("copy{number}");
-        let job = world.cluster.restore(at, &name).await;
-        world.cluster.succeeded(job).await;
-        world.accounts.assert_restored(&name, at).await;
+        let job = bank.cluster.restore(at, &name).await;
+        bank.cluster.succeeded(job).await;
+        bank.accounts.assert_restored(&name, at).await;
     }
 
     // The log does not cover a new database, so a layer is taken.
-    create_database(&world.cluster.member_addresses()[0], "later").await;
+    create_database(&bank.cluster.member_addresses()[0], "later").await;
     eventually("an automatic incremental succeeds", || async {
         let request = v1::ListJobsRequest {
             all: true,

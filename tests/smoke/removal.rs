@@ -1,16 +1,16 @@
 //! A chain is removed only if something is left, and nobody follows it.
 
-use holdfast_tests::eventually;
+use holdfast_tests::{assert_ends, eventually};
 use std::fs;
 use std::path::Path;
 
-use crate::shop::{ShopServer, assert_ends, find_files, list_chains};
+use crate::shop::{ShopCollection, find_files, list_chains};
 
 const KEEP_ONE: [&str; 2] = ["--keep-fulls", "1"];
 
 #[test]
 fn the_last_backup_of_an_excluded_table_stays_and_that_of_a_dropped_one_goes() {
-    let shop = ShopServer::create();
+    let shop = ShopCollection::create();
     let partial = ["--exclude-table", "orders"];
     for options in [&[] as &[&str], &[], &partial, &partial] {
         shop.back_up(options);
@@ -36,8 +36,9 @@ fn the_last_backup_of_an_excluded_table_stays_and_that_of_a_dropped_one_goes() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_chain_neither_expires_nor_sheds_while_the_newer_one_lacks_a_file() {
-    let shop = ShopServer::create();
+    let shop = ShopCollection::create();
     for options in [
         &["--start-chain"] as &[&str],
         &["--append"],
@@ -68,8 +69,9 @@ fn a_chain_neither_expires_nor_sheds_while_the_newer_one_lacks_a_file() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_followed_chain_is_not_removed_and_a_follower_without_its_chain_starts_anew() {
-    let shop = ShopServer::create();
+    let shop = ShopCollection::create();
     let mut follower = shop.follow().await;
     let refused = shop.backups("remove", &["LATEST", "--yes"]);
     assert_ends(&refused, 4, "follows its log");

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The database `shop` with the tables `orders` and `notes`.
-pub(crate) struct ShopServer {
+pub(crate) struct ShopCollection {
     pub(crate) server: Server,
     pub(crate) place: TestDirectory,
     /// The directory of its collection.
@@ -16,7 +16,7 @@ pub(crate) struct ShopServer {
     key_file: String,
 }
 
-impl ShopServer {
+impl ShopCollection {
     pub(crate) fn create() -> Self {
         let server = Server::start(Options::default());
         server.psql("postgres", "CREATE DATABASE shop");
@@ -120,15 +120,4 @@ pub(crate) fn find_segments(collection: &str) -> Vec<PathBuf> {
         name.parse::<SegmentId>().is_ok_and(|id| id.start < id.end)
     });
     segments
-}
-
-/// Asserts a command's exit code, and that it printed a text.
-#[track_caller]
-pub(crate) fn assert_ends(output: &Output, code: i32, text: &str) {
-    let printed = format!("{}{}", output.stdout, output.stderr);
-    assert!(
-        output.code == code && printed.contains(text),
-        "exit code {}: {printed}",
-        output.code
-    );
 }

@@ -59,7 +59,7 @@ pub struct Cluster {
 }
 
 /// A generous timeout for any step of these tests.
-const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+pub const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 /// A generous timeout for a whole job.
 const JOB_TIMEOUT: Duration = Duration::from_secs(400);
 

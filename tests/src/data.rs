@@ -376,11 +376,13 @@ impl Writers {
         self.transfers.load(Ordering::Relaxed)
     }
 
-    /// Stops the writers and waits until no transaction is in flight.
+    /// Stops the writers once they have made a transfer, and waits until no transaction is in flight.
     ///
     /// # Panics
     /// If a writer panicked.
     pub async fn stop(self) -> u64 {
+        let has_written = || async { (self.transfers() > 0).then_some(()) };
+        crate::eventually("a transfer is made", has_written).await;
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
             task.await.expect("a writer");

@@ -10,16 +10,18 @@ mod one_shot;
 mod process;
 mod scrape;
 mod servers;
+mod shop_server;
 mod small_disk;
 
 pub use binary::{holdfast_binary, search_path, workspace_path};
-pub use cluster::{Cluster, Shape, eventually, within};
+pub use cluster::{Cluster, STEP_TIMEOUT, Shape, eventually, within};
 pub use data::{Accounts, Writers, create_database, databases};
 pub use one_shot::{TestDirectory, backup_line};
-pub use process::{Output, Process, run, run_with, type_line};
+pub use process::{Output, Process, assert_ends, run, run_with, type_line};
 pub use scrape::scrape;
 pub use servers::{
     Pgbench, Truth, adds_up, content, left_behind, make_bank, record, register_servers,
     server_with_bank,
 };
+pub use shop_server::{SMALL, ShopServer};
 pub use small_disk::SmallDisk;

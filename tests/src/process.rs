@@ -42,6 +42,20 @@ impl Output {
     }
 }
 
+/// Asserts a command's exit code, and that it printed a text.
+///
+/// # Panics
+/// With its output, if not.
+#[track_caller]
+pub fn assert_ends(output: &Output, code: i32, text: &str) {
+    let printed = format!("{}{}", output.stdout, output.stderr);
+    assert!(
+        output.code == code && printed.contains(text),
+        "exit code {}: {printed}",
+        output.code
+    );
+}
+
 /// Runs `holdfast` with these arguments to completion.
 ///
 /// # Panics

@@ -116,6 +116,7 @@ async fn a_followed_source_is_green_only_while_its_log_restores_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_mass_delete_is_found_and_undone_with_the_mouse() {
     let (node, server) = shop("--recovery-point 2s --passphrase-file password").await;
     let lines = "CREATE TABLE \"<b>lines\" (id int PRIMARY KEY REFERENCES orders ON DELETE CASCADE, note text);

@@ -67,6 +67,7 @@ async fn the_navigation_marks_one_entry_for_all_pages_of_a_source() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn the_log_counts_as_stored_and_its_end_is_the_default_time() {
     let (node, server) = shop("--recovery-point 2s").await;
     let mut visitor = node.visitor("http");

@@ -156,6 +156,7 @@ async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn chosen_databases_get_a_heartbeat_and_their_old_backups_are_taken_up() {
     let (node, server) = empty_cluster().await;
     let mut ann = node.log_in("ann").await;

@@ -22,7 +22,7 @@ const BYTES_PER_SECOND: u64 = 1 << 20;
 /// The number of instants restored from a history.
 const INSTANTS: usize = 2;
 
-pub(crate) struct World {
+pub(crate) struct FaultyCluster {
     pub(crate) cluster: Cluster,
     server: &'static Server,
     database: String,
@@ -31,7 +31,7 @@ pub(crate) struct World {
     pub(crate) is_late: Arc<AtomicBool>,
 }
 
-impl World {
+impl FaultyCluster {
     pub(crate) async fn start(server: &'static Server, database: &str) -> Self {
         let shape = Shape {
             coordinators: 3,

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::exactness::cluster::{SLOT, SOURCE, World};
+use crate::exactness::cluster::{FaultyCluster, SLOT, SOURCE};
 use crate::exactness::truth::{Truth, first_commit_after};
 use crate::exactness::workload::{self, Truncating, Workload};
 
@@ -23,12 +23,12 @@ pub(crate) fn clock(server: &Server) -> Timestamp {
 }
 
 /// A cluster that follows a database.
-pub(crate) struct FollowedWorld {
-    pub(crate) world: World,
+pub(crate) struct FollowingCluster {
+    pub(crate) system: FaultyCluster,
     pub(crate) job: u64,
 }
 
-impl FollowedWorld {
+impl FollowingCluster {
     /// Takes a full backup with a recovery point.
     pub(crate) async fn start(server: &'static Server, database: &str, within: Millis) -> Self {
         Self::start_with(server, database, within, &[]).await
@@ -41,24 +41,24 @@ impl FollowedWorld {
         within: Millis,
         more: &[(&str, &str)],
     ) -> Self {
-        let world = World::start(server, database).await;
-        take_full(&world, within, more).await;
-        let client = world.cluster.client();
+        let system = FaultyCluster::start(server, database).await;
+        take_full(&system, within, more).await;
+        let client = system.cluster.client();
         let jobs = client.list_jobs(v1::ListJobsRequest::default()).await;
         let mut jobs = jobs.expect("jobs").jobs.into_iter();
         let job = jobs
             .find(|job| job.kind == "FOLLOW")
             .expect("a follower")
             .id;
-        Self { world, job }
+        Self { system, job }
     }
 
     /// Takes an incremental.
     pub(crate) async fn append(&self) {
-        let cluster = &self.world.cluster;
+        let cluster = &self.system.cluster;
         let request = v1::SubmitBackupRequest {
             source: SOURCE.to_owned(),
-            target: self.world.target(),
+            target: self.system.target(),
             ..cluster.backup_request(true, false)
         };
         let backup = cluster.client().submit_backup(request).await;
@@ -72,7 +72,7 @@ impl FollowedWorld {
         is_done: impl Fn(&v1::FollowedDatabase) -> bool,
     ) -> v1::FollowedDatabase {
         let is_done = |job: &v1::Job| job.followed.iter().any(&is_done);
-        let mut job = self.world.cluster.until(self.job, what, is_done).await;
+        let mut job = self.system.cluster.until(self.job, what, is_done).await;
         job.followed.remove(0)
     }
 
@@ -99,7 +99,7 @@ impl FollowedWorld {
 
     /// Kills and restarts all workers, or the leader.
     pub(crate) async fn kill_something(&mut self, random: &mut StdRng) {
-        let cluster = &mut self.world.cluster;
+        let cluster = &mut self.system.cluster;
         let leader = cluster.leader().await;
         let processes = if random.random_bool(0.7) {
             &mut cluster.workers[..]
@@ -114,7 +114,7 @@ impl FollowedWorld {
 }
 
 /// Takes a full whose log is followed.
-pub(crate) async fn take_full(world: &World, within: Millis, more: &[(&str, &str)]) {
+pub(crate) async fn take_full(system: &FaultyCluster, within: Millis, more: &[(&str, &str)]) {
     let within = within.in_words();
     let own = [("recovery_point", within.as_str())];
     let given = own.iter().chain(more).map(|&(name, value)| v1::JobOption {
@@ -123,15 +123,15 @@ pub(crate) async fn take_full(world: &World, within: Millis, more: &[(&str, &str
     });
     let request = v1::SubmitBackupRequest {
         source: SOURCE.to_owned(),
-        target: world.target(),
+        target: system.target(),
         options: Some(v1::JobOptions {
             given: given.collect(),
         }),
-        ..world.cluster.backup_request(false, false)
+        ..system.cluster.backup_request(false, false)
     };
-    let client = world.cluster.client();
+    let client = system.cluster.client();
     let backup = client.submit_backup(request).await.expect("a backup");
-    world.cluster.succeeded(backup.job).await;
+    system.cluster.succeeded(backup.job).await;
 }
 
 fn start_server(options: Options) -> (&'static Server, String) {
@@ -159,7 +159,7 @@ async fn compare_with_recovery(seed: u64, options: Options) {
     let mut random = StdRng::seed_from_u64(seed);
     let (server, database) = start_server(options);
     let cold = ColdCopy::of(server);
-    let mut followed = FollowedWorld::start(server, &database, Millis(1000)).await;
+    let mut followed = FollowingCluster::start(server, &database, Millis(1000)).await;
     let first = followed.reach(clock(server)).await.position;
     let writers = start_writers(server, &database, seed);
 
@@ -189,7 +189,7 @@ async fn compare_with_recovery(seed: u64, options: Options) {
         // Both ways to name the point give the same state.
         let as_of = if number % 2 == 0 { &time } else { &end };
         let name = format!("then_{number}");
-        let missing = followed.world.restore(as_of, &name, &mut random).await;
+        let missing = followed.system.restore(as_of, &name, &mut random).await;
         assert!(missing.is_empty(), "as of {as_of}: {missing:?}");
         let want = Truth::read(&cold.recovered_to(server, &end), &database);
         want.assert_is(&Truth::read(server, &name), &format!("as of {as_of}"));
@@ -208,16 +208,17 @@ async fn points_are_exact_without_a_spare_wal_sender() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn the_collection_alone_has_all_but_the_last_seconds() {
     let (server, database) = start_server(Options::default());
     let cold = ColdCopy::of(server);
-    let mut followed = FollowedWorld::start(server, &database, RECOVERY_POINT).await;
+    let mut followed = FollowingCluster::start(server, &database, RECOVERY_POINT).await;
     let first = followed.reach(clock(server)).await.position;
     let writers = start_writers(server, &database, 3);
     followed.reach(clock(server).plus(RECOVERY_POINT)).await;
 
     // The cluster dies in mid-load. From now on the server is only the witness.
-    let cluster = &mut followed.world.cluster;
+    let cluster = &mut followed.system.cluster;
     for process in cluster.workers.iter_mut().chain(&mut cluster.coordinators) {
         process.kill();
     }

@@ -6,40 +6,41 @@ use holdfast_tests::{Process, eventually, run};
 use holdfast_types::{Millis, Timestamp};
 
 use crate::exactness::cluster::SLOT;
-use crate::exactness::follow::{FollowedWorld, clock, segments_in};
-use crate::exactness::follow_scene::{ORDERS, SCHEMA, Scene};
+use crate::exactness::follow::{FollowingCluster, clock, segments_in};
+use crate::exactness::followed_database::{FollowedDatabase, ORDERS, SCHEMA};
 use crate::exactness::injection::is_over;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unlogged_values_sequences_and_rewrites_are_known() {
-    let mut scene = Scene::new("").await;
-    scene.run("UPDATE orders SET state = 'paid'").await;
-    scene.run("VACUUM FULL orders").await;
+    let mut shop = FollowedDatabase::new("").await;
+    shop.run("UPDATE orders SET state = 'paid'").await;
+    shop.run("VACUUM FULL orders").await;
     let sql = "UPDATE orders SET id = 20 WHERE id = 2; INSERT INTO orders (state) VALUES ('late');
                INSERT INTO victims VALUES (1); TRUNCATE victims; INSERT INTO victims VALUES (2);
                SELECT nextval('orders_id_seq') FROM generate_series(1, 100)";
-    let time = scene.run(sql).await;
-    let expected = scene.server.psql(&scene.database, ORDERS);
-    scene.run("DELETE FROM orders").await;
-    let copy = scene.restore(time, &[]).await.expect("a restore");
-    let server = scene.server;
+    let time = shop.run(sql).await;
+    let expected = shop.server.psql(&shop.database, ORDERS);
+    shop.run("DELETE FROM orders").await;
+    let copy = shop.restore(time, &[]).await.expect("a restore");
+    let server = shop.server;
     assert_eq!(server.psql(&copy, ORDERS), expected);
     assert_eq!(server.psql(&copy, "TABLE victims"), "2");
     assert_eq!(server.psql(&copy, "SELECT nextval('orders_id_seq')"), "105");
 
-    let cluster = &scene.followed.world.cluster;
+    let cluster = &shop.followed.system.cluster;
     let too_late = clock(server).plus(Millis(3_600_000));
     let mut request = cluster.restore_request(&too_late.to_string(), "later");
-    request.target = scene.followed.world.target();
+    request.target = shop.followed.system.target();
     let refused = cluster.client().submit_restore(request).await;
     let hint = refused.expect_err("not covered").hint.unwrap_or_default();
     assert!(hint.contains("AS OF 'latest'"), "{hint}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_position_after_an_invisible_commit_of_ddl_is_refused() {
-    let mut scene = Scene::new("").await;
-    let server = scene.server;
+    let mut shop = FollowedDatabase::new("").await;
+    let server = shop.server;
     // Only the session that asks for it waits for the standby, which never comes.
     server.psql("postgres", "ALTER SYSTEM SET synchronous_commit = local");
     server.psql(
@@ -51,100 +52,101 @@ async fn a_position_after_an_invisible_commit_of_ddl_is_refused() {
     let names = || server.psql("postgres", "SHOW synchronous_standby_names");
     eventually("a reload", || async { (names() == "absent").then_some(()) }).await;
     server.psql("postgres", "CHECKPOINT");
-    let writer = connect(server, &scene.database).await;
+    let writer = connect(server, &shop.database).await;
     let sql = "SET synchronous_commit = on; ALTER TABLE victims ADD COLUMN extra int";
     let altering = tokio::spawn(async move { writer.batch_execute(sql).await });
     let waiters = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     let count = || server.psql("postgres", &format!("SELECT count(*) {waiters}"));
     eventually("it waits", || async { (count() == "1").then_some(()) }).await;
     let position = server.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
-    let time = scene.run("UPDATE orders SET state = 'paid'").await;
+    let time = shop.run("UPDATE orders SET state = 'paid'").await;
 
     // This ends the wait. Restores into the same server would wait too.
     server.psql("postgres", "ALTER SYSTEM RESET synchronous_standby_names");
     server.psql("postgres", "SELECT pg_reload_conf()");
     altering.await.expect("no panic").expect("committed");
-    scene.run("UPDATE orders SET state = 'sent'").await;
+    shop.run("UPDATE orders SET state = 'sent'").await;
 
-    let refused = scene.restore(&position, &["victims"]).await;
+    let refused = shop.restore(&position, &["victims"]).await;
     let fault = refused.expect_err("the commit precedes the position");
     assert!(fault.message.contains("public.victims ("), "{fault:?}");
-    scene
-        .restore(&position, &["orders"])
+    shop.restore(&position, &["orders"])
         .await
         .expect("unchanged");
     // No client could see the column at that time.
-    let copy = scene.restore(time, &["victims"]).await.expect("a time");
+    let copy = shop.restore(time, &["victims"]).await.expect("a time");
     assert_eq!(server.psql(&copy, "SELECT count(*) FROM victims"), "0");
     assert!(server.try_psql(&copy, "SELECT extra FROM victims").is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_position_is_restorable_once_its_open_transactions_have_ended() {
-    let mut scene = Scene::new("").await;
-    let server = scene.server;
-    let writer = connect(server, &scene.database).await;
+    let mut shop = FollowedDatabase::new("").await;
+    let server = shop.server;
+    let writer = connect(server, &shop.database).await;
     let begin = "BEGIN; INSERT INTO victims VALUES (1)";
     writer.batch_execute(begin).await.expect("a transaction");
-    scene.run("INSERT INTO victims VALUES (2)").await;
+    shop.run("INSERT INTO victims VALUES (2)").await;
     let position = server.psql("postgres", "SELECT pg_current_wal_insert_lsn()");
-    scene.run("INSERT INTO victims VALUES (4)").await;
-    let refused = scene.restore(&position, &["victims"]).await;
+    shop.run("INSERT INTO victims VALUES (4)").await;
+    let refused = shop.restore(&position, &["victims"]).await;
     let fault = refused.expect_err("it may have committed");
     assert!(fault.message.contains("still open"), "{fault:?}");
 
     writer.batch_execute("COMMIT").await.expect("a commit");
-    scene.run("INSERT INTO victims VALUES (8)").await;
-    let copy = scene.restore(&position, &["victims"]).await.expect("ended");
+    shop.run("INSERT INTO victims VALUES (8)").await;
+    let copy = shop.restore(&position, &["victims"]).await.expect("ended");
     assert_eq!(server.psql(&copy, "SELECT sum(id) FROM victims"), "2");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sequence_is_never_behind_the_restore_point() {
-    let mut scene = Scene::new("").await;
+    let mut shop = FollowedDatabase::new("").await;
     // The server has logged this value in advance, so nothing commits.
-    let time = scene.run("SELECT nextval('orders_id_seq')").await;
+    let time = shop.run("SELECT nextval('orders_id_seq')").await;
     let next = "SELECT nextval('orders_id_seq')";
-    let copy = scene.restore(time, &[]).await.expect("a restore");
-    assert_eq!(scene.server.psql(&copy, next), "5");
+    let copy = shop.restore(time, &[]).await.expect("a restore");
+    assert_eq!(shop.server.psql(&copy, next), "5");
 
     // The round that finds the restart ends before the time.
-    let stalled = scene.stall_round().await;
-    let time = clock(scene.server);
-    (scene.server).psql(&scene.database, "TRUNCATE orders RESTART IDENTITY");
+    let stalled = shop.stall_round().await;
+    let time = clock(shop.server);
+    (shop.server).psql(&shop.database, "TRUNCATE orders RESTART IDENTITY");
     drop(stalled);
-    scene.followed.reach(time).await;
-    scene.refusal(time, &[], "orders_id_seq").await;
+    shop.followed.reach(time).await;
+    shop.refusal(time, &[], "orders_id_seq").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_tables_are_never_silently_missing() {
-    let mut scene = Scene::new("").await;
+    let mut shop = FollowedDatabase::new("").await;
     // An open writer keeps the automatic incremental from ending before the time is read.
-    let writer = connect(scene.server, "postgres").await;
+    let writer = connect(shop.server, "postgres").await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     writer.batch_execute(begin).await.expect("a transaction");
     let sql = "CREATE TABLE events_1 PARTITION OF events FOR VALUES FROM (10) TO (20);
                INSERT INTO events VALUES (15); CREATE TABLE fresh (id int PRIMARY KEY);
                ALTER TABLE victims ADD COLUMN extra int; ALTER TABLE victims DROP COLUMN extra";
-    let time = scene.run(sql).await;
-    scene.refusal(time, &["events"], "public.events_1").await;
-    scene.refusal(time, &["*"], "public.fresh").await;
-    scene.refusal(time, &["victims"], "public.victims").await;
-    scene.restore(time, &["orders"]).await.expect("unchanged");
+    let time = shop.run(sql).await;
+    shop.refusal(time, &["events"], "public.events_1").await;
+    shop.refusal(time, &["*"], "public.fresh").await;
+    shop.refusal(time, &["victims"], "public.victims").await;
+    shop.restore(time, &["orders"]).await.expect("unchanged");
     writer.batch_execute("COMMIT").await.expect("a commit");
 
-    scene.automatic_layer().await;
-    let time = scene.run("INSERT INTO events VALUES (16)").await;
-    let copy = scene.restore(time, &[]).await.expect("after the layer");
-    assert_eq!(scene.server.psql(&copy, "SELECT sum(id) FROM events"), "31");
+    shop.automatic_layer().await;
+    let time = shop.run("INSERT INTO events VALUES (16)").await;
+    let copy = shop.restore(time, &[]).await.expect("after the layer");
+    assert_eq!(shop.server.psql(&copy, "SELECT sum(id) FROM events"), "31");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_partition_that_lives_within_one_segment_is_noticed() {
-    let mut scene = Scene::new("").await;
+    let mut shop = FollowedDatabase::new("").await;
     let mut times = Vec::new();
-    let writer = connect(scene.server, &scene.database).await;
+    let writer = connect(shop.server, &shop.database).await;
     for sql in [
         "CREATE TABLE events_1 PARTITION OF events FOR VALUES FROM (10) TO (20);
          INSERT INTO events VALUES (5), (15)",
@@ -155,52 +157,50 @@ async fn a_partition_that_lives_within_one_segment_is_noticed() {
         let micros: i64 = writer.query_one(sql, &[]).await.expect("a time").get(0);
         times.push(Timestamp::from_micros(micros.unsigned_abs()));
     }
-    scene.followed.reach(times[1]).await;
-    scene
-        .refusal(times[0], &["events"], "public.events_1")
-        .await;
-    let orders = scene.restore(times[0], &["orders"]).await;
+    shop.followed.reach(times[1]).await;
+    shop.refusal(times[0], &["events"], "public.events_1").await;
+    let orders = shop.restore(times[0], &["orders"]).await;
     orders.expect("it has no partitions");
 
     // Two segments later, it is certain that the partition is gone.
-    scene.run("INSERT INTO events VALUES (6)").await;
-    let time = scene.run("INSERT INTO events VALUES (7)").await;
-    let copy = scene.restore(time, &["events"]).await.expect("a restore");
-    assert_eq!(scene.server.psql(&copy, "SELECT sum(id) FROM events"), "18");
+    shop.run("INSERT INTO events VALUES (6)").await;
+    let time = shop.run("INSERT INTO events VALUES (7)").await;
+    let copy = shop.restore(time, &["events"]).await.expect("a restore");
+    assert_eq!(shop.server.psql(&copy, "SELECT sum(id) FROM events"), "18");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partition_that_only_an_earlier_segment_describes_is_noticed() {
-    let mut scene = Scene::new("").await;
+    let mut shop = FollowedDatabase::new("").await;
     // This delays the automatic layer.
-    let writer = connect(scene.server, "postgres").await;
+    let writer = connect(shop.server, "postgres").await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     writer.batch_execute(begin).await.expect("a transaction");
     // The log has none of its rows.
     let sql = "CREATE TABLE events_1 (id int PRIMARY KEY); INSERT INTO events_1 VALUES (15);
                ALTER TABLE events ATTACH PARTITION events_1 FOR VALUES FROM (10) TO (20)";
-    scene.run(sql).await;
+    shop.run(sql).await;
     let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8; DROP TABLE events_1";
-    let output = scene.server.psql(&scene.database, sql);
+    let output = shop.server.psql(&shop.database, sql);
     let micros = output.lines().next().and_then(|line| line.parse().ok());
     let time = Timestamp::from_micros(micros.expect("a time"));
-    scene.followed.reach(clock(scene.server)).await;
-    scene.refusal(time, &["events"], "public.events_1").await;
+    shop.followed.reach(clock(shop.server)).await;
+    shop.refusal(time, &["events"], "public.events_1").await;
     writer.batch_execute("COMMIT").await.expect("a commit");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_view_that_is_emptied_after_the_point_is_not_restored_empty() {
-    let mut scene = Scene::new("CREATE MATERIALIZED VIEW totals AS SELECT 1").await;
+    let mut shop = FollowedDatabase::new("CREATE MATERIALIZED VIEW totals AS SELECT 1").await;
     let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";
     let sql = format!("{sql}; REFRESH MATERIALIZED VIEW totals WITH NO DATA");
-    let output = scene.server.psql(&scene.database, &sql);
+    let output = shop.server.psql(&shop.database, &sql);
     let micros = output.lines().next().and_then(|line| line.parse().ok());
     let time = Timestamp::from_micros(micros.expect("a time"));
-    scene.followed.reach(clock(scene.server)).await;
+    shop.followed.reach(clock(shop.server)).await;
     // A segment may end between the time and the commit.
-    match scene.restore(time, &[]).await {
-        Ok(copy) => assert_eq!(scene.server.psql(&copy, "TABLE totals"), "1"),
+    match shop.restore(time, &[]).await {
+        Ok(copy) => assert_eq!(shop.server.psql(&copy, "TABLE totals"), "1"),
         Err(fault) => assert!(fault.message.contains("public.totals ("), "{fault:?}"),
     }
 }
@@ -210,28 +210,28 @@ async fn a_concurrent_refresh_and_changes_to_excluded_tables_are_no_gaps() {
     let more = "CREATE MATERIALIZED VIEW totals AS SELECT id FROM orders;
                 CREATE UNIQUE INDEX ON totals (id);
                 CREATE TABLE scratch_1 (id int); CREATE TABLE scratch_2 (id int)";
-    let mut scene = Scene::with(more, &[("exclude_tables", "scratch_*")]).await;
+    let mut shop = FollowedDatabase::with(more, &[("exclude_tables", "scratch_*")]).await;
     let sql = "REFRESH MATERIALIZED VIEW CONCURRENTLY totals; ALTER TABLE scratch_1 ADD y int;
                DROP TABLE scratch_2; CREATE TABLE scratch_2 (id int); INSERT INTO victims VALUES (1)";
-    let time = scene.run(sql).await;
-    assert_eq!(scene.followed.reach(time).await.gaps, []);
-    let copy = scene.restore(time, &[]).await.expect("a restore");
-    assert_eq!(scene.server.psql(&copy, "TABLE victims"), "1");
+    let time = shop.run(sql).await;
+    assert_eq!(shop.followed.reach(time).await.gaps, []);
+    let copy = shop.restore(time, &[]).await.expect("a restore");
+    assert_eq!(shop.server.psql(&copy, "TABLE victims"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_without_a_key_is_a_gap_that_starts_no_layer() {
-    let mut scene = Scene::new("CREATE TABLE notes (line text)").await;
-    let time = scene.run("INSERT INTO notes VALUES ('x')").await;
-    let database = scene.followed.reach(time).await;
+    let mut shop = FollowedDatabase::new("CREATE TABLE notes (line text)").await;
+    let time = shop.run("INSERT INTO notes VALUES ('x')").await;
+    let database = shop.followed.reach(time).await;
     let gaps: Vec<&str> = database
         .gaps
         .iter()
         .map(|gap| gap.object.as_str())
         .collect();
     assert_eq!(gaps, ["public.notes"]);
-    scene.refusal(time, &[], "public.notes").await;
-    let client = scene.followed.world.cluster.client();
+    shop.refusal(time, &[], "public.notes").await;
+    let client = shop.followed.system.cluster.client();
     let jobs = client.list_jobs(v1::ListJobsRequest::default()).await;
     let jobs = jobs.expect("jobs").jobs;
     assert_eq!(jobs.iter().filter(|job| job.kind == "BACKUP").count(), 1);
@@ -239,31 +239,32 @@ async fn a_table_without_a_key_is_a_gap_that_starts_no_layer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incremental_joins_the_collected_log_and_the_slot() {
-    let mut scene = Scene::new("").await;
-    scene.run("UPDATE orders SET state = 'collected'").await;
-    let cluster = &scene.followed.world.cluster;
-    let job = scene.followed.job;
+    let mut shop = FollowedDatabase::new("").await;
+    shop.run("UPDATE orders SET state = 'collected'").await;
+    let cluster = &shop.followed.system.cluster;
+    let job = shop.followed.job;
     cluster.control(job, "pause").await.expect("a pause");
     let is_paused = |job: &v1::Job| job.state == "paused";
     cluster.until(job, "it is paused", is_paused).await;
     let sql = "UPDATE orders SET state = 'in the slot' WHERE id = 1";
-    scene.server.psql(&scene.database, sql);
-    scene.followed.append().await;
+    shop.server.psql(&shop.database, sql);
+    shop.followed.append().await;
     cluster.control(job, "resume").await.expect("a resumption");
 
-    let time = scene.run("DELETE FROM orders WHERE id = 3").await;
-    let copy = scene.restore(time, &[]).await.expect("a restore");
-    let expected = scene.server.psql(&scene.database, ORDERS);
-    assert_eq!(scene.server.psql(&copy, ORDERS), expected);
+    let time = shop.run("DELETE FROM orders WHERE id = 3").await;
+    let copy = shop.restore(time, &[]).await.expect("a restore");
+    let expected = shop.server.psql(&shop.database, ORDERS);
+    assert_eq!(shop.server.psql(&copy, ORDERS), expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_quiet_database_gets_a_segment_in_every_round_while_an_incremental_waits() {
     let options = Options::default().set("log_statement", "all");
     let server = Server::start(options).keep_for_test();
     let database = server.create_database("shop");
     server.psql(&database, SCHEMA);
-    let followed = FollowedWorld::start(server, &database, Millis(10_000)).await;
+    let followed = FollowingCluster::start(server, &database, Millis(10_000)).await;
     followed.append().await;
     assert!(server.log().contains("pg_try_advisory_lock_shared"));
 
@@ -274,7 +275,7 @@ async fn a_quiet_database_gets_a_segment_in_every_round_while_an_incremental_wai
     let since = followed.reach(clock(server)).await.restorable_until;
     let since: Timestamp = since.parse().expect("a time");
     eventually("three close segments", || async {
-        let segments = segments_in(&followed.world.cluster.collection()).into_iter();
+        let segments = segments_in(&followed.system.cluster.collection()).into_iter();
         let times = segments.map(|(segment, _)| segment.until);
         let times: Vec<Timestamp> = times.filter(|until| *until >= since).collect();
         let mut spans = times
@@ -287,53 +288,53 @@ async fn a_quiet_database_gets_a_segment_in_every_round_while_an_incremental_wai
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promoted_server_that_has_the_slot_continues_the_chain() {
-    let scene = Scene::new("").await;
-    let before = scene.run("INSERT INTO victims VALUES (1)").await;
-    check_promotion(scene, before).await;
+    let shop = FollowedDatabase::new("").await;
+    let before = shop.run("INSERT INTO victims VALUES (1)").await;
+    check_promotion(shop, before).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn an_incremental_goes_on_after_a_promotion() {
-    let scene = Scene::new("").await;
-    let server = scene.server;
-    let before = scene.run("INSERT INTO victims VALUES (1)").await;
+    let shop = FollowedDatabase::new("").await;
+    let server = shop.server;
+    let before = shop.run("INSERT INTO victims VALUES (1)").await;
     // An open writer keeps the automatic incremental from taking its snapshot.
     let writer = connect(server, "postgres").await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     writer.batch_execute(begin).await.expect("a transaction");
-    scene.run("CREATE TABLE fresh (id int PRIMARY KEY)").await;
+    shop.run("CREATE TABLE fresh (id int PRIMARY KEY)").await;
     let waiters = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transactionid'";
     let is_waiting = || async { (server.psql("postgres", waiters) != "0").then_some(()) };
     eventually("the incremental waits", is_waiting).await;
-    check_promotion(scene, before).await;
+    check_promotion(shop, before).await;
 }
 
 /// Promotes the server, and restores a time before that and one after it.
-async fn check_promotion(mut scene: Scene, before: Timestamp) {
-    let server = scene.server;
+async fn check_promotion(mut shop: FollowedDatabase, before: Timestamp) {
+    let server = shop.server;
     // The server becomes its own standby, so it has the slot as if it had synchronised it.
     server.stop();
     server.put_file("standby.signal", b"");
     server.launch();
     assert_eq!(server.psql("postgres", "SELECT pg_promote()"), "t");
-    server.psql(&scene.database, "INSERT INTO victims VALUES (2)");
-    scene.automatic_layer().await;
-    let time = scene.run("INSERT INTO victims VALUES (4)").await;
+    server.psql(&shop.database, "INSERT INTO victims VALUES (2)");
+    shop.automatic_layer().await;
+    let time = shop.run("INSERT INTO victims VALUES (4)").await;
     for (time, sum) in [(before, "1"), (time, "7")] {
-        let copy = scene.restore(time, &[]).await.expect("a restore");
+        let copy = shop.restore(time, &[]).await.expect("a restore");
         assert_eq!(server.psql(&copy, "SELECT sum(id) FROM victims"), sum);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_verification_finds_damaged_and_missing_segments() {
-    let scene = Scene::new("").await;
+    let shop = FollowedDatabase::new("").await;
     for id in 0..4 {
-        scene
-            .run(&format!("INSERT INTO victims VALUES ({id})"))
+        shop.run(&format!("INSERT INTO victims VALUES ({id})"))
             .await;
     }
-    let cluster = &scene.followed.world.cluster;
+    let cluster = &shop.followed.system.cluster;
     let verify = |check_files| async move {
         let request = v1::SubmitVerifyRequest {
             from: cluster.collection(),
@@ -362,8 +363,8 @@ async fn a_verification_finds_damaged_and_missing_segments() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_residency_report_counts_the_log() {
-    let scene = Scene::new("").await;
-    let cluster = &scene.followed.world.cluster;
+    let shop = FollowedDatabase::new("").await;
+    let cluster = &shop.followed.system.cluster;
     let objects = || async {
         let request = v1::CheckResidencyRequest {
             collections: vec![cluster.collection()],
@@ -375,19 +376,20 @@ async fn the_residency_report_counts_the_log() {
         report.stores[0].members[0].objects
     };
     let before = objects().await;
-    scene.run("INSERT INTO victims VALUES (1)").await;
-    scene.run("INSERT INTO victims VALUES (2)").await;
+    shop.run("INSERT INTO victims VALUES (1)").await;
+    shop.run("INSERT INTO victims VALUES (2)").await;
     assert!(objects().await > before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_compaction_does_not_hide_the_layer_that_the_log_continues() {
-    let mut scene = Scene::new("").await;
-    scene.run("CREATE TABLE fresh (id int PRIMARY KEY)").await;
-    scene.automatic_layer().await;
-    let time = scene.run("INSERT INTO fresh VALUES (1)").await;
-    scene.followed.append().await;
-    let cluster = &scene.followed.world.cluster;
+    let mut shop = FollowedDatabase::new("").await;
+    shop.run("CREATE TABLE fresh (id int PRIMARY KEY)").await;
+    shop.automatic_layer().await;
+    let time = shop.run("INSERT INTO fresh VALUES (1)").await;
+    shop.followed.append().await;
+    let cluster = &shop.followed.system.cluster;
     let request = v1::SubmitBackupRequest {
         into: cluster.collection(),
         layer: Some(v1::submit_backup_request::Layer::Compact(
@@ -397,19 +399,19 @@ async fn a_compaction_does_not_hide_the_layer_that_the_log_continues() {
     };
     let job = cluster.client().submit_backup(request).await;
     cluster.succeeded(job.expect("a compaction").job).await;
-    let copy = scene.restore(time, &[]).await.expect("a restore");
-    assert_eq!(scene.server.psql(&copy, "TABLE fresh"), "1");
+    let copy = shop.restore(time, &[]).await.expect("a restore");
+    assert_eq!(shop.server.psql(&copy, "TABLE fresh"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_segment_refuses_restores_and_ends_the_chain() {
-    let mut scene = Scene::new("").await;
-    let collection = scene.followed.world.cluster.collection();
-    let first = scene.run("UPDATE orders SET state = 'lost'").await;
-    let reported = scene.followed.reach(first).await;
+    let mut shop = FollowedDatabase::new("").await;
+    let collection = shop.followed.system.cluster.collection();
+    let first = shop.run("UPDATE orders SET state = 'lost'").await;
+    let reported = shop.followed.reach(first).await;
     let end = &reported.position;
     let released = format!("SELECT ({SLOT})::pg_lsn >= '{end}'");
-    let is_released = || async { (scene.server.psql("postgres", &released) == "t").then_some(()) };
+    let is_released = || async { (shop.server.psql("postgres", &released) == "t").then_some(()) };
     eventually("the slot has released the change", is_released).await;
     // If a later upload failed, the follower would find the gap first.
     let until: Timestamp = reported.restorable_until.parse().expect("a time");
@@ -419,28 +421,28 @@ async fn a_lost_segment_refuses_restores_and_ends_the_chain() {
         .args(lost.iter().map(|(_, path)| path))
         .status();
     assert!(removed.expect("rm starts").success());
-    let time = scene
+    let time = shop
         .run("UPDATE orders SET state = 'kept' WHERE id = 1")
         .await;
 
-    let world = &mut scene.followed.world;
+    let system = &mut shop.followed.system;
     let request = v1::SubmitRestoreRequest {
-        target: world.target(),
-        ..world.cluster.restore_request(&time.to_string(), "copy")
+        target: system.target(),
+        ..system.cluster.restore_request(&time.to_string(), "copy")
     };
-    let refused = world.cluster.client().submit_restore(request).await;
+    let refused = system.cluster.client().submit_restore(request).await;
     assert_eq!(
         refused.expect_err("a gap").code,
         holdfast_types::ErrorCode::NotCovered
     );
     let request = v1::SubmitBackupRequest {
         source: crate::exactness::cluster::SOURCE.to_owned(),
-        target: world.target(),
-        ..world.cluster.backup_request(true, false)
+        target: system.target(),
+        ..system.cluster.backup_request(true, false)
     };
-    let backup = world.cluster.client().submit_backup(request).await;
+    let backup = system.cluster.client().submit_backup(request).await;
     let job = backup.expect("a backup").job;
-    let job = world.cluster.until_over(job, "failed").await;
+    let job = system.cluster.until_over(job, "failed").await;
     assert_eq!(job.error.expect("an error").code, "history-gone");
 }
 

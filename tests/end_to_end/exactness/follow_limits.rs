@@ -155,14 +155,14 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
     let store = Seaweed::shared();
     let network = Proxy::start(store.port()).await;
     let endpoint = format!("http://127.0.0.1:{}", network.port());
-    let mut scene = FollowedServer::prepare(Options::default(), 2).await;
-    scene.collection = store.uri_at(&endpoint, &store.bucket(), "");
-    let passphrase = scene.cluster.directory().join("passphrase");
+    let mut shop = FollowedServer::prepare(Options::default(), 2).await;
+    shop.collection = store.uri_at(&endpoint, &store.bucket(), "");
+    let passphrase = shop.cluster.directory().join("passphrase");
     fs::write(&passphrase, "correct horse battery staple").expect("a file");
-    scene.key = vec![format!("--passphrase-file={}", passphrase.display())];
-    let mut scene = scene.follow().await;
-    let server = &scene.server;
-    let busy = &scene.databases[0];
+    shop.key = vec![format!("--passphrase-file={}", passphrase.display())];
+    let mut shop = shop.follow().await;
+    let server = &shop.server;
+    let busy = &shop.databases[0];
 
     // Requests now hang, which is the hardest outage to notice.
     network.lead_nowhere();
@@ -179,12 +179,7 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
     ] {
         server.psql(busy, sql);
         let is_spooled = are_all_spooled(clock(server));
-        jobs.push(
-            scene
-                .cluster
-                .until(scene.job, "it spools", is_spooled)
-                .await,
-        );
+        jobs.push(shop.cluster.until(shop.job, "it spools", is_spooled).await);
     }
     let first = &jobs[0].followed[0];
     let last = &jobs[2].followed[0];
@@ -193,7 +188,7 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
     let slot = format!("{SLOT} AND database = '{busy}'");
     let is_behind = format!("SELECT ({slot})::pg_lsn <= '{}'", first.position);
     assert_eq!(server.psql("postgres", &is_behind), "t");
-    let files = scene.spool_files();
+    let files = shop.spool_files();
     assert_eq!(files.len(), 2, "one for each database");
     assert!(files.iter().all(|file| Envelope::looks_sealed(file)));
 
@@ -205,30 +200,30 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
     let spooled = spooled.min().flatten().expect("a time");
     server.kill();
     let has_noticed = |status: &str| status.contains("has stopped reading");
-    scene.until_status("the server is lost", has_noticed).await;
+    shop.until_status("the server is lost", has_noticed).await;
     network.lead_to(store.port());
-    scene.reach(spooled).await;
-    let is_freed = || async { scene.spool_files().is_empty().then_some(()) };
+    shop.reach(spooled).await;
+    let is_freed = || async { shop.spool_files().is_empty().then_some(()) };
     eventually("the spool is freed", is_freed).await;
 
-    scene.cluster.workers[0].kill();
-    scene.cluster.coordinators[0].kill();
-    let other = scene.restore_latest();
-    assert_eq!(other.psql(&scene.databases[0], NOTES), expected);
+    shop.cluster.workers[0].kill();
+    shop.cluster.coordinators[0].kill();
+    let other = shop.restore_latest();
+    assert_eq!(other.psql(&shop.databases[0], NOTES), expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn a_huge_transaction_needs_little_memory_and_stalls_no_other_database() {
     const MIB: u64 = 320;
-    let scene = FollowedServer::prepare(Options::default(), 2).await;
-    let huge = scene.databases[0].clone();
-    let small = scene.databases[1].clone();
+    let shop = FollowedServer::prepare(Options::default(), 2).await;
+    let huge = shop.databases[0].clone();
+    let small = shop.databases[1].clone();
     let seed = "INSERT INTO notes VALUES (0, 'new', repeat('x', 1 << 20))";
-    scene.server.psql(&huge, seed);
-    let scene = scene.follow().await;
-    let server = &scene.server;
-    let before = scene.peak_memory();
+    shop.server.psql(&huge, seed);
+    let shop = shop.follow().await;
+    let server = &shop.server;
+    let before = shop.peak_memory();
 
     // The server copies the compressed value, but sends each copy in full.
     let copies = format!("SELECT n, state, body FROM notes, generate_series(1, {MIB}) n");
@@ -236,15 +231,15 @@ async fn a_huge_transaction_needs_little_memory_and_stalls_no_other_database() {
     let committed = clock(server);
     eventually("the transaction is collected", || async {
         server.psql(&small, "INSERT INTO notes SELECT count(*) FROM notes");
-        let job = scene.cluster.client().get_job(scene.job).await.ok()?;
+        let job = shop.cluster.client().get_job(shop.job).await.ok()?;
         has_reached(&job, committed).then_some(())
     })
     .await;
-    let growth = scene.peak_memory() - before;
+    let growth = shop.peak_memory() - before;
     assert!(growth < MIB / 2, "the worker grew by {growth} MiB");
 
     // A task numbers the objects of all its databases in one sequence.
-    let segments = segments_in(&scene.collection);
+    let segments = segments_in(&shop.collection);
     let log_of = |file: &Path| file.ancestors().nth(2).expect("a directory").to_owned();
     let parts_of = |log: &Path| fs::read_dir(log.join("data")).expect("parts").count();
     let logs = segments.iter().map(|(_, file)| log_of(file));
@@ -271,7 +266,7 @@ async fn a_huge_transaction_needs_little_memory_and_stalls_no_other_database() {
         others.iter().any(|other| during.contains(other)),
         "{others:?}"
     );
-    scene.assert_restorable().await;
+    shop.assert_restorable().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -279,8 +274,8 @@ async fn a_huge_transaction_needs_little_memory_and_stalls_no_other_database() {
 async fn the_slots_of_quiet_databases_pass_the_wal_of_another() {
     // One database is streamed, and the other is read through SQL.
     let options = Options::default().set("max_wal_senders", "4");
-    let scene = FollowedServer::prepare(options, 2).await.follow().await;
-    let server = &scene.server;
+    let shop = FollowedServer::prepare(options, 2).await.follow().await;
+    let server = &shop.server;
     let noise = "CREATE TABLE noise AS SELECT generate_series(1, 10000)";
     server.psql("postgres", noise);
     let end = server.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
@@ -297,46 +292,46 @@ async fn the_slots_of_quiet_databases_pass_the_wal_of_another() {
 #[ignore = "long"]
 async fn more_databases_than_wal_senders_are_all_followed() {
     let options = Options::default().set("max_wal_senders", "5");
-    let scene = FollowedServer::prepare(options, 6).await.follow().await;
+    let shop = FollowedServer::prepare(options, 6).await.follow().await;
     let write = |id: u32| {
-        for database in &scene.databases {
+        for database in &shop.databases {
             let sql = format!("INSERT INTO notes VALUES ({id}, 'new', '{database}')");
-            scene.server.psql(database, &sql);
+            shop.server.psql(database, &sql);
         }
     };
     write(1);
-    scene.catch_up().await;
+    shop.catch_up().await;
     // A WAL sender that is just ending may have been counted.
-    let streams = scene.server.psql("postgres", STREAMS);
+    let streams = shop.server.psql("postgres", STREAMS);
     assert!(["1", "2"].contains(&streams.as_str()), "{streams}");
     // The backup's snapshots need the spare WAL senders.
-    scene.back_up(&["--append"]);
+    shop.back_up(&["--append"]);
     write(2);
-    scene.assert_restorable().await;
+    shop.assert_restorable().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn unchanged_toast_values_come_from_any_layer_or_segment() {
-    let scene = FollowedServer::prepare(Options::default(), 1).await;
-    let database = scene.databases[0].clone();
+    let shop = FollowedServer::prepare(Options::default(), 1).await;
+    let database = shop.databases[0].clone();
     let insert = |id: u32| format!("INSERT INTO notes VALUES ({id}, 'new', repeat('{id}', 9000))");
     let external = "ALTER TABLE notes ALTER body SET STORAGE EXTERNAL";
     let sql = format!("{external}; {}; {}; {}", insert(1), insert(2), insert(3));
-    scene.server.psql(&database, &sql);
-    let scene = scene.follow().await;
-    let write = |sql: &str| scene.server.psql(&database, sql);
+    shop.server.psql(&database, &sql);
+    let shop = shop.follow().await;
+    let write = |sql: &str| shop.server.psql(&database, sql);
 
     // The incremental gets one value that it lacks, one that is replaced and one that is new.
     write("UPDATE notes SET state = 'paid' WHERE id = 2");
     write("UPDATE notes SET body = repeat('y', 9000) WHERE id = 3");
     write(&insert(4));
-    scene.catch_up().await;
-    scene.back_up(&["--append"]);
+    shop.catch_up().await;
+    shop.back_up(&["--append"]);
     write(&insert(5));
-    scene.catch_up().await;
+    shop.catch_up().await;
     write("UPDATE notes SET state = 'sent'");
-    scene.catch_up().await;
+    shop.catch_up().await;
     write("UPDATE notes SET id = id + 10");
-    scene.assert_restorable().await;
+    shop.assert_restorable().await;
 }

@@ -8,7 +8,7 @@ use holdfast_types::{Millis, Timestamp};
 
 use crate::exactness::cluster::SOURCE;
 use crate::exactness::follow::{clock, segments_in, take_full};
-use crate::exactness::follow_scene::Scene;
+use crate::exactness::followed_database::FollowedDatabase;
 use crate::exactness::truth::Truth;
 
 const NOTES: &str = "CREATE TABLE notes (line text); INSERT INTO notes VALUES ('a'), ('a'), ('b')";
@@ -20,29 +20,28 @@ async fn a_point_has_what_the_log_lacks_and_is_never_later_than_asked() {
         "{NOTES}; CREATE UNLOGGED TABLE cache (id int PRIMARY KEY); CREATE TABLE nothing ();
          SELECT lo_from_bytea(70000, 'old'), lo_from_bytea(70001, 'gone')"
     );
-    let mut scene = Scene::new(&more).await;
+    let mut shop = FollowedDatabase::new(&more).await;
     let sql = "UPDATE notes SET line = 'c' WHERE line = 'b'; INSERT INTO cache VALUES (1);
                INSERT INTO nothing DEFAULT VALUES; INSERT INTO orders (state) VALUES ('late');
                SELECT lo_put(70000, 5000, 'new'), lo_unlink(70001), lo_create(70002)";
-    let point = scene.run_to_point(sql).await;
-    let server = scene.server;
-    let want = Truth::read(scene.server, &scene.database);
-    scene
-        .run_to_point("DELETE FROM notes; DELETE FROM orders")
+    let point = shop.run_to_point(sql).await;
+    let server = shop.server;
+    let want = Truth::read(shop.server, &shop.database);
+    shop.run_to_point("DELETE FROM notes; DELETE FROM orders")
         .await;
 
     // The time of a point is exact, and any other time is not.
-    let copy = scene.restore(point, &[]).await.expect("a restore");
+    let copy = shop.restore(point, &[]).await.expect("a restore");
     want.assert_is(&Truth::read(server, &copy), "the point");
     assert_eq!(server.psql(&copy, "SELECT nextval('orders_id_seq')"), "5");
     let later = point.plus(Millis(1));
-    let refusal = scene.refusal(later, &[], "public.notes").await;
+    let refusal = shop.refusal(later, &[], "public.notes").await;
     assert!(
         refusal.hint.contains(&format!("AS OF {point},")),
         "{refusal:?}"
     );
 
-    let (copy, job) = scene.run_restore(later, &["notes"], false).await;
+    let (copy, job) = shop.run_restore(later, &["notes"], false).await;
     assert_eq!(server.psql(&copy, LINES), "aac");
     let note = format!("the complete point of {point}, which is 0.001 s earlier");
     assert!(job.notes.iter().any(|it| it.contains(&note)), "{job:?}");
@@ -52,43 +51,43 @@ async fn a_point_has_what_the_log_lacks_and_is_never_later_than_asked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer() {
-    let mut scene = Scene::new(NOTES).await;
-    scene.run_to_point("INSERT INTO notes VALUES ('c')").await;
-    let locker = connect(scene.server, &scene.database).await;
+    let mut shop = FollowedDatabase::new(NOTES).await;
+    shop.run_to_point("INSERT INTO notes VALUES ('c')").await;
+    let locker = connect(shop.server, &shop.database).await;
     locker
         .batch_execute("BEGIN; LOCK notes")
         .await
         .expect("a lock");
-    scene.run("INSERT INTO victims VALUES (1)").await;
+    shop.run("INSERT INTO victims VALUES (1)").await;
     let is_named =
         |it: &v1::FollowedDatabase| it.hindrance.contains("notes") && it.hindrance.contains("lock");
-    let database = scene.followed.until("a hindrance", is_named).await;
+    let database = shop.followed.until("a hindrance", is_named).await;
     let point: Timestamp = database.complete_until.parse().expect("a time");
     let time = point.plus(Millis(1500));
-    scene.followed.reach(time).await;
+    shop.followed.reach(time).await;
 
-    let (_, job) = scene.run_restore(time, &[], false).await;
+    let (_, job) = shop.run_restore(time, &[], false).await;
     let hint = job.error.expect("it is too old").hint;
     assert!(hint.contains(&format!("AS OF {point},")), "{hint}");
-    let (copy, job) = scene.run_restore("latest", &[], false).await;
-    assert_eq!(scene.server.psql(&copy, LINES), "aabc");
+    let (copy, job) = shop.run_restore("latest", &[], false).await;
+    assert_eq!(shop.server.psql(&copy, LINES), "aabc");
     assert!(
         job.problems.concat().contains(&point.to_string()),
         "{job:?}"
     );
 
     locker.batch_execute("COMMIT").await.expect("a commit");
-    scene
-        .followed
+    shop.followed
         .until("no hindrance", |it| it.hindrance.is_empty())
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_partition_that_leaves_no_trace_is_never_silently_missing() {
-    let mut scene = Scene::new("").await;
-    scene.run_to_point("INSERT INTO events VALUES (1)").await;
-    let writer = connect(scene.server, &scene.database).await;
+    let mut shop = FollowedDatabase::new("").await;
+    shop.run_to_point("INSERT INTO events VALUES (1)").await;
+    let writer = connect(shop.server, &shop.database).await;
     // The log has none of its rows, and hardly any description has the table.
     let sql = "CREATE TABLE events_1 (id int PRIMARY KEY); INSERT INTO events_1 VALUES (15);
                ALTER TABLE events ATTACH PARTITION events_1 FOR VALUES FROM (10) TO (20)";
@@ -100,22 +99,22 @@ async fn a_partition_that_leaves_no_trace_is_never_silently_missing() {
         .await
         .expect("a commit");
     let time = Timestamp::from_micros(micros.unsigned_abs());
-    scene.followed.reach(time).await;
-    let refusal = scene.restore(time, &["events"]).await.expect_err("unknown");
+    shop.followed.reach(time).await;
+    let refusal = shop.restore(time, &["events"]).await.expect_err("unknown");
     assert!(refusal.message.contains("public.events"), "{refusal:?}");
-    scene
-        .restore(time, &["orders"])
+    shop.restore(time, &["orders"])
         .await
         .expect("it has no partitions");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_point_carries_an_altered_table_without_reading_it() {
     let more = "CREATE TABLE large (junk int, id int PRIMARY KEY, v text);
                 INSERT INTO large SELECT 0, i, md5(i::text) FROM generate_series(1, 20000) i";
-    let mut scene = Scene::new(more).await;
+    let mut shop = FollowedDatabase::new(more).await;
     // An open writer keeps the automatic incremental from ending.
-    let writer = connect(scene.server, "postgres").await;
+    let writer = connect(shop.server, "postgres").await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     writer.batch_execute(begin).await.expect("a transaction");
     for ddl in ["ADD n int DEFAULT 7", "RENAME n TO m", "DROP junk"] {
@@ -123,12 +122,12 @@ async fn a_point_carries_an_altered_table_without_reading_it() {
             "UPDATE large SET v = v || '.' WHERE id % 999 = 0; ALTER TABLE large {ddl};
              UPDATE large SET id = -id WHERE id % 2999 = 0; DELETE FROM large WHERE id = (SELECT max(id) FROM large)"
         );
-        let point = scene.run_to_point(&sql).await;
-        let want = Truth::read(scene.server, &scene.database);
-        let copy = scene.restore(point, &[]).await.expect("a restore");
-        want.assert_is(&Truth::read(scene.server, &copy), ddl);
+        let point = shop.run_to_point(&sql).await;
+        let want = Truth::read(shop.server, &shop.database);
+        let copy = shop.restore(point, &[]).await.expect("a restore");
+        want.assert_is(&Truth::read(shop.server, &copy), ddl);
     }
-    let collection = scene.followed.world.cluster.collection();
+    let collection = shop.followed.system.cluster.collection();
     let (_, segment) = segments_in(&collection).pop().expect("a segment");
     let data = segment.ancestors().nth(2).expect("its log").join("data");
     let files = data.read_dir().expect("objects").flatten();
@@ -139,22 +138,22 @@ async fn a_point_carries_an_altered_table_without_reading_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_table_that_loses_its_key_leaves_the_publication_and_is_scanned() {
-    let mut scene = Scene::with("", &[("publication", "true")]).await;
-    scene
-        .run_to_point("ALTER TABLE orders DROP CONSTRAINT orders_pkey")
+    let mut shop = FollowedDatabase::with("", &[("publication", "true")]).await;
+    shop.run_to_point("ALTER TABLE orders DROP CONSTRAINT orders_pkey")
         .await;
-    let point = scene.run_to_point("UPDATE orders SET state = 'paid'").await;
-    let want = Truth::read(scene.server, &scene.database);
-    let copy = scene.restore(point, &[]).await.expect("a restore");
-    want.assert_is(&Truth::read(scene.server, &copy), "the point");
+    let point = shop.run_to_point("UPDATE orders SET state = 'paid'").await;
+    let want = Truth::read(shop.server, &shop.database);
+    let copy = shop.restore(point, &[]).await.expect("a restore");
+    want.assert_is(&Truth::read(shop.server, &copy), "the point");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_sums_of_a_point_show_that_the_log_lost_a_row() {
-    let mut scene = Scene::new(NOTES).await;
-    let point = scene.run_to_point("INSERT INTO victims VALUES (1)").await;
-    for (_, path) in segments_in(&scene.followed.world.cluster.collection()) {
+    let mut shop = FollowedDatabase::new(NOTES).await;
+    let point = shop.run_to_point("INSERT INTO victims VALUES (1)").await;
+    for (_, path) in segments_in(&shop.followed.system.cluster.collection()) {
         let file = std::fs::read(&path).expect("a file").into();
         let content = CatalogFile::decode(&file).expect("its content");
         let mut segment = Segment::decode(&content).expect("a segment");
@@ -163,25 +162,23 @@ async fn the_sums_of_a_point_show_that_the_log_lost_a_row() {
             std::fs::write(path, file.expect("a file").bytes).expect("written");
         }
     }
-    let (_, job) = scene.run_restore(point, &[], false).await;
+    let (_, job) = shop.run_restore(point, &[], false).await;
     let expected = "table public.victims has 0 rows, but the server had 1";
     assert!(job.problems.concat().contains(expected), "{job:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_crash_of_the_server_empties_unlogged_tables_in_later_points() {
     let more = "CREATE UNLOGGED TABLE cache AS SELECT md5(i::text) FROM generate_series(1, 900) i";
-    let mut scene = Scene::new(more).await;
-    let before = scene.run_to_point("INSERT INTO cache VALUES ('x')").await;
-    scene.server.kill();
-    scene.server.launch();
-    let after = scene.run_to_point("INSERT INTO cache VALUES ('y')").await;
+    let mut shop = FollowedDatabase::new(more).await;
+    let before = shop.run_to_point("INSERT INTO cache VALUES ('x')").await;
+    shop.server.kill();
+    shop.server.launch();
+    let after = shop.run_to_point("INSERT INTO cache VALUES ('y')").await;
     for (time, count) in [(before, "901"), (after, "1")] {
-        let copy = scene.restore(time, &[]).await.expect("a restore");
-        assert_eq!(
-            scene.server.psql(&copy, "SELECT count(*) FROM cache"),
-            count
-        );
+        let copy = shop.restore(time, &[]).await.expect("a restore");
+        assert_eq!(shop.server.psql(&copy, "SELECT count(*) FROM cache"), count);
     }
 }
 
@@ -193,73 +190,70 @@ async fn rows_of_a_point_keep_their_encoding() {
         "CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0",
     );
     let more = "CREATE TABLE U&\"\\00e9t\\00e9\" (line text)";
-    let mut scene = Scene::on(server, "latin".to_owned(), more, &[]).await;
-    let point = scene
+    let mut shop = FollowedDatabase::on(server, "latin".to_owned(), more, &[]).await;
+    let point = shop
         .run_to_point("INSERT INTO U&\"\\00e9t\\00e9\" VALUES (chr(252))")
         .await;
-    let copy = scene.restore(point, &[]).await.expect("a restore");
+    let copy = shop.restore(point, &[]).await.expect("a restore");
     let sql = "SELECT line::bytea FROM U&\"\\00e9t\\00e9\"";
     assert_eq!(server.psql(&copy, sql), "\\xfc");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_table_without_a_key_comes_back_from_its_last_point() {
-    let mut scene = Scene::new(NOTES).await;
-    scene.run_to_point("INSERT INTO notes VALUES ('c')").await;
-    scene.run("DROP TABLE notes").await;
-    scene.automatic_layer().await;
-    let copy = scene.restore("", &["notes"]).await.expect("a restore");
-    assert_eq!(scene.server.psql(&copy, LINES), "aabc");
+    let mut shop = FollowedDatabase::new(NOTES).await;
+    shop.run_to_point("INSERT INTO notes VALUES ('c')").await;
+    shop.run("DROP TABLE notes").await;
+    shop.automatic_layer().await;
+    let copy = shop.restore("", &["notes"]).await.expect("a restore");
+    assert_eq!(shop.server.psql(&copy, LINES), "aabc");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_point_is_named_while_a_new_full_takes_over() {
-    let scene = Scene::new(NOTES).await;
-    let world = &scene.followed.world;
-    let client = world.cluster.client();
-    let job = scene.followed.job.to_string();
-    world.cluster.command(&["job", "pause", &job]).assert_ok();
+    let shop = FollowedDatabase::new(NOTES).await;
+    let system = &shop.followed.system;
+    let client = system.cluster.client();
+    let job = shop.followed.job.to_string();
+    system.cluster.command(&["job", "pause", &job]).assert_ok();
     let request = v1::CreatePointRequest {
         name: "before-deploy".to_owned(),
         source: SOURCE.to_owned(),
         ..v1::CreatePointRequest::default()
     };
-    let taking = take_full(world, Millis(1000), &[]);
+    let taking = take_full(system, Millis(1000), &[]);
     let (named, ()) = tokio::join!(client.create_point(request), taking);
     assert_eq!(named.expect("a point").points.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_named_point_has_what_preceded_its_request() {
-    let mut scene = Scene::new(NOTES).await;
-    let server = scene.server;
-    let collection = scene.followed.world.cluster.collection();
-    server.psql(&scene.database, "INSERT INTO notes VALUES ('c')");
+    let mut shop = FollowedDatabase::new(NOTES).await;
+    let server = shop.server;
+    let collection = shop.followed.system.cluster.collection();
+    server.psql(&shop.database, "INSERT INTO notes VALUES ('c')");
     let request = v1::CreatePointRequest {
         name: "Before-Deploy".to_owned(),
         source: SOURCE.to_owned(),
         ..v1::CreatePointRequest::default()
     };
-    let client = scene.followed.world.cluster.client();
+    let client = shop.followed.system.cluster.client();
     let named = client.create_point(request).await.expect("a point");
     assert_eq!(named.points[0].name, "before-deploy");
 
     // Another process needs only the collection.
     server.psql(
-        &scene.database,
+        &shop.database,
         "ALTER TABLE notes ADD n int; INSERT INTO notes VALUES ('d')",
     );
     let output = run(&["point", "create", "after", &collection, "--local"]);
     assert_eq!(output.code, 0, "{}", output.stderr);
-    server.psql(&scene.database, "DROP TABLE notes");
+    server.psql(&shop.database, "DROP TABLE notes");
     let listed = run(&["point", "list", &collection, "--local"]).stdout;
     let names = listed.lines().filter_map(|line| line.split(' ').next());
     assert_eq!(Vec::from_iter(names), ["POINT", "before-deploy", "after"]);
 
-    let copy = scene
-        .restore("before-deploy", &[])
-        .await
-        .expect("a restore");
+    let copy = shop.restore("before-deploy", &[]).await.expect("a restore");
     assert_eq!(server.psql(&copy, LINES), "aabc");
     let restore = |name| {
         run(&[
@@ -287,38 +281,38 @@ async fn a_named_point_has_what_preceded_its_request() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_migration_of_two_tables_is_never_the_victim_of_a_point() {
     let more = "CREATE TABLE a AS SELECT generate_series(1, 20000) n; CREATE TABLE b AS TABLE a";
-    let scene = Scene::with(more, &[("point_budget", "100%")]).await;
-    let client = connect(scene.server, &scene.database).await;
-    let until = clock(scene.server).plus(Millis(4000));
+    let shop = FollowedDatabase::with(more, &[("point_budget", "100%")]).await;
+    let client = connect(shop.server, &shop.database).await;
+    let until = clock(shop.server).plus(Millis(4000));
     eventually("the deploy ends", || async {
         let sql =
             "BEGIN; ALTER TABLE b ADD c int; SELECT pg_sleep(0.1); ALTER TABLE a ADD c int; COMMIT;
                    BEGIN; ALTER TABLE a DROP c; SELECT pg_sleep(0.1); ALTER TABLE b DROP c; COMMIT";
         client.batch_execute(sql).await.expect("no deadlock");
-        (clock(scene.server) > until).then_some(())
+        (clock(shop.server) > until).then_some(())
     })
     .await;
-    scene.followed.reach_point(clock(scene.server)).await;
+    shop.followed.reach_point(clock(shop.server)).await;
 }
 
 /// The application's statements are those that fail on a published table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_chain_leaves_nothing_in_the_database_and_stores_no_excluded_row() {
     let more = "CREATE TABLE secrets (id int PRIMARY KEY, word text)";
-    let mut scene = Scene::with(more, &[("exclude_tables", "secrets")]).await;
+    let mut shop = FollowedDatabase::with(more, &[("exclude_tables", "secrets")]).await;
     let sql = "INSERT INTO secrets VALUES (1, 'open sesame');
         ALTER TABLE orders REPLICA IDENTITY NOTHING; UPDATE orders SET id = -id; ALTER TABLE orders REPLICA IDENTITY DEFAULT;
         ALTER TABLE victims SET UNLOGGED; INSERT INTO victims VALUES (1); ALTER TABLE victims SET LOGGED";
-    let point = scene.run_to_point(sql).await;
-    let server = scene.server;
-    assert_eq!(server.psql(&scene.database, "TABLE pg_publication"), "");
-    server.psql(&scene.database, "DROP TABLE secrets");
-    let want = Truth::read(server, &scene.database);
-    let copy = scene.restore(point, &[]).await.expect("a restore");
+    let point = shop.run_to_point(sql).await;
+    let server = shop.server;
+    assert_eq!(server.psql(&shop.database, "TABLE pg_publication"), "");
+    server.psql(&shop.database, "DROP TABLE secrets");
+    let want = Truth::read(server, &shop.database);
+    let copy = shop.restore(point, &[]).await.expect("a restore");
     want.assert_is(&Truth::read(server, &copy), "the point");
 
     let mut tails = Vec::new();
-    for (_, path) in segments_in(&scene.followed.world.cluster.collection()) {
+    for (_, path) in segments_in(&shop.followed.system.cluster.collection()) {
         let content = CatalogFile::decode(&std::fs::read(path).expect("a file").into());
         tails.extend(
             Segment::decode(&content.expect("its content"))
@@ -335,13 +329,14 @@ async fn a_chain_leaves_nothing_in_the_database_and_stores_no_excluded_row() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_table_that_logs_its_old_rows_is_exact_between_points() {
     let more = "CREATE TABLE bag AS SELECT i % 2 AS n FROM generate_series(1, 6) i; ALTER TABLE bag REPLICA IDENTITY FULL";
-    let mut scene = Scene::new(more).await;
+    let mut shop = FollowedDatabase::new(more).await;
     let sql = "DELETE FROM bag WHERE ctid = '(0,1)'; UPDATE bag SET n = NULL WHERE ctid = '(0,2)'";
-    let time = scene.run(sql).await;
-    scene.run("DELETE FROM bag").await;
-    let copy = scene.restore(time, &[]).await.expect("no gap");
+    let time = shop.run(sql).await;
+    shop.run("DELETE FROM bag").await;
+    let copy = shop.restore(time, &[]).await.expect("no gap");
     let rows = "SELECT array_agg(n ORDER BY n) FROM bag";
-    assert_eq!(scene.server.psql(&copy, rows), "{0,0,1,1,NULL}");
+    assert_eq!(shop.server.psql(&copy, rows), "{0,0,1,1,NULL}");
 }

@@ -52,6 +52,7 @@ async fn catch_up(server: &Server) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_promoted_standby_that_synchronises_slots_continues_the_chain() {
     let primary = Server::start_alike(Options::of(Version::V17));
     let database = primary.create_database("shop");

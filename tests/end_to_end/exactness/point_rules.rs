@@ -5,7 +5,7 @@ use holdfast_tests::eventually;
 use holdfast_types::Millis;
 
 use crate::exactness::follow::clock;
-use crate::exactness::follow_scene::Scene;
+use crate::exactness::followed_database::FollowedDatabase;
 use crate::exactness::truth::Truth;
 
 const BUDGET: (&str, &str) = ("point_budget", "100%");
@@ -16,11 +16,12 @@ const TABLES: &str = "CREATE TABLE reused AS SELECT i AS n, md5(i::text) FROM ge
     CREATE TABLE nested AS TABLE reused";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_point_sees_reused_addresses_new_files_and_subtransactions() {
-    let mut scene = Scene::with(TABLES, &[BUDGET]).await;
-    let server = scene.server;
-    let database = scene.database.clone();
-    scene.run_to_point("INSERT INTO victims VALUES (1)").await;
+    let mut shop = FollowedDatabase::with(TABLES, &[BUDGET]).await;
+    let server = shop.server;
+    let database = shop.database.clone();
+    shop.run_to_point("INSERT INTO victims VALUES (1)").await;
 
     // Both leave as many rows as before, at the same addresses.
     let writer = connect(server, &database).await;
@@ -35,34 +36,35 @@ async fn a_point_sees_reused_addresses_new_files_and_subtransactions() {
     // A later commit moves the snapshot past the subtransaction, which it does not list as running.
     let open = "BEGIN; INSERT INTO victims VALUES (2); SAVEPOINT s; INSERT INTO nested VALUES (1); RELEASE s";
     writer.batch_execute(open).await.expect("a subtransaction");
-    scene
-        .run_to_point("DELETE FROM sorted WHERE n = 1; DELETE FROM nested WHERE n = 1")
+    shop.run_to_point("DELETE FROM sorted WHERE n = 1; DELETE FROM nested WHERE n = 1")
         .await;
     writer.batch_execute("COMMIT").await.expect("a commit");
 
-    let point = scene.followed.reach_point(clock(server)).await;
-    let copy = scene.restore(point, &[]).await.expect("a restore");
+    let point = shop.followed.reach_point(clock(server)).await;
+    let copy = shop.restore(point, &[]).await.expect("a restore");
     Truth::read(server, &database).assert_is(&Truth::read(server, &copy), "the point");
 }
 
 /// Each transaction adds a row to a table of the log, and one to a scanned table.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_point_has_the_unflushed_commits_that_it_sees_in_a_later_epoch() {
     let server = Server::start_alike(Options::default()).keep_for_test();
     server.stop();
     server.run_on_data("pg_resetwal", &["--epoch", "3"]);
     server.launch();
     let database = server.create_database("shop");
-    let mut scene = Scene::on(server, database, "CREATE TABLE loose (id int)", &[BUDGET]).await;
-    let writer = connect(server, &scene.database).await;
+    let mut shop =
+        FollowedDatabase::on(server, database, "CREATE TABLE loose (id int)", &[BUDGET]).await;
+    let writer = connect(server, &shop.database).await;
     let writing = writer.batch_execute(
         "DO $$ BEGIN SET synchronous_commit = off; FOR i IN 1..1e9 LOOP
            INSERT INTO victims VALUES (i); INSERT INTO loose VALUES (i); COMMIT; PERFORM pg_sleep(i % 2 * 0.001);
          END LOOP; END $$",
     );
     let reaching = async {
-        let first = scene.followed.reach_point(clock(server)).await;
-        scene.followed.reach_point(first.plus(Millis(1))).await
+        let first = shop.followed.reach_point(clock(server)).await;
+        shop.followed.reach_point(first.plus(Millis(1))).await
     };
     let point = tokio::select! {
         point = reaching => point,
@@ -72,20 +74,21 @@ async fn a_point_has_the_unflushed_commits_that_it_sees_in_a_later_epoch() {
         "postgres",
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE 'DO %'",
     );
-    let copy = scene.restore(point, &[]).await.expect("a restore");
+    let copy = shop.restore(point, &[]).await.expect("a restore");
     let count = |table: &str| server.psql(&copy, &format!("SELECT count(*) FROM {table}"));
     assert_eq!(count("victims"), count("loose"));
     assert_ne!(count("loose"), "0");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_table_that_is_rewritten_after_the_snapshot_is_not_read_as_empty() {
     // A point waits for a lock for a tenth of this.
     let server =
         Server::start_alike(Options::default().set("deadlock_timeout", "60s")).keep_for_test();
     let database = server.create_database("shop");
-    let mut scene = Scene::on(server, database.clone(), TABLES, &[BUDGET]).await;
-    scene.followed.reach_point(clock(server)).await;
+    let mut shop = FollowedDatabase::on(server, database.clone(), TABLES, &[BUDGET]).await;
+    shop.followed.reach_point(clock(server)).await;
     let holder = connect(server, &database).await;
     holder
         .batch_execute("BEGIN; LOCK reused")
@@ -103,9 +106,9 @@ async fn a_table_that_is_rewritten_after_the_snapshot_is_not_read_as_empty() {
         "BEGIN; TRUNCATE nested; INSERT INTO nested TABLE sorted; COMMIT",
     );
     holder.batch_execute("COMMIT").await.expect("an end");
-    scene.followed.reach_point(clock(server)).await;
+    shop.followed.reach_point(clock(server)).await;
 
-    let (copy, job) = scene.run_restore(time, &[], false).await;
+    let (copy, job) = shop.run_restore(time, &[], false).await;
     match job.error {
         None => assert_eq!(server.psql(&copy, "SELECT count(*) FROM nested"), "900"),
         Some(refusal) => assert!(refusal.hint.contains("restore AS OF"), "{refusal:?}"),
@@ -114,30 +117,32 @@ async fn a_table_that_is_rewritten_after_the_snapshot_is_not_read_as_empty() {
 
 /// The log names columns but does not number them, so these changes look alike before and after.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_column_that_replaces_its_namesake_does_not_get_its_values() {
     // An altered table is copied if it is small.
     let table = "CREATE TABLE twice (id int PRIMARY KEY, n int); INSERT INTO twice SELECT generate_series(1, 50000), 1";
-    let mut scene = Scene::with(table, &[BUDGET]).await;
-    let writer = connect(scene.server, "postgres").await;
+    let mut shop = FollowedDatabase::with(table, &[BUDGET]).await;
+    let writer = connect(shop.server, "postgres").await;
     // An open writer keeps the automatic incremental from ending.
     writer
         .batch_execute("BEGIN; SELECT pg_current_xact_id()")
         .await
         .expect("a transaction");
     let sql = "UPDATE twice SET n = 9 WHERE id = 1; ALTER TABLE twice DROP n; ALTER TABLE twice ADD n int DEFAULT 7";
-    let point = scene.run_to_point(sql).await;
-    let copy = scene.restore(point, &[]).await.expect("a restore");
+    let point = shop.run_to_point(sql).await;
+    let copy = shop.restore(point, &[]).await.expect("a restore");
     assert_eq!(
-        scene.server.psql(&copy, "SELECT sum(n) FROM twice"),
+        shop.server.psql(&copy, "SELECT sum(n) FROM twice"),
         "350000"
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_row_that_was_written_before_its_table_was_published_is_not_lost() {
-    let mut scene = Scene::with("", &[BUDGET, ("publication", "true")]).await;
-    let server = scene.server;
-    let database = scene.database.clone();
+    let mut shop = FollowedDatabase::with("", &[BUDGET, ("publication", "true")]).await;
+    let server = shop.server;
+    let database = shop.database.clone();
     let writer = connect(server, &database).await;
     let create =
         "CREATE TABLE fresh (id int PRIMARY KEY); COMMIT; BEGIN; INSERT INTO fresh VALUES (1)";
@@ -148,17 +153,18 @@ async fn a_row_that_was_written_before_its_table_was_published_is_not_lost() {
             (server.psql(&database, is_published) == "1").then_some(())
         })
         .await;
-        scene.followed.reach_point(clock(server)).await;
+        shop.followed.reach_point(clock(server)).await;
         writer.batch_execute("COMMIT").await.expect("a commit");
     };
-    tokio::join!(scene.followed.append(), publishing);
-    let point = scene.run_to_point("INSERT INTO fresh VALUES (2)").await;
-    let copy = scene.restore(point, &[]).await.expect("a restore");
+    tokio::join!(shop.followed.append(), publishing);
+    let point = shop.run_to_point("INSERT INTO fresh VALUES (2)").await;
+    let copy = shop.restore(point, &[]).await.expect("a restore");
     assert_eq!(server.psql(&copy, "SELECT sum(id) FROM fresh"), "3");
 }
 
 /// The log does not show that a table had no replica identity while its keys were updated.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_new_file_does_not_excuse_hidden_updates_of_keys() {
     const NAMES: [&str; 3] = ["vacuumed", "truncated_first", "truncated_last"];
     // The first row's key is a TOAST value.
@@ -179,9 +185,9 @@ async fn a_new_file_does_not_excuse_hidden_updates_of_keys() {
         let columns = "id int, name text, PRIMARY KEY (name, id)";
         format!("CREATE TABLE {table} ({columns}); {}", fill(table))
     };
-    let mut scene = Scene::with(&NAMES.map(create).join(";"), &[BUDGET]).await;
-    let server = scene.server;
-    let database = scene.database.clone();
+    let mut shop = FollowedDatabase::with(&NAMES.map(create).join(";"), &[BUDGET]).await;
+    let server = shop.server;
+    let database = shop.database.clone();
     let holder = connect(server, "postgres").await;
     // An open writer keeps the automatic incremental from ending.
     let open = "BEGIN; SELECT pg_current_xact_id()";
@@ -189,13 +195,13 @@ async fn a_new_file_does_not_excuse_hidden_updates_of_keys() {
 
     server.psql(&database, "VACUUM FULL vacuumed");
     server.psql(&database, &refill("truncated_first"));
-    scene.followed.reach_point(clock(server)).await;
+    shop.followed.reach_point(clock(server)).await;
     server.psql(&database, &hide("vacuumed", 2));
     server.psql(&database, &hide("truncated_first", 2));
     let at_once = [hide("truncated_last", 1), refill("truncated_last")];
-    let point = scene.run_to_point(&at_once.join(";")).await;
+    let point = shop.run_to_point(&at_once.join(";")).await;
 
-    let (copy, job) = scene.run_restore(point, &[], true).await;
+    let (copy, job) = shop.run_restore(point, &[], true).await;
     assert_eq!((job.error, job.problems), (None, Vec::new()));
     Truth::read(server, &database).assert_is(&Truth::read(server, &copy), "the point");
 }

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use crate::exactness::follow::clock;
-use crate::exactness::follow_scene::{SCHEMA, Scene};
+use crate::exactness::followed_database::{FollowedDatabase, SCHEMA};
 use crate::exactness::scripts::{self, Writers};
 use crate::exactness::seeds;
 use crate::exactness::truth::Truth;
@@ -16,6 +16,7 @@ use crate::exactness::truth::Truth;
 const INSTANTS: usize = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn complete_points_are_exact_whatever_is_killed() {
     for seed in seeds() {
         compare_with_steps(seed).await;
@@ -30,11 +31,11 @@ async fn compare_with_steps(seed: u64) {
     scripts::create(server, &database);
     let publication = (seed % 4 == 3).to_string();
     let options = [("point_budget", "100%"), ("publication", &publication)];
-    let mut scene = Scene::on(server, database, "", &options).await;
-    let writers = Writers::start(server, &scene.database, seed);
+    let mut shop = FollowedDatabase::on(server, database, "", &options).await;
+    let writers = Writers::start(server, &shop.database, seed);
     let mut instants = Vec::new();
     for number in 0..INSTANTS {
-        let reaching = scene.followed.reach_point(clock(server).plus(Millis(1000)));
+        let reaching = shop.followed.reach_point(clock(server).plus(Millis(1000)));
         let point = writers.let_happen(reaching).await;
         instants.push(if number % 2 == 0 {
             point
@@ -42,21 +43,21 @@ async fn compare_with_steps(seed: u64) {
             clock(server)
         });
         if number % 2 == 1 {
-            scene.followed.kill_something(&mut random).await;
+            shop.followed.kill_something(&mut random).await;
         }
     }
     let scripts = writers.stop().await;
-    scene.followed.reach_point(clock(server)).await;
+    shop.followed.reach_point(clock(server)).await;
 
     let mut points = 0;
     for instant in instants {
-        let (mut copy, mut job) = scene.run_restore(instant, &[], false).await;
+        let (mut copy, mut job) = shop.run_restore(instant, &[], false).await;
         if let Some(refusal) = &job.error {
             // No state lies within the recovery point. The one that the hint names must be restorable.
             let hint = refusal.hint.split_once("restore AS OF ");
             let time = hint.and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
             let time: Timestamp = time.unwrap_or_else(|| panic!("seed {seed}: {refusal:?}"));
-            (copy, job) = scene.run_restore(time, &[], false).await;
+            (copy, job) = shop.run_restore(time, &[], false).await;
         }
         assert_eq!(
             (&job.error, &job.problems),
@@ -86,15 +87,15 @@ async fn compare_with_steps(seed: u64) {
         if is_failover {
             assert_eq!(server.psql("postgres", "SELECT pg_promote()"), "t");
         }
-        let writers = Writers::start(server, &scene.database, seed + 1 + u64::from(is_failover));
+        let writers = Writers::start(server, &shop.database, seed + 1 + u64::from(is_failover));
         writers
-            .let_happen(scene.followed.reach_point(clock(server)))
+            .let_happen(shop.followed.reach_point(clock(server)))
             .await;
         writers.stop().await;
-        scene.followed.reach_point(clock(server)).await;
-        let (copy, job) = scene.run_restore("latest", &[], false).await;
+        shop.followed.reach_point(clock(server)).await;
+        let (copy, job) = shop.run_restore("latest", &[], false).await;
         assert_eq!(job.error, None, "seed {seed}");
         let what = format!("seed {seed}: the latest state, after {event}");
-        Truth::read(server, &scene.database).assert_is(&Truth::read(server, &copy), &what);
+        Truth::read(server, &shop.database).assert_is(&Truth::read(server, &copy), &what);
     }
 }

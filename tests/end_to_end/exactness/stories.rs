@@ -4,7 +4,7 @@
 //! The story has one writer, so the state that is read after each step is the reference.
 
 use holdfast_postgres_testing::Options;
-use holdfast_tests::{Output, Process, eventually, holdfast_binary};
+use holdfast_tests::{Output, Process, ShopServer, eventually, holdfast_binary};
 use holdfast_types::Timestamp;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -12,8 +12,6 @@ use rand::{RngExt, SeedableRng};
 use std::cell::Cell;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-use crate::mishaps::scene::Scene;
 
 const DATABASES: [&str; 2] = ["shop", "bank"];
 
@@ -58,34 +56,33 @@ struct Point {
 }
 
 struct Story {
-    scene: Scene,
+    shop: ShopServer,
     points: Vec<Point>,
     restores: Cell<u32>,
 }
 
 impl Story {
     fn new(skew: i32) -> Self {
-        let scene = Scene::with(
+        let shop = ShopServer::with(
             Options::default().set("max_prepared_transactions", "1"),
             SCHEMA,
         );
-        scene.sql("SELECT pg_replication_origin_create('upstream')");
-        scene
-            .server
+        shop.sql("SELECT pg_replication_origin_create('upstream')");
+        shop.server
             .psql("postgres", "CREATE DATABASE bank TEMPLATE shop");
         let compile =
             format!("echo '{WRONG_CLOCK}' | cc -DSKEW={skew} -shared -fPIC -xc - -o clock.so");
-        scene.types(&compile).assert_ok();
+        shop.types(&compile).assert_ok();
         Self {
-            scene,
+            shop,
             points: Vec::new(),
             restores: Cell::new(0),
         }
     }
 
     async fn follow(&self) -> Process {
-        let directory = &self.scene.directory;
-        let port = self.scene.server.port();
+        let directory = &self.shop.directory;
+        let port = self.shop.server.port();
         let [clock, into, state] = ["clock.so", "c", "follower"].map(|name| directory.path(name));
         let line = format!(
             "LD_PRELOAD={clock} {} backup postgres://postgres@127.0.0.1:{port} INTO {into} --state-dir {state} \
@@ -94,30 +91,30 @@ impl Story {
         );
         let words = line.split(' ').map(String::from).collect();
         let follower = Process::start_binary(Path::new("env"), "follower", directory.root(), words);
-        self.scene.wait_for_logs(DATABASES.len()).await;
+        self.shop.wait_for_logs(DATABASES.len()).await;
         follower
     }
 
     /// Records the present state, and waits until the log has it.
     async fn record(&mut self, database: &'static str) {
-        let time = self.scene.now();
-        let state = self.scene.server.psql(database, STATE);
+        let time = self.shop.now();
+        let state = self.shop.server.psql(database, STATE);
         self.points.push(Point {
             database,
             time,
             state,
         });
-        self.scene.wait_for_logs(DATABASES.len()).await;
+        self.shop.wait_for_logs(DATABASES.len()).await;
     }
 
     async fn take(&mut self, step: Step, database: &'static str) {
-        let run = |story: &Self, sql: &str| story.scene.server.psql(database, sql);
+        let run = |story: &Self, sql: &str| story.shop.server.psql(database, sql);
         match step {
             Step::Insert => drop(run(self, INSERT)),
             Step::Replicate => {
                 let before = Point {
                     database,
-                    time: self.scene.now(),
+                    time: self.shop.now(),
                     state: run(self, STATE),
                 };
                 self.points.push(before);
@@ -133,7 +130,7 @@ impl Story {
                 );
             }
             Step::Wait => {
-                let layers = self.scene.files("c", "MANIFEST").len();
+                let layers = self.shop.files("c", "MANIFEST").len();
                 run(
                     self,
                     &format!("BEGIN; {INSERT}; PREPARE TRANSACTION 'open'"),
@@ -149,7 +146,7 @@ impl Story {
                 self.record(database).await;
                 run(self, "DROP TABLE brief");
                 run(self, "COMMIT PREPARED 'open'");
-                let has_ended = || self.scene.files("c", "MANIFEST").len() > layers;
+                let has_ended = || self.shop.files("c", "MANIFEST").len() > layers;
                 eventually("the backup ends", || async { has_ended().then_some(()) }).await;
             }
         }
@@ -161,7 +158,7 @@ impl Story {
         let copy = format!("copy_{}", self.restores.replace(self.restores.get() + 1));
         let line =
             format!("holdfast restore ./{from} --database {database} --to $SERVER/{copy} {as_of}");
-        (copy, self.scene.types(&line))
+        (copy, self.shop.types(&line))
     }
 
     /// Checks a restore that should give a point. Returns whether it claims to.
@@ -170,8 +167,8 @@ impl Story {
         let what = format!("{} as of {as_of}: {}", point.database, output.stderr);
         assert!([0, 4, 8].contains(&output.code), "{what}");
         if output.code == 0 {
-            assert_eq!(self.scene.server.psql(&copy, STATE), point.state, "{what}");
-            let inserted = self.scene.server.try_psql(&copy, INSERT);
+            assert_eq!(self.shop.server.psql(&copy, STATE), point.state, "{what}");
+            let inserted = self.shop.server.try_psql(&copy, INSERT);
             assert!(inserted.is_ok(), "{inserted:?} in {what}");
         }
         output.code == 0
@@ -180,7 +177,7 @@ impl Story {
     /// Takes a full backup while both databases change. Each must have every row of its time.
     fn check_end_of_layer(&self) {
         let is_over = &AtomicBool::new(false);
-        let server = &self.scene.server;
+        let server = &self.shop.server;
         let backup = "export LD_PRELOAD=$PWD/clock.so; holdfast backup $SERVER INTO ./full";
         std::thread::scope(|threads| {
             for database in DATABASES {
@@ -190,12 +187,12 @@ impl Story {
                     }
                 });
             }
-            let output = self.scene.types(backup);
+            let output = self.shop.types(backup);
             is_over.store(true, Ordering::Relaxed);
             output.assert_ok();
         });
         let shown = self
-            .scene
+            .shop
             .types("holdfast backups show ./full --json")
             .json();
         let named = shown["layers"][0]["end"].as_str().expect("an end");
@@ -241,15 +238,15 @@ async fn every_point_of_a_story_is_exact_or_named() {
         for database in DATABASES {
             story.take(Step::Insert, database).await;
         }
-        story.scene.wait_for_logs(DATABASES.len()).await;
+        story.shop.wait_for_logs(DATABASES.len()).await;
         follower.kill();
 
         let is_exact = |point: &&Point| story.check("c", point, &point.time.to_string());
         let exact = story.points.iter().filter(is_exact).count();
         // Only the points around the replicated commit and the one in the wait may be in doubt.
         assert!(exact + 3 >= story.points.len(), "{exact} are exact");
-        story.scene.types("cp -r c cut").assert_ok();
-        let segments = story.scene.files("cut", ".hfl");
+        story.shop.types("cp -r c cut").assert_ok();
+        let segments = story.shop.files("cut", ".hfl");
         let lost = &segments[random.random_range(0..segments.len())];
         std::fs::remove_file(lost).expect("removed");
         for last in story.points.iter().rev().take(DATABASES.len()) {

@@ -1,31 +1,29 @@
 //! `query`, `open` and `export` give the source's answer, or say why not.
 
 use holdfast_postgres_testing::Options;
-use holdfast_tests::Output;
+use holdfast_tests::{Output, ShopServer, assert_ends};
 
-use super::scene::{Scene, assert_ends};
-
-fn back_up(options: Options, sql: &str) -> Scene {
-    let scene = Scene::with(options, sql);
-    let backup = scene.types("holdfast backup $SERVER/shop INTO ./c");
+fn back_up(options: Options, sql: &str) -> ShopServer {
+    let shop = ShopServer::with(options, sql);
+    let backup = shop.types("holdfast backup $SERVER/shop INTO ./c");
     backup.assert_ok();
-    scene
+    shop
 }
 
-fn query(scene: &Scene, sql: &str) -> Output {
-    scene.types(&format!(
+fn query(shop: &ShopServer, sql: &str) -> Output {
+    shop.types(&format!(
         "holdfast query ./c --local --server $SERVER --format csv <<'END'\n{sql}\nEND"
     ))
 }
 
 /// Checks that a statement with one plain value has the source's answer. Returns what was printed.
 #[track_caller]
-fn assert_answer(scene: &Scene, sql: &str) -> Output {
-    let output = query(scene, sql);
+fn assert_answer(shop: &ShopServer, sql: &str) -> Output {
+    let output = query(shop, sql);
     let answer = output.stdout.lines().nth(1);
     assert_eq!(
         answer,
-        Some(scene.sql(sql).as_str()),
+        Some(shop.sql(sql).as_str()),
         "{sql}: {}",
         output.stderr
     );
@@ -34,7 +32,7 @@ fn assert_answer(scene: &Scene, sql: &str) -> Output {
 
 #[test]
 fn a_query_loads_less_than_all_only_if_nothing_can_read_the_rest() {
-    let scene = back_up(
+    let shop = back_up(
         Options::default(),
         "CREATE TABLE rates (id serial PRIMARY KEY, rate int); INSERT INTO rates (rate) VALUES (20);
          CREATE TABLE old_rates () INHERITS (rates); INSERT INTO old_rates (rate) VALUES (16);
@@ -58,18 +56,18 @@ fn a_query_loads_less_than_all_only_if_nothing_can_read_the_rest() {
             8,
         ),
     ] {
-        let output = assert_answer(&scene, &format!("{sql} LIMIT 1"));
+        let output = assert_answer(&shop, &format!("{sql} LIMIT 1"));
         assert_eq!(output.code, code, "{sql}: {}", output.stderr);
     }
-    let open = scene.types("echo 'TABLE total' | holdfast open ./c --local --server $SERVER");
+    let open = shop.types("echo 'TABLE total' | holdfast open ./c --local --server $SERVER");
     assert_ends(&open, 8, " 36\n");
-    let parent = scene.types("holdfast export ./c --local --table rates -o rates.dump");
+    let parent = shop.types("holdfast export ./c --local --table rates -o rates.dump");
     assert_ends(&parent, 8, "old_rates");
 }
 
 #[test]
 fn answers_and_conditions_follow_the_settings_of_the_source() {
-    let scene = back_up(
+    let shop = back_up(
         Options::default().locale("is_IS"),
         "ALTER DATABASE shop SET lc_monetary = 'is_IS'; SET lc_monetary = 'is_IS';
          ALTER DATABASE shop SET DateStyle = German; ALTER DATABASE shop SET IntervalStyle = iso_8601;
@@ -77,11 +75,11 @@ fn answers_and_conditions_follow_the_settings_of_the_source() {
          INSERT INTO prices VALUES (1, 1500), (2, 15); CREATE TABLE again (LIKE prices INCLUDING ALL)",
     );
     assert_answer(
-        &scene,
+        &shop,
         "SELECT concat(amount::numeric, ' ', date '2026-01-02', ' ', interval '1 day') FROM prices WHERE id = 1",
     );
     let chosen = "--table prices --where \"amount = '1500'\"";
-    let lines = scene.types(&format!(
+    let lines = shop.types(&format!(
         "set -e
          holdfast export ./c --local --server $SERVER {chosen} -o prices.csv
          psql -X $SERVER/shop -c '\\copy again FROM prices.csv (FORMAT csv, HEADER)'
@@ -94,19 +92,19 @@ fn answers_and_conditions_follow_the_settings_of_the_source() {
     assert!(!lines.stderr.contains("to swap it in"), "{}", lines.stderr);
     let rows =
         "SELECT id, amount::numeric FROM again UNION ALL SELECT id, amount::numeric FROM \"some\"";
-    assert_eq!(scene.sql(rows), "1|1500\n1|1500");
-    assert_eq!(scene.server.psql("postgres", "SELECT id FROM prices"), "1");
+    assert_eq!(shop.sql(rows), "1|1500\n1|1500");
+    assert_eq!(shop.server.psql("postgres", "SELECT id FROM prices"), "1");
 }
 
 #[test]
 fn names_are_those_of_the_role_that_owns_the_tables() {
-    let scene = back_up(
+    let shop = back_up(
         Options::default(),
         "CREATE ROLE app; CREATE SCHEMA AUTHORIZATION app; CREATE TABLE state AS SELECT 'stale' AS v;
          SET ROLE app; CREATE TABLE state AS SELECT 'live' AS v; CREATE TABLE other ()",
     );
     let output = query(
-        &scene,
+        &shop,
         "SELECT v, current_setting('app.rate', true) FROM state",
     );
     assert_eq!(output.stdout.lines().nth(1), Some("live,"));

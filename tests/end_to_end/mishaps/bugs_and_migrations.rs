@@ -1,19 +1,18 @@
 //! An undo finds the transactions of a bug, and the values that a migration has dropped.
 
-use holdfast_tests::eventually;
+use holdfast_tests::{ShopServer, assert_ends, eventually};
 
-use super::scene::{Scene, assert_ends};
 use super::undos::Accident;
 
 #[test]
 fn filters_neither_take_nor_lose_what_good_transactions_did() {
-    let scene = Scene::new(
+    let shop = ShopServer::new(
         "CREATE TABLE t (id int PRIMARY KEY, v int, note text); INSERT INTO t VALUES (1, 1), (2, 2), (3, 0);
         CREATE TABLE heir (PRIMARY KEY (id)) INHERITS (t)",
     );
     let backup = "holdfast backup $SERVER/shop INTO ./c";
-    scene.types(&format!("{backup} --start-chain")).assert_ok();
-    let since = scene.now();
+    shop.types(&format!("{backup} --start-chain")).assert_ok();
+    let since = shop.now();
     for sql in [
         "UPDATE t SET id = 10, v = v * 100 WHERE id = 1",
         "UPDATE t SET note = 'good' WHERE id = 10",
@@ -21,14 +20,13 @@ fn filters_neither_take_nor_lose_what_good_transactions_did() {
         "UPDATE t SET v = v * 100 WHERE id = 2",
         "DELETE FROM t WHERE id = 3",
     ] {
-        scene.sql(sql);
+        shop.sql(sql);
     }
-    let until = scene.now();
-    scene
-        .types(&format!("{backup} --append --revision-history"))
+    let until = shop.now();
+    shop.types(&format!("{backup} --append --revision-history"))
         .assert_ok();
     let filters = format!("--since {since} --until {until} --table t --where 'v = old.v * 100'");
-    let undone = scene.types(&format!(
+    let undone = shop.types(&format!(
         "holdfast undo ./c --to $SERVER/shop {filters} --on-conflict merge --yes"
     ));
     assert_ends(
@@ -37,33 +35,34 @@ fn filters_neither_take_nor_lose_what_good_transactions_did() {
         "public.heir is not undone, but it inherits from public.t",
     );
     assert_eq!(
-        scene.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"),
+        shop.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"),
         "(2,2,) (20,10000,good)"
     );
 }
 
 #[test]
+#[ignore = "long"]
 fn transactions_on_both_sides_of_a_new_full_are_undone_together() {
-    let scene = Scene::new(
+    let shop = ShopServer::new(
         "CREATE TABLE t (id int PRIMARY KEY, price int, note text); INSERT INTO t VALUES (1, 1), (2, 2)",
     );
-    scene.types("echo 'a long passphrase' > key").assert_ok();
-    let holdfast = |line: &str| scene.types(&format!("holdfast {line} --passphrase-file key"));
-    let since = scene.now();
+    shop.types("echo 'a long passphrase' > key").assert_ok();
+    let holdfast = |line: &str| shop.types(&format!("holdfast {line} --passphrase-file key"));
+    let since = shop.now();
     let mut numbers = Vec::new();
     for note in ["first", "second"] {
         holdfast("backup $SERVER/shop INTO ./c --start-chain").assert_ok();
         numbers.push(
-            scene.sql(
+            shop.sql(
                 "BEGIN; UPDATE t SET price = price * 100; SELECT pg_current_xact_id(); COMMIT",
             ),
         );
-        scene.sql(&format!(
+        shop.sql(&format!(
             "UPDATE t SET note = '{note}'; UPDATE t SET price = 7 WHERE id = 2"
         ));
         holdfast("backup $SERVER/shop INTO ./c --append --revision-history").assert_ok();
     }
-    scene.sql("ALTER TABLE t RENAME price TO cost");
+    shop.sql("ALTER TABLE t RENAME price TO cost");
     holdfast("backup $SERVER/shop INTO ./c --append --revision-history").assert_ok();
     let renamed = holdfast("changes ./c --column cost --json").json();
     assert_eq!(
@@ -95,69 +94,68 @@ fn transactions_on_both_sides_of_a_new_full_are_undone_together() {
         "undo of 2 transactions",
     );
     assert_eq!(
-        scene.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"),
+        shop.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"),
         "(1,1,second) (2,7,second)"
     );
 }
 
 #[tokio::test]
 async fn a_bad_migration_of_a_busy_table_is_repaired() {
-    let scene = Scene::new(
+    let shop = ShopServer::new(
         "CREATE TABLE t (id int PRIMARY KEY, v int, note text); INSERT INTO t SELECT n, 0, n FROM generate_series(1, 4) n",
     );
-    let _follower = scene.follow().await;
-    let number = scene.sql(
+    let _follower = shop.follow().await;
+    let number = shop.sql(
         "BEGIN; ALTER TABLE t ADD w int DEFAULT 5; UPDATE t SET v = -1, w = 6 WHERE id > 2; SELECT pg_current_xact_id(); COMMIT;
         UPDATE t SET v = 2 WHERE id IN (2, 4)",
     );
-    scene.types("holdfast point add first ./c").assert_ok();
-    let accident = Accident { scene, number };
+    shop.types("holdfast point add first ./c").assert_ok();
+    let accident = Accident { shop, number };
     assert_eq!(accident.undo("--on-conflict skip --yes").code, 8);
     assert_eq!(
         accident.rows("t"),
         "(1,0,1,5) (2,2,2,5) (3,0,3,5) (4,2,4,6)"
     );
 
-    let scene = &accident.scene;
-    scene.sql(
+    let shop = &accident.shop;
+    shop.sql(
         "BEGIN; UPDATE t SET note = 'last' WHERE id = 1; INSERT INTO t VALUES (5, 0, 'new'); ALTER TABLE t DROP note;
         DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (6); COMMIT",
     );
-    scene.types("holdfast point add second ./c").assert_ok();
+    shop.types("holdfast point add second ./c").assert_ok();
     let undo = || {
-        scene.types("holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict merge --yes")
+        shop.types("holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict merge --yes")
     };
     let addition = r#"ALTER TABLE public.t ADD COLUMN "note" text;"#;
     assert_ends(&undo(), 4, addition);
-    scene.sql(&format!("{addition} UPDATE t SET note = 'mine' WHERE id = 3; DELETE FROM t WHERE id = 4; INSERT INTO t VALUES (4)"));
-    scene.wait_for_log().await;
+    shop.sql(&format!("{addition} UPDATE t SET note = 'mine' WHERE id = 3; DELETE FROM t WHERE id = 4; INSERT INTO t VALUES (4)"));
+    shop.wait_for_log().await;
     assert_ends(
         &undo(),
         8,
         "1 row of public.t (it was deleted since, and a row with its key",
     );
-    let notes = scene.sql("SELECT string_agg(format('%s %s', id, note), ', ' ORDER BY id) FROM t");
+    let notes = shop.sql("SELECT string_agg(format('%s %s', id, note), ', ' ORDER BY id) FROM t");
     assert_eq!(notes, "1 last, 3 mine, 4 , 5 new, 6 ");
 }
 
 #[test]
 fn a_dropped_value_from_before_the_last_write_of_its_row_is_a_conflict() {
-    let scene = Scene::new(
+    let shop = ShopServer::new(
         "CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (1, 'kept'), (2, 'replaced'), (3, NULL)",
     );
-    scene
-        .types("holdfast backup $SERVER/shop INTO ./c --start-chain")
+    shop.types("holdfast backup $SERVER/shop INTO ./c --start-chain")
         .assert_ok();
-    scene.sql(
+    shop.sql(
         "DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (2, 'new'); UPDATE t SET note = 'filled' WHERE id = 3;
         ALTER TABLE t DROP note; ALTER TABLE t ADD note text",
     );
     let undo = |way: &str| {
-        scene.types(&format!(
+        shop.types(&format!(
             "holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict {way} --yes"
         ))
     };
-    let read_rows = || scene.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t");
+    let read_rows = || shop.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t");
     assert_ends(
         &undo("stop"),
         4,
@@ -186,10 +184,10 @@ fn filters_see_through_renamed_labels_and_other_forms_of_a_value() {
         INSERT INTO t VALUES (1, 'open', '(open)', '{1,NULL}', 'Infinity'); UPDATE t SET tags[2] = 2, ratio = ratio * 0",
         "UPDATE t SET s = 'done'",
     );
-    let scene = &accident.scene;
-    scene.sql("ALTER TYPE state RENAME VALUE 'done' TO 'closed'; ALTER TYPE state RENAME VALUE 'open' TO 'done'; ALTER TYPE state RENAME TO status");
+    let shop = &accident.shop;
+    shop.sql("ALTER TYPE state RENAME VALUE 'done' TO 'closed'; ALTER TYPE state RENAME VALUE 'open' TO 'done'; ALTER TYPE state RENAME TO status");
     let list = |filter: &str| {
-        scene.types(&format!(
+        shop.types(&format!(
             "holdfast changes ./c {filter} --server $SERVER/shop --json"
         ))
     };
@@ -213,7 +211,7 @@ fn a_condition_and_a_key_mean_what_they_mean_in_the_database() {
     );
     let list = |filter: &str| {
         let command = format!("holdfast changes ./c {filter} --server $SERVER/shop --json");
-        accident.scene.types(&command).json()
+        accident.shop.types(&command).json()
     };
     let count = |filter: &str| list(filter)["transactions"].as_array().map(Vec::len);
     assert_eq!(
@@ -226,32 +224,29 @@ fn a_condition_and_a_key_mean_what_they_mean_in_the_database() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_plain_full_does_not_hide_the_log_and_no_transaction_goes_untested_in_silence() {
-    let scene = Scene::new(
+    let shop = ShopServer::new(
         "CREATE TABLE t (id int PRIMARY KEY, price int, note text); INSERT INTO t VALUES (1, 1, 'old'), (2, 2, 'old')",
     );
-    let _follower = scene.follow().await;
-    scene
-        .types("holdfast backup $SERVER/shop INTO ./c")
+    let _follower = shop.follow().await;
+    shop.types("holdfast backup $SERVER/shop INTO ./c")
         .assert_ok();
-    let since = scene.now();
-    scene.sql("UPDATE t SET price = 0, note = 'new' WHERE id = 1");
-    scene.types("holdfast point add first ./c").assert_ok();
-    scene.sql("ALTER TABLE t DROP note");
-    scene.types("holdfast point add second ./c").assert_ok();
-    scene.sql("ALTER TABLE t ADD note text, ADD is_gift bool DEFAULT false");
-    scene.wait_for_log().await;
-    scene.types("holdfast point add third ./c").assert_ok();
-    scene.sql("UPDATE t SET price = 0 WHERE id = 2");
+    let since = shop.now();
+    shop.sql("UPDATE t SET price = 0, note = 'new' WHERE id = 1");
+    shop.types("holdfast point add first ./c").assert_ok();
+    shop.sql("ALTER TABLE t DROP note");
+    shop.types("holdfast point add second ./c").assert_ok();
+    shop.sql("ALTER TABLE t ADD note text, ADD is_gift bool DEFAULT false");
+    shop.wait_for_log().await;
+    shop.types("holdfast point add third ./c").assert_ok();
+    shop.sql("UPDATE t SET price = 0 WHERE id = 2");
     let undo = |more: &str| {
-        scene.types(&format!(
+        shop.types(&format!(
             "holdfast undo ./c --to $SERVER/shop --since {since} {more} --yes"
         ))
     };
-    let filter = format!(
-        "--until {} --where 'price = 0 AND NOT is_gift'",
-        scene.now()
-    );
+    let filter = format!("--until {} --where 'price = 0 AND NOT is_gift'", shop.now());
     let untested = eventually("the collection's history has the new column", || async {
         Some(undo(&filter).stderr).filter(|it| !it.contains("\"is_gift\" does not exist"))
     })
@@ -262,7 +257,7 @@ async fn a_plain_full_does_not_hide_the_log_and_no_transaction_goes_untested_in_
     );
     undo("--table t --dropped-column note").assert_ok();
     assert_eq!(
-        scene.sql("SELECT string_agg(note, ' ' ORDER BY id) FROM t"),
+        shop.sql("SELECT string_agg(note, ' ' ORDER BY id) FROM t"),
         "new old"
     );
 }

@@ -1,23 +1,20 @@
 //! Collections that somebody copied, in part or to an odd place.
 
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::Cluster;
-
-use super::scene::{SMALL, Scene, assert_ends};
+use holdfast_tests::{Cluster, SMALL, ShopServer, assert_ends};
 
 const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY, item text);
     INSERT INTO orders SELECT n, md5(n::text) FROM generate_series(1, 50000) AS n";
 
 #[test]
 fn a_chain_stays_while_a_newer_one_cannot_read_what_it_has() {
-    let scene = Scene::new(
+    let shop = ShopServer::new(
         "CREATE ROLE reader LOGIN REPLICATION; CREATE TABLE t (id int PRIMARY KEY); CREATE SEQUENCE s;
          CREATE TABLE other (); GRANT SELECT ON t, s, other TO reader",
     );
-    let address = format!("postgres://reader@127.0.0.1:{}/shop", scene.server.port());
+    let address = format!("postgres://reader@127.0.0.1:{}/shop", shop.server.port());
     let backup = || {
-        scene
-            .types(&format!("holdfast backup {address} INTO ./c"))
+        shop.types(&format!("holdfast backup {address} INTO ./c"))
             .code
     };
     assert_eq!(backup(), 0);
@@ -25,41 +22,37 @@ fn a_chain_stays_while_a_newer_one_cannot_read_what_it_has() {
         "REVOKE SELECT ON s FROM reader",
         "CREATE SCHEMA closed; ALTER TABLE t SET SCHEMA closed",
     ] {
-        scene.sql(loss);
+        shop.sql(loss);
         assert_eq!(backup(), 8);
     }
-    scene
-        .types("holdfast backups expire ./c --local --keep-fulls 1")
+    shop.types("holdfast backups expire ./c --local --keep-fulls 1")
         .assert_ok();
-    assert_eq!(scene.files("c", "MANIFEST").len(), 3);
+    assert_eq!(shop.files("c", "MANIFEST").len(), 3);
 }
 
 #[test]
 fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
-    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
-    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
     backup("--start-chain").assert_ok();
-    scene.sql("INSERT INTO orders VALUES (1)");
+    shop.sql("INSERT INTO orders VALUES (1)");
     backup("--append").assert_ok();
-    scene
-        .types("cp -r c cut && rm -r cut/incrementals")
+    shop.types("cp -r c cut && rm -r cut/incrementals")
         .assert_ok();
     let restore =
-        |from: &str, to: &str| scene.types(&format!("holdfast restore ./{from} --to $SERVER/{to}"));
+        |from: &str, to: &str| shop.types(&format!("holdfast restore ./{from} --to $SERVER/{to}"));
     assert_ends(&restore("cut", "strict --strict"), 4, "is missing");
     assert_ends(&restore("cut", "older"), 8, "is not the newest one");
-    assert_ends(&scene.types("holdfast verify ./cut"), 6, "is missing");
+    assert_ends(&shop.types("holdfast verify ./cut"), 6, "is missing");
 
-    scene.sql("INSERT INTO orders VALUES (2)");
+    shop.sql("INSERT INTO orders VALUES (2)");
     backup("").assert_ok();
-    let count = |database| scene.server.psql(database, "SELECT count(*) FROM orders");
-    scene
-        .types("cp -r c bare && rm -r bare/metadata")
+    let count = |database| shop.server.psql(database, "SELECT count(*) FROM orders");
+    shop.types("cp -r c bare && rm -r bare/metadata")
         .assert_ok();
     restore("bare", "newest").assert_ok();
     assert_eq!(count("newest"), "2");
-    scene
-        .types("rm -r $(ls -d c/2*/*/* | tail -n 1)")
+    shop.types("rm -r $(ls -d c/2*/*/* | tail -n 1)")
         .assert_ok();
     assert_ends(&restore("c", "previous"), 8, "is not the newest one");
     assert_eq!(count("previous"), "1");
@@ -67,59 +60,55 @@ fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
 
 #[test]
 fn a_full_in_between_does_not_hide_the_incrementals_after_it() {
-    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
-    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
     backup("--start-chain").assert_ok();
     backup("").assert_ok();
-    scene.sql("INSERT INTO orders VALUES (1)");
+    shop.sql("INSERT INTO orders VALUES (1)");
     backup("--append").assert_ok();
     for (database, more) in [("newest", ""), ("latest", "--as-of latest --strict")] {
-        scene
-            .types(&format!(
-                "holdfast restore ./c --to $SERVER/{database} {more}"
-            ))
-            .assert_ok();
+        shop.types(&format!(
+            "holdfast restore ./c --to $SERVER/{database} {more}"
+        ))
+        .assert_ok();
         assert_eq!(
-            scene.server.psql(database, "SELECT count(*) FROM orders"),
+            shop.server.psql(database, "SELECT count(*) FROM orders"),
             "1"
         );
     }
 
-    scene.sql("DROP TABLE orders");
+    shop.sql("DROP TABLE orders");
     backup("--append").assert_ok();
-    scene
-        .types("holdfast restore ./c --to $SERVER/shop --table orders --as-of latest")
+    shop.types("holdfast restore ./c --to $SERVER/shop --table orders --as-of latest")
         .assert_ok();
-    assert_eq!(scene.sql("SELECT count(*) FROM orders"), "1");
+    assert_eq!(shop.sql("SELECT count(*) FROM orders"), "1");
 }
 
 #[test]
 fn the_backup_of_a_part_does_not_pass_for_the_whole_server() {
-    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE other ()");
-    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER INTO ./c {more}"));
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE other ()");
+    let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER INTO ./c {more}"));
     backup("--start-chain").assert_ok();
-    scene
-        .types("holdfast backup $SERVER/shop INTO ./c --table other")
+    shop.types("holdfast backup $SERVER/shop INTO ./c --table other")
         .assert_ok();
-    let restore = || scene.types("holdfast restore FROM ./c --to $SERVER --as-of latest");
+    let restore = || shop.types("holdfast restore FROM ./c --to $SERVER --as-of latest");
     assert_ends(&restore(), 4, "only a part of the server");
-    scene.sql("INSERT INTO orders VALUES (1)");
+    shop.sql("INSERT INTO orders VALUES (1)");
     backup("--append").assert_ok();
-    scene.server.psql(
+    shop.server.psql(
         "postgres",
         "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots",
     );
-    scene
-        .server
+    shop.server
         .psql("postgres", "DROP DATABASE shop WITH (FORCE)");
     restore().assert_ok();
-    assert_eq!(scene.sql("SELECT count(*) FROM orders"), "1");
+    assert_eq!(shop.sql("SELECT count(*) FROM orders"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_backup_of_an_empty_new_server_does_not_pass_for_the_lost_one() {
     // Its log is a file ahead of any new server's.
-    let lost = Scene::new(&format!("{ORDERS}; SELECT pg_switch_wal()"));
+    let lost = ShopServer::new(&format!("{ORDERS}; SELECT pg_switch_wal()"));
     lost.sql("DELETE FROM orders WHERE id > 10; SELECT pg_switch_wal()");
     let new = Server::start(Options::default());
     let cluster = Cluster::start(SMALL).await;
@@ -150,20 +139,20 @@ async fn the_backup_of_an_empty_new_server_does_not_pass_for_the_lost_one() {
 
 #[tokio::test]
 async fn a_hole_in_the_log_is_a_problem_of_a_restore_as_of_latest() {
-    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
-    let mut follower = scene.follow().await;
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let mut follower = shop.follow().await;
     let lsn =
-        scene.sql("INSERT INTO orders VALUES (1) RETURNING pg_current_wal_insert_lsn() - '0/0'");
+        shop.sql("INSERT INTO orders VALUES (1) RETURNING pg_current_wal_insert_lsn() - '0/0'");
     let lsn: u64 = lsn
         .lines()
         .next()
         .and_then(|it| it.parse().ok())
         .expect("a number");
-    scene.wait_for_log().await;
-    scene.sql("INSERT INTO orders VALUES (2)");
-    scene.wait_for_log().await;
+    shop.wait_for_log().await;
+    shop.sql("INSERT INTO orders VALUES (2)");
+    shop.wait_for_log().await;
     follower.kill();
-    let segments = scene.segments();
+    let segments = shop.segments();
     let (_, lost) = segments
         .iter()
         .find(|(id, _)| id.end > lsn)
@@ -171,65 +160,57 @@ async fn a_hole_in_the_log_is_a_problem_of_a_restore_as_of_latest() {
     std::fs::remove_file(lost).expect("removed");
     let restore = "holdfast restore ./c --to $SERVER/copy --as-of latest";
     assert_ends(
-        &scene.types(&format!("{restore} --strict")),
+        &shop.types(&format!("{restore} --strict")),
         4,
         "a part of the collected log",
     );
-    assert_ends(&scene.types(restore), 8, "a part of the collected log");
+    assert_ends(&shop.types(restore), 8, "a part of the collected log");
 }
 
 #[test]
 fn stray_files_are_ignored_and_a_short_file_is_damage() {
-    let scene = Scene::new(ORDERS);
-    scene
-        .types("holdfast backup $SERVER/shop INTO ./c")
+    let shop = ShopServer::new(ORDERS);
+    shop.types("holdfast backup $SERVER/shop INTO ./c")
         .assert_ok();
     let strays = r#"for d in $(find c -type d); do touch "$d/$(printf 'Icon\r')" "$d/$(printf 'caf\351')"; done"#;
-    scene.types(strays).assert_ok();
-    scene
-        .types("holdfast restore ./c --to $SERVER/whole")
+    shop.types(strays).assert_ok();
+    shop.types("holdfast restore ./c --to $SERVER/whole")
         .assert_ok();
-    scene
-        .types("truncate -s 1000 $(ls -S c/2*/*/*/data/*.hf* | head -n 1)")
+    shop.types("truncate -s 1000 $(ls -S c/2*/*/*/data/*.hf* | head -n 1)")
         .assert_ok();
     assert_ends(
-        &scene.types("holdfast restore ./c --to $SERVER/short"),
+        &shop.types("holdfast restore ./c --to $SERVER/short"),
         6,
         "damaged",
     );
-    let dump =
-        scene.types("echo PGDMP > shop.dump; holdfast restore ./shop.dump --to $SERVER/dump");
+    let dump = shop.types("echo PGDMP > shop.dump; holdfast restore ./shop.dump --to $SERVER/dump");
     assert_ends(&dump, 4, "pg_restore");
 }
 
 #[test]
 fn a_file_system_without_hard_links_takes_a_backup() {
-    let scene = Scene::new("CREATE TABLE orders AS SELECT 1 AS id");
+    let shop = ShopServer::new("CREATE TABLE orders AS SELECT 1 AS id");
     // Stands in for exFAT, which needs a device and a driver.
     let refusal = "printf '#include <errno.h>\\nint linkat() { errno = EPERM; return -1; }' | cc -w -shared -fPIC -xc - -o links.so";
-    scene.types(refusal).assert_ok();
-    scene
-        .types("export LD_PRELOAD=$PWD/links.so; holdfast backup $SERVER/shop INTO ./c")
+    shop.types(refusal).assert_ok();
+    shop.types("export LD_PRELOAD=$PWD/links.so; holdfast backup $SERVER/shop INTO ./c")
         .assert_ok();
-    scene.types("holdfast verify ./c").assert_ok();
+    shop.types("holdfast verify ./c").assert_ok();
 }
 
 #[test]
 fn an_older_passphrase_restores_the_times_of_its_chain() {
-    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
-    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
-    scene.types("echo old > old; echo new > new").assert_ok();
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    shop.types("echo old > old; echo new > new").assert_ok();
     backup("--passphrase-file old --start-chain").assert_ok();
-    scene.sql("INSERT INTO orders VALUES (1)");
-    let time = scene.now();
-    scene.sql("INSERT INTO orders VALUES (2)");
+    shop.sql("INSERT INTO orders VALUES (1)");
+    let time = shop.now();
+    shop.sql("INSERT INTO orders VALUES (2)");
     backup("--passphrase-file old --append --revision-history").assert_ok();
     backup("--passphrase-file new").assert_ok();
     let restore =
         format!("holdfast restore ./c --to $SERVER/copy --as-of {time} --passphrase-file old");
-    scene.types(&restore).assert_ok();
-    assert_eq!(
-        scene.server.psql("copy", "SELECT count(*) FROM orders"),
-        "1"
-    );
+    shop.types(&restore).assert_ok();
+    assert_eq!(shop.server.psql("copy", "SELECT count(*) FROM orders"), "1");
 }

@@ -1,10 +1,10 @@
 //! A chain that differs from its server is noticed, marked and mended.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_tests::{Cluster, Process, eventually, holdfast_binary, register_servers};
+use holdfast_tests::{
+    Cluster, Process, SMALL, ShopServer, assert_ends, eventually, holdfast_binary, register_servers,
+};
 use std::sync::atomic::{AtomicBool, Ordering};
-
-use super::scene::{SMALL, Scene, assert_ends};
 
 const TABLES: &str = "CREATE EXTENSION pg_surgery; CREATE TYPE mood AS ENUM ('sad', 'glad');
     CREATE TABLE t (id int PRIMARY KEY, v text, m mood);
@@ -44,21 +44,22 @@ const ROWS: &str = "SELECT t::text FROM t UNION ALL SELECT u::text FROM u ORDER 
 
 /// Checks that the newest backup restores what the server has now.
 #[track_caller]
-fn assert_mended(scene: &Scene, copy: &str) {
-    let restore = scene.types(&format!("holdfast restore ./c --to $SERVER/{copy}"));
+fn assert_mended(shop: &ShopServer, copy: &str) {
+    let restore = shop.types(&format!("holdfast restore ./c --to $SERVER/{copy}"));
     restore.assert_ok();
-    assert_eq!(scene.server.psql(copy, ROWS), scene.sql(ROWS), "{copy}");
+    assert_eq!(shop.server.psql(copy, ROWS), shop.sql(ROWS), "{copy}");
 }
 
 #[cfg(debug_assertions)]
 #[test]
+#[ignore = "long"]
 fn the_comparison_makes_up_for_each_rule_of_doubt() {
-    let scene = Scene::new(TABLES);
+    let shop = ShopServer::new(TABLES);
     let backup = "HOLDFAST_SMALL_TABLE_BYTES=0 holdfast backup $SERVER/shop INTO ./c";
-    scene.types(&format!("{backup} --start-chain")).assert_ok();
+    shop.types(&format!("{backup} --start-chain")).assert_ok();
     for (rule, sql) in RULES {
-        scene.sql(sql);
-        let incremental = scene.types(&format!("HOLDFAST_FAIL_POINT={rule} {backup} --append"));
+        shop.sql(sql);
+        let incremental = shop.types(&format!("HOLDFAST_FAIL_POINT={rule} {backup} --append"));
         let words = "table public.t differed from the server";
         assert!(
             incremental.stderr.contains(words),
@@ -66,56 +67,57 @@ fn the_comparison_makes_up_for_each_rule_of_doubt() {
             incremental.stderr
         );
         assert_eq!(incremental.code, 8, "{rule}");
-        assert_mended(&scene, &rule.replace('-', "_"));
+        assert_mended(&shop, &rule.replace('-', "_"));
     }
 }
 
 #[cfg(debug_assertions)]
 #[tokio::test]
 async fn a_change_that_is_dropped_or_altered_in_a_segment_is_mended() {
-    let scene = Scene::new(TABLES);
+    let shop = ShopServer::new(TABLES);
     let line = format!(
         "HOLDFAST_FAIL_POINT=drops-deletions,alters-updates {} backup {} INTO {} --recovery-point 1s --state-dir {}",
         holdfast_binary().display(),
-        scene.server.dsn("shop"),
-        scene.directory.path("c"),
-        scene.directory.path("follower"),
+        shop.server.dsn("shop"),
+        shop.directory.path("c"),
+        shop.directory.path("follower"),
     );
     let words = line.split(' ').map(String::from).collect();
-    let follower = Process::start_binary("env".as_ref(), "follower", scene.directory.root(), words);
-    scene.wait_for_log().await;
-    scene.sql("DELETE FROM t WHERE id = 1; UPDATE u SET v = 'new' WHERE id = 2");
-    scene.wait_for_log().await;
+    let follower = Process::start_binary("env".as_ref(), "follower", shop.directory.root(), words);
+    shop.wait_for_log().await;
+    shop.sql("DELETE FROM t WHERE id = 1; UPDATE u SET v = 'new' WHERE id = 2");
+    shop.wait_for_log().await;
     // This makes the follower take an incremental.
-    scene.sql("CREATE VIEW v AS SELECT");
+    shop.sql("CREATE VIEW v AS SELECT");
     let is_named = |table: &str| follower.log().contains(&format!("public.{table} differed"));
     eventually("both tables are named", || async {
-        (is_named("t") && is_named("u") && scene.files("c", "MANIFEST").len() == 2).then_some(())
+        (is_named("t") && is_named("u") && shop.files("c", "MANIFEST").len() == 2).then_some(())
     })
     .await;
-    assert_mended(&scene, "copy");
+    assert_mended(&shop, "copy");
 }
 
 #[test]
+#[ignore = "long"]
 fn a_state_between_the_last_equal_layer_and_a_difference_has_a_problem() {
-    let scene = Scene::new(TABLES);
-    let backup = |more: &str| scene.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    let shop = ShopServer::new(TABLES);
+    let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
     backup("--start-chain").assert_ok();
-    let before = scene.now();
+    let before = shop.now();
     backup("--append --revision-history").assert_ok();
-    scene.sql(LOSE_ROW);
-    let after = scene.now();
-    scene.sql("UPDATE u SET v = 'later'");
+    shop.sql(LOSE_ROW);
+    let after = shop.now();
+    shop.sql("UPDATE u SET v = 'later'");
     assert_ends(
         &backup("--append --revision-history"),
         8,
         "the chain has 99 rows, and the server has 98",
     );
-    assert_mended(&scene, "newest");
+    assert_mended(&shop, "newest");
 
     let export = |table: &str, time| {
         let target = format!("--table {table} --as-of {time} -o {table}{time}.dump");
-        scene.types(&format!("holdfast export ./c --local {target}"))
+        shop.types(&format!("holdfast export ./c --local {target}"))
     };
     export("t", before).assert_ok();
     export("u", after).assert_ok();
@@ -124,11 +126,11 @@ fn a_state_between_the_last_equal_layer_and_a_difference_has_a_problem() {
 
 #[tokio::test]
 async fn a_large_table_is_compared_on_demand_and_health_reports_the_difference() {
-    let scene = Scene::new(TABLES);
-    scene.sql(ENLARGE);
+    let shop = ShopServer::new(TABLES);
+    shop.sql(ENLARGE);
     let cluster = Cluster::start(SMALL).await;
-    register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
-    let into = scene.directory.path("c");
+    register_servers(&cluster, "fleet", &[("m0", &shop.server, 0)]).await;
+    let into = shop.directory.path("c");
     let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
     let backup = |more: &str| command(&format!("backup fleet INTO {into} --database shop {more}"));
     backup("--revision-history").assert_ok();
@@ -136,7 +138,7 @@ async fn a_large_table_is_compared_on_demand_and_health_reports_the_difference()
     let first = equal_at();
     assert!(first.is_string(), "{first}");
 
-    scene.sql(LOSE_ROW);
+    shop.sql(LOSE_ROW);
     backup("--append").assert_ok();
     assert_eq!(equal_at(), first);
     assert_ends(&backup("--append --compare"), 8, "public.t differed");
@@ -147,18 +149,19 @@ async fn a_large_table_is_compared_on_demand_and_health_reports_the_difference()
         8,
         "shop of fleet differed from the server",
     );
-    assert_mended(&scene, "copy");
+    assert_mended(&shop, "copy");
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_new_full_checks_the_chain_that_it_ends() {
-    let scene = Scene::new(TABLES);
-    scene.sql(ENLARGE);
+    let shop = ShopServer::new(TABLES);
+    shop.sql(ENLARGE);
     let cluster = Cluster::start(SMALL).await;
-    register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
-    scene.types("echo secret > key").assert_ok();
-    let into = scene.directory.path("c");
-    let key = scene.directory.path("key");
+    register_servers(&cluster, "fleet", &[("m0", &shop.server, 0)]).await;
+    shop.types("echo secret > key").assert_ok();
+    let into = shop.directory.path("c");
+    let key = shop.directory.path("key");
     let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
     let full = format!(
         "backup fleet INTO {into} --database shop --recovery-point 1s --passphrase-file {key}"
@@ -169,7 +172,7 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 while !has_ended.load(Ordering::Relaxed) {
-                    scene.sql("UPDATE t SET v = random() WHERE id = 3; DELETE FROM u WHERE id = 4");
+                    shop.sql("UPDATE t SET v = random() WHERE id = 3; DELETE FROM u WHERE id = 4");
                 }
             });
             let taken = command(&full);
@@ -189,8 +192,8 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
     assert_eq!(healthy.state, "succeeded");
     assert_eq!((healthy.problems, healthy.notes), (vec![], vec![]));
 
-    scene.sql(LOSE_ROW);
-    let after = scene.now();
+    shop.sql(LOSE_ROW);
+    let after = shop.now();
     let problems = end_chain().await.problems.join("\n");
     let words = "public.t differed from the server: at the end of the new full backup, the chain has 9000 rows";
     assert!(problems.contains(words), "{problems}");
@@ -208,15 +211,16 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_last_incremental_of_a_chain_does_not_hide_the_log_of_the_next() {
-    let scene = Scene::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
     let cluster = Cluster::start(SMALL).await;
-    register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
-    let into = scene.directory.path("c");
+    register_servers(&cluster, "fleet", &[("m0", &shop.server, 0)]).await;
+    let into = shop.directory.path("c");
     let full = format!("backup fleet INTO {into} --database shop --recovery-point 1s");
     let wait_for_incrementals = async |count| {
         eventually("an incremental ends", || async {
-            (scene.files("c/incrementals", "MANIFEST").len() >= count).then_some(())
+            (shop.files("c/incrementals", "MANIFEST").len() >= count).then_some(())
         })
         .await;
     };
@@ -226,28 +230,28 @@ async fn the_last_incremental_of_a_chain_does_not_hide_the_log_of_the_next() {
             .assert_ok();
     }
     wait_for_incrementals(1).await;
-    scene.sql("INSERT INTO orders VALUES (1)");
-    scene.types("holdfast point add filled ./c").assert_ok();
-    scene.sql("DROP TABLE orders");
+    shop.sql("INSERT INTO orders VALUES (1)");
+    shop.types("holdfast point add filled ./c").assert_ok();
+    shop.sql("DROP TABLE orders");
     wait_for_incrementals(2).await;
     let restore = "holdfast restore ./c --table shop.orders --as-of latest --to $SERVER/shop";
-    scene.types(restore).assert_ok();
-    assert_eq!(scene.sql("TABLE orders"), "1");
+    shop.types(restore).assert_ok();
+    assert_eq!(shop.sql("TABLE orders"), "1");
 }
 
 #[tokio::test]
 async fn a_mark_counts_although_nothing_was_committed_in_its_period() {
-    let scene = Scene::new(TABLES);
-    let _follower = scene.follow().await;
-    scene.sql(LOSE_ROW);
-    let after = scene.now();
-    scene.wait_for_log().await;
-    scene.sql("CREATE VIEW v AS SELECT");
+    let shop = ShopServer::new(TABLES);
+    let _follower = shop.follow().await;
+    shop.sql(LOSE_ROW);
+    let after = shop.now();
+    shop.wait_for_log().await;
+    shop.sql("CREATE VIEW v AS SELECT");
     eventually("the follower takes an incremental", || async {
-        (scene.files("c", "MANIFEST").len() == 2).then_some(())
+        (shop.files("c", "MANIFEST").len() == 2).then_some(())
     })
     .await;
-    let export = scene.types(&format!(
+    let export = shop.types(&format!(
         "holdfast export ./c --local --table t --as-of {after} -o t.dump"
     ));
     assert!(
@@ -259,42 +263,41 @@ async fn a_mark_counts_although_nothing_was_committed_in_its_period() {
 
 #[test]
 fn a_requested_comparison_finds_a_lost_object_of_an_unchanged_table() {
-    let scene = Scene::new(TABLES);
+    let shop = ShopServer::new(TABLES);
     let backup = "HOLDFAST_SMALL_TABLE_BYTES=0 holdfast backup $SERVER/shop INTO ./c";
-    scene
-        .types(&format!("{backup} --start-chain && {backup} --append"))
+    shop.types(&format!("{backup} --start-chain && {backup} --append"))
         .assert_ok();
-    std::fs::remove_file(&scene.files("c", ".hft")[0]).expect("removed");
-    let compared = scene.types(&format!("{backup} --append --compare"));
+    std::fs::remove_file(&shop.files("c", ".hft")[0]).expect("removed");
+    let compared = shop.types(&format!("{backup} --append --compare"));
     assert_ends(&compared, 8, "is damaged in the chain");
-    assert_mended(&scene, "copy");
+    assert_mended(&shop, "copy");
 }
 
 #[tokio::test]
 async fn a_comparison_stops_for_a_statement_that_waits_for_its_snapshot() {
-    let scene = Scene::new(TABLES);
-    scene.sql(
+    let shop = ShopServer::new(TABLES);
+    shop.sql(
         "INSERT INTO t SELECT i, repeat('v', 1000) FROM generate_series(100, 30000) i;
          CREATE TABLE other (n int)",
     );
     let cluster = Cluster::start(SMALL).await;
-    register_servers(&cluster, "fleet", &[("m0", &scene.server, 0)]).await;
+    register_servers(&cluster, "fleet", &[("m0", &shop.server, 0)]).await;
     let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
     let backup = format!(
         "backup fleet INTO {} --database shop",
-        scene.directory.path("c")
+        shop.directory.path("c")
     );
     command(&backup).assert_ok();
     // At this rate, the comparison takes half a minute.
-    let member = format!("--member m0={}", scene.server.dsn("postgres"));
+    let member = format!("--member m0={}", shop.server.dsn("postgres"));
     command(&format!("source update fleet {member} --max-rate-mib 1")).assert_ok();
     let has_ended = AtomicBool::new(false);
     let compared = std::thread::scope(|scope| {
         scope.spawn(|| {
-            scene.sql("CREATE INDEX i ON other (n)");
+            shop.sql("CREATE INDEX i ON other (n)");
             while !has_ended.load(Ordering::Relaxed) {
-                scene.sql("SELECT pg_sleep(3)");
-                scene.sql("REINDEX INDEX CONCURRENTLY i");
+                shop.sql("SELECT pg_sleep(3)");
+                shop.sql("REINDEX INDEX CONCURRENTLY i");
             }
         });
         let compared = command(&format!("{backup} --append --compare"));

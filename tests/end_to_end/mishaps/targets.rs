@@ -1,33 +1,31 @@
 //! A restore ends whatever state its target is in, and says what differs from the source.
 
 use holdfast_postgres_testing::Options;
-use holdfast_tests::eventually;
+use holdfast_tests::{ShopServer, assert_ends, eventually};
 
-use super::scene::{Scene, assert_ends};
-
-fn back_up(options: Options, sql: &str) -> Scene {
-    let scene = Scene::with(options, sql);
-    let backup = scene.types("holdfast backup $SERVER/shop INTO ./c");
+fn back_up(options: Options, sql: &str) -> ShopServer {
+    let shop = ShopServer::with(options, sql);
+    let backup = shop.types("holdfast backup $SERVER/shop INTO ./c");
     backup.assert_ok();
-    scene
+    shop
 }
 
 #[tokio::test]
 async fn an_absent_synchronous_standby_is_named_and_not_waited_for() {
-    let scene = back_up(Options::default(), "CREATE TABLE orders AS SELECT 1 AS id");
-    scene.sql("ALTER SYSTEM SET synchronous_standby_names = 'absent'");
-    scene.sql("SELECT pg_reload_conf()");
+    let shop = back_up(Options::default(), "CREATE TABLE orders AS SELECT 1 AS id");
+    shop.sql("ALTER SYSTEM SET synchronous_standby_names = 'absent'");
+    shop.sql("SELECT pg_reload_conf()");
     eventually("the setting is in force", || async {
-        (scene.sql("SHOW synchronous_standby_names") == "absent").then_some(())
+        (shop.sql("SHOW synchronous_standby_names") == "absent").then_some(())
     })
     .await;
-    let restore = scene.types("holdfast restore ./c --to $SERVER/copy");
+    let restore = shop.types("holdfast restore ./c --to $SERVER/copy");
     assert_ends(&restore, 0, "no synchronous standby has confirmed");
 }
 
 #[test]
 fn a_view_that_stays_empty_is_a_problem_without_a_value_in_any_language() {
-    let scene = back_up(
+    let shop = back_up(
         Options::default().locale("de_DE").set("lc_messages", "de_DE"),
         "CREATE TABLE cards (pin text);
          CREATE FUNCTION refuse(text, text) RETURNS int LANGUAGE plpgsql AS 'BEGIN RAISE ''bad %'', $1 USING ERRCODE = $2; END';
@@ -38,14 +36,14 @@ fn a_view_that_stays_empty_is_a_problem_without_a_value_in_any_language() {
          CREATE MATERIALIZED VIEW violated AS SELECT refuse(pin, '23514') FROM cards;
          INSERT INTO cards VALUES ('canary')",
     );
-    let restore = scene.types("holdfast restore ./c --to $SERVER/copy");
+    let restore = shop.types("holdfast restore ./c --to $SERVER/copy");
     assert_ends(&restore, 8, "5 problems");
     assert!(!restore.stderr.contains("canary"), "{}", restore.stderr);
 }
 
 #[test]
 fn foreign_keys_are_validated_without_a_deadlock_and_orphans_are_a_problem() {
-    let scene = back_up(
+    let shop = back_up(
         Options::default().set("deadlock_timeout", "50ms"),
         "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1);
          DO $$ BEGIN FOR t IN 1..8 LOOP
@@ -55,11 +53,11 @@ fn foreign_keys_are_validated_without_a_deadlock_and_orphans_are_a_problem() {
              END LOOP;
          END LOOP; END $$",
     );
-    let restore = scene.types("holdfast restore ./c --to $SERVER/copy");
+    let restore = shop.types("holdfast restore ./c --to $SERVER/copy");
     restore.assert_ok();
-    assert!(!scene.server.log().contains("deadlock detected"));
+    assert!(!shop.server.log().contains("deadlock detected"));
 
-    scene.sql("DROP TABLE t1; TRUNCATE parent CASCADE");
-    let restore = scene.types("holdfast restore ./c --to $SERVER/shop --table t1");
+    shop.sql("DROP TABLE t1; TRUNCATE parent CASCADE");
+    let restore = shop.types("holdfast restore ./c --to $SERVER/shop --table t1");
     assert_ends(&restore, 8, "put back NOT VALID");
 }

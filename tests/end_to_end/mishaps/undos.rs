@@ -1,39 +1,36 @@
 //! An undo is right, or writes nothing.
 
-use holdfast_tests::Output;
-
-use super::scene::{Scene, assert_ends};
+use holdfast_tests::{Output, ShopServer, assert_ends};
 
 /// A transaction that the chain has.
 pub(super) struct Accident {
-    pub(super) scene: Scene,
+    pub(super) shop: ShopServer,
     pub(super) number: String,
 }
 
 impl Accident {
     /// Backs up `tables`, and runs `sql` as one transaction.
     pub(super) fn stage(tables: &str, sql: &str) -> Self {
-        let scene = Scene::new(tables);
+        let shop = ShopServer::new(tables);
         let backup = "holdfast backup $SERVER/shop INTO ./c";
-        scene.types(&format!("{backup} --start-chain")).assert_ok();
-        let number = scene.sql(&format!(
+        shop.types(&format!("{backup} --start-chain")).assert_ok();
+        let number = shop.sql(&format!(
             "BEGIN; {sql}; SELECT pg_current_xact_id(); COMMIT"
         ));
-        scene
-            .types(&format!("{backup} --append --revision-history"))
+        shop.types(&format!("{backup} --append --revision-history"))
             .assert_ok();
-        Self { scene, number }
+        Self { shop, number }
     }
 
     pub(super) fn undo(&self, more: &str) -> Output {
         let number = &self.number;
-        self.scene.types(&format!(
+        self.shop.types(&format!(
             "holdfast undo ./c --to $SERVER/shop --transaction {number} {more}"
         ))
     }
 
     pub(super) fn rows(&self, table: &str) -> String {
-        self.scene.sql(&format!(
+        self.shop.sql(&format!(
             "SELECT string_agg(t::text, ' ' ORDER BY t::text) FROM {table} t"
         ))
     }
@@ -91,7 +88,7 @@ fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
     let deletions = Vec::from_iter(tables.iter().map(|table| format!("DELETE FROM {table}")));
     let accident = Accident::stage(&schema, &deletions.join("; "));
     for (table, (_, later)) in tables.iter().zip(CONSTRAINTS) {
-        accident.scene.sql(&later.replace("{t}", table));
+        accident.shop.sql(&later.replace("{t}", table));
     }
     let plan = accident.undo("--on-conflict skip --json").json();
     let conflicts = plan["conflicts"].as_array().expect("a list").iter();
@@ -100,7 +97,7 @@ fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
     assert_ends(&accident.undo("--on-conflict skip --yes"), 8, "not undone");
     for table in &tables {
         let ids = accident
-            .scene
+            .shop
             .sql(&format!("SELECT id FROM {table} WHERE id < 3"));
         assert_eq!(ids, "2", "{table}");
     }
@@ -121,7 +118,7 @@ fn keys_that_have_moved_are_set_back_with_all_that_depends_on_them() {
         UPDATE places SET place = 7 + place WHERE id > 2; UPDATE products SET id = 101;
         UPDATE items SET id = id + 100; INSERT INTO added VALUES (7), (8); UPDATE ranks SET rank = rank - 1",
     );
-    accident.scene.sql(
+    accident.shop.sql(
         "ALTER TABLE items ADD price int; UPDATE items SET price = 5;
         ALTER TABLE added ADD price int DEFAULT 1; UPDATE added SET price = NULL WHERE id = 7",
     );
@@ -142,7 +139,7 @@ fn keys_that_have_moved_are_set_back_with_all_that_depends_on_them() {
     assert_eq!(accident.rows("items"), "(1,a,5) (2,b,5)");
     assert_eq!(accident.rows("added"), "(7,)");
     assert_eq!(
-        accident.scene.sql("SELECT bool_and(id = rank) FROM ranks"),
+        accident.shop.sql("SELECT bool_and(id = rank) FROM ranks"),
         "t"
     );
 }
@@ -160,15 +157,14 @@ fn a_row_that_has_moved_is_neither_lost_nor_doubled_nor_mixed_up() {
         "UPDATE people SET id = id - 1; UPDATE items SET id = id + 100; UPDATE tasks SET state = 'done';
         INSERT INTO tasks VALUES (3, 'open', 0); UPDATE prices SET price = 0",
     );
-    let scene = &accident.scene;
-    scene.sql(
+    let shop = &accident.shop;
+    shop.sql(
         "INSERT INTO notes VALUES (1); DELETE FROM items WHERE id = 101; UPDATE tasks SET v = 9 WHERE id = 1;
         UPDATE tasks SET state = 'done' WHERE id = 3;
         UPDATE prices SET id = -id WHERE id < 3; UPDATE prices SET id = id + 3 WHERE id < 0;
         DELETE FROM prices WHERE id = 3; INSERT INTO prices VALUES (3, 0, 'gift')",
     );
-    scene
-        .types("holdfast backup $SERVER/shop INTO ./c --append --revision-history")
+    shop.types("holdfast backup $SERVER/shop INTO ./c --append --revision-history")
         .assert_ok();
     let undone = accident.undo("--on-conflict merge --yes");
     assert_ends(
@@ -188,12 +184,11 @@ fn a_row_that_was_replaced_after_the_next_full_is_not_taken_for_the_old_one() {
         "CREATE TABLE t (id int PRIMARY KEY, price int, name text); INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)",
         "UPDATE t SET price = 0",
     );
-    let scene = &accident.scene;
+    let shop = &accident.shop;
     let backup = "holdfast backup $SERVER/shop INTO ./c";
-    scene.types(&format!("{backup} --start-chain")).assert_ok();
-    scene.sql("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (1, 0, 'gift'); UPDATE t SET id = 20 WHERE id = 2");
-    scene
-        .types(&format!("{backup} --append --revision-history"))
+    shop.types(&format!("{backup} --start-chain")).assert_ok();
+    shop.sql("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (1, 0, 'gift'); UPDATE t SET id = 20 WHERE id = 2");
+    shop.types(&format!("{backup} --append --revision-history"))
         .assert_ok();
     let undone = accident.undo("--on-conflict merge --yes");
     assert_ends(
@@ -212,7 +207,7 @@ fn a_merge_keeps_every_later_write() {
         INSERT INTO t SELECT n, 'a', 'b', 'c' FROM generate_series(1, 4) n",
         "UPDATE t SET a = 'bad', b = 'bad'",
     );
-    accident.scene.sql(
+    accident.shop.sql(
         "UPDATE t SET c = 'later' WHERE id = 2; UPDATE t SET a = 'mended' WHERE id = 3; DELETE FROM t WHERE id = 4",
     );
     let stopped = accident.undo("--yes");
@@ -226,7 +221,7 @@ fn a_merge_keeps_every_later_write() {
     let wrong = accident.rows("t");
     accident.undo("--sql stops.sql").assert_ok();
     accident
-        .scene
+        .shop
         .types("psql -X -v ON_ERROR_ROLLBACK=on $SERVER/shop -f stops.sql")
         .assert_ok();
     assert_eq!(accident.rows("t"), wrong);
@@ -257,10 +252,9 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
         r#"DELETE FROM orders; TRUNCATE events; DELETE FROM a."b.c"; DELETE FROM "a.b".c; DELETE FROM tasks; DELETE FROM nested;
         INSERT INTO cache VALUES (1)"#,
     );
-    let scene = &accident.scene;
-    scene.server.psql("postgres", "CREATE DATABASE staging");
-    scene
-        .server
+    let shop = &accident.shop;
+    shop.server.psql("postgres", "CREATE DATABASE staging");
+    shop.server
         .psql("staging", "CREATE TABLE orders (id int PRIMARY KEY)");
     let elsewhere = format!(
         "holdfast undo ./c --to $SERVER/staging --transaction {} --table orders -T lines -T heir --yes",
@@ -274,15 +268,14 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
         );
     };
     assert_refused(
-        scene.types(&elsewhere),
+        shop.types(&elsewhere),
         "is not the database shop that was backed up",
     );
     assert_refused(
-        scene.types(&elsewhere.replace("--yes", "--sql -")),
+        shop.types(&elsewhere.replace("--yes", "--sql -")),
         "is not the database shop that was backed up",
     );
-    scene
-        .types(&format!("{elsewhere} --other-database"))
+    shop.types(&format!("{elsewhere} --other-database"))
         .assert_ok();
     assert_refused(
         accident.undo("--exclude-table lnies --yes"),
@@ -301,7 +294,7 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
         "public.heir is not undone, but it inherits from public.orders",
     );
 
-    scene.sql(
+    shop.sql(
         "ALTER TYPE state RENAME VALUE 'done' TO 'archived'; ALTER TYPE state ADD VALUE 'done'",
     );
     assert_refused(
@@ -381,16 +374,16 @@ fn a_trigger_that_fires_does_not_count_twice() {
 
 #[tokio::test]
 async fn a_wrong_backfill_of_a_new_column_is_undone() {
-    let scene = Scene::new(
+    let shop = ShopServer::new(
         "CREATE TABLE accounts (id int PRIMARY KEY); INSERT INTO accounts VALUES (1), (2)",
     );
-    let _follower = scene.follow().await;
-    let number = scene.sql(
+    let _follower = shop.follow().await;
+    let number = shop.sql(
         "ALTER TABLE accounts ADD is_admin bool NOT NULL DEFAULT false;
         BEGIN; UPDATE accounts SET is_admin = true; SELECT pg_current_xact_id(); COMMIT",
     );
-    scene.types("holdfast point add later ./c").assert_ok();
-    let accident = Accident { scene, number };
+    shop.types("holdfast point add later ./c").assert_ok();
+    let accident = Accident { shop, number };
     accident.undo("--yes").assert_ok();
     assert_eq!(accident.rows("accounts"), "(1,f) (2,f)");
 }
@@ -404,12 +397,12 @@ fn a_key_is_found_as_where_finds_it() {
     );
     let ask = || {
         let key = "--key a=AB --key b=oak --key c=1.5";
-        let shown = accident.scene.types(&format!(
+        let shown = accident.shop.types(&format!(
             "holdfast changes ./c --table t {key} --server $SERVER/shop"
         ));
         shown.stdout + &shown.stderr
     };
     assert!(ask().contains("4711"), "{}", ask());
-    accident.scene.sql("DELETE FROM t");
+    accident.shop.sql("DELETE FROM t");
     assert!(ask().contains("exactly as it is spelt"), "{}", ask());
 }

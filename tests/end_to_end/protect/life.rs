@@ -1,114 +1,18 @@
 //! The life of a schedule, at speed: from `protect` through a disaster to `unprotect`.
 
-use holdfast_postgres_testing::{Options, Server};
-use holdfast_test_ports::free_port;
-use holdfast_tests::{Output, TestDirectory, type_line};
-use serde_json::Value;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use holdfast_postgres_testing::{Options, Server, local_binaries};
+use holdfast_test_application::Application;
+use holdfast_tests::TestDirectory;
+use std::process::{Child, Command, Stdio};
 
-use super::Background;
-use super::application::{Pool, work};
+use super::machine::{Machine, wait_until};
 use crate::notifications::receivers::Webhook;
 
 const ROLES: &str =
     "CREATE ROLE app LOGIN; CREATE ROLE backup LOGIN REPLICATION CREATEDB IN ROLE pg_read_all_data";
-const ORDERS: &str = "SELECT count(*), md5(string_agg(id || note, ',' ORDER BY id)) FROM orders";
 const LEFTOVERS: &str =
     "SELECT slot_name FROM pg_replication_slots UNION ALL SELECT pubname FROM pg_publication
     UNION ALL SELECT datname FROM pg_database WHERE datname LIKE '%holdfast%'";
-const PATIENCE: Duration = Duration::from_secs(180);
-
-/// A machine that runs Holdfast. The collection is on none of them.
-struct Machine<'a> {
-    home: &'a TestDirectory,
-    collection: &'a str,
-    listen: String,
-    console: String,
-    _process: Background<'a>,
-}
-
-impl<'a> Machine<'a> {
-    fn new(home: &'a TestDirectory, collection: &'a str) -> Self {
-        Self {
-            home,
-            collection,
-            listen: format!("127.0.0.1:{}", free_port()),
-            console: format!("127.0.0.1:{}", free_port()),
-            _process: Background(home),
-        }
-    }
-
-    fn types(&self, line: &str) -> Output {
-        let variables = format!(
-            "export HOLDFAST_COORDINATOR={} C={}",
-            self.listen, self.collection
-        );
-        type_line(self.home.root(), &format!("{variables}; {line}"))
-    }
-
-    #[track_caller]
-    fn expect(&self, line: &str, code: i32, text: &str) {
-        let output = self.types(line);
-        let has_text = output.stdout.contains(text) || output.stderr.contains(text);
-        assert!(
-            output.code == code && has_text,
-            "{line}: {text}: {output:?}"
-        );
-    }
-
-    fn protect(&self, server: &Server, options: &str) -> String {
-        format!(
-            "holdfast protect {} INTO $C --yes --data-dir one --listen {} --http-addr {} {options}",
-            server.dsn_as("backup", "shop"),
-            self.listen,
-            self.console,
-        )
-    }
-
-    fn lose_power(&self) {
-        let running = "grep -sqv '^[0-9]* ([^)]*) Z' /proc/$(cat one/holdfast.pid)/stat";
-        self.types(&format!(
-            "kill -9 $(cat one/holdfast.pid); while {running}; do sleep 0.1; done"
-        ))
-        .assert_ok();
-    }
-
-    fn list_chains(&self) -> Vec<String> {
-        let listed = self.types("holdfast backups list $C --json");
-        let listed: Value = serde_json::from_str(&listed.stdout).expect("a list of chains");
-        let chains = listed["chains"].as_array().into_iter().flatten();
-        chains.map(|chain| chain["subdir"].to_string()).collect()
-    }
-
-    /// An expiry follows each full.
-    fn await_expiry(&self, chain: &String) {
-        wait_until("the chain has expired", || {
-            self.take_full();
-            std::thread::sleep(Duration::from_secs(15));
-            !self.list_chains().contains(chain)
-        });
-    }
-
-    fn take_full(&self) {
-        let before = self.list_chains().pop();
-        let full = "holdfast schedule list | awk '/FULL/ { print $1 }'";
-        self.types(&format!("holdfast schedule run $({full})"))
-            .assert_ok();
-        wait_until("there is a new chain", || {
-            self.list_chains().pop() != before
-        });
-    }
-}
-
-#[track_caller]
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "it never held that {what}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
-}
 
 fn start_server() -> Server {
     let settings = [
@@ -131,13 +35,14 @@ fn start_shop() -> Server {
     server
 }
 
-/// Sets the flag when it is dropped, so that a failed assertion ends the application too.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
+/// Opens connections that do nothing until they are dropped, so that most of a stock server's 100 are taken.
+fn open_idle_connections(address: &str) -> Vec<Child> {
+    let connect = |_| {
+        let mut psql = Command::new(local_binaries().join("psql"));
+        psql.args(["-X", address]).stdin(Stdio::piped());
+        psql.spawn().expect("psql starts")
+    };
+    (0..55).map(connect).collect()
 }
 
 #[test]
@@ -146,45 +51,46 @@ fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
     let [store, first_home, second_home] = [(); 3].map(|()| TestDirectory::create());
     let collection = store.path("shop");
     let monitor = Webhook::start(200);
-    let server = start_shop();
+    let server = start_server();
+    server.psql("postgres", ROLES);
+    let mut application = Application::start(&server);
+    server.psql("postgres", "ALTER ROLE backup BYPASSRLS");
     let first = Machine::new(&first_home, &collection);
-    let is_stopped = AtomicBool::new(false);
-    let pool = Pool::open(&server.dsn_as("app", "shop"));
-    let errors = std::thread::scope(|scope| {
-        let application = scope.spawn(|| work(&server, &is_stopped));
-        let stop = Stop(&is_stopped);
-        let protect = first.protect(&server, &format!("--heartbeat {}", monitor.url()));
-        first.expect(&protect, 0, "not tested: ");
-        wait_until("the monitor hears a beat", || {
-            !monitor.requests().is_empty()
-        });
-        let oldest = first.list_chains();
-        first.take_full();
-
-        first
-            .types("holdfast schedule update shop --keep-monthly 0")
-            .assert_ok();
-
-        first.lose_power();
-        first.expect("holdfast health", 5, "holdfast protect --data-dir");
-        first.expect("holdfast protect", 0, "runs");
-        first.expect(
-            &first.protect(&server, "--keep 1min"),
-            0,
-            "changes to --keep 1min",
-        );
-        first.await_expiry(&oldest[0]);
-        first.expect(
-            &first.protect(&server, "--keep 90d"),
-            0,
-            "changes to --keep 90d",
-        );
-        drop(stop);
-        application.join().expect("the application ends")
+    let idle = open_idle_connections(&server.dsn_as("app", "shop"));
+    let protect = first.protect(&server, &format!("--heartbeat {}", monitor.url()));
+    first.expect(&protect, 0, "not tested: ");
+    wait_until("the monitor hears a beat", || {
+        !monitor.requests().is_empty()
     });
-    assert_eq!(errors, Vec::<String>::new());
-    drop(pool);
-    let orders = server.psql("shop", ORDERS);
+    let oldest = first.list_chains();
+    application.deploy();
+    first.take_full();
+    first
+        .types("holdfast schedule update shop --keep-monthly 0")
+        .assert_ok();
+
+    first.lose_power();
+    application.deploy();
+    first.expect("holdfast health", 5, "holdfast protect --data-dir");
+    first.expect("holdfast protect", 0, "runs");
+    first.expect(
+        &first.protect(&server, "--keep 1min"),
+        0,
+        "changes to --keep 1min",
+    );
+    first.await_expiry(&oldest[0]);
+    first.expect(
+        &first.protect(&server, "--keep 90d"),
+        0,
+        "changes to --keep 90d",
+    );
+    application.deploy();
+    application.assert_undisturbed();
+    application.stop();
+    for mut psql in idle {
+        psql.wait().expect("psql ends with its input");
+    }
+    let acknowledged = application.acknowledged();
     first.types("holdfast point add last").assert_ok();
     first.lose_power();
     server.kill();
@@ -199,8 +105,7 @@ fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
     second
         .types(&format!("{restore} --passphrase-file {passphrase}"))
         .assert_ok();
-    let login = format!("psql -XAt {} -c \"{ORDERS}\"", server.dsn_as("app", "shop"));
-    second.expect(&login, 0, &orders);
+    application.assert_works(&server, "shop", &acknowledged);
 
     let protect = second.protect(&server, &format!("--passphrase-file {passphrase}"));
     second.expect(&format!("{protect} --dry-run"), 0, " 90d\n");
@@ -224,6 +129,7 @@ fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_new_machine_takes_up_the_backups_only_with_their_passphrase() {
     let [store, first_home, second_home] = [(); 3].map(|()| TestDirectory::create());
     let collection = store.path("shop");

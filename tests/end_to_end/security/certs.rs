@@ -124,6 +124,7 @@ async fn other_programs_verify_a_coordinator_by_the_authority_of_the_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn own_certificates_are_replaced_without_a_restart() {
     let machine = Machine::new();
     let issue = |directory: &str, lifetime: &str| {

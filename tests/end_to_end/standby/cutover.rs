@@ -1,17 +1,16 @@
 //! Moves a live database to its standby.
 
 use holdfast_postgres_testing::connect;
-use holdfast_tests::{Process, eventually};
+use holdfast_tests::{Process, assert_ends, eventually};
 use std::process::{Command, Stdio};
 
-use super::{PATIENCE, StandbyScene};
-use crate::mishaps::scene::assert_ends;
+use super::{PATIENCE, StandbyPair};
 use crate::ordinary::compare::differences;
 
 const WRITE: &str = "INSERT INTO orders DEFAULT VALUES";
 const REOPEN: &str = "ALTER DATABASE shop ALLOW_CONNECTIONS true";
 
-impl StandbyScene {
+impl StandbyPair {
     fn start_cutover(&self) -> Process {
         self.start(
             "cutover",
@@ -49,8 +48,8 @@ impl StandbyScene {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_cutover_under_pgbench_loses_no_acknowledged_commit() {
-    let scene = StandbyScene::new().await;
-    let server = &scene.source.server;
+    let shop = StandbyPair::new().await;
+    let server = &shop.source.server;
     let pgbench = |options: &[&str]| {
         let mut command = Command::new(server.binaries().join("pgbench"));
         command
@@ -61,10 +60,10 @@ async fn a_cutover_under_pgbench_loses_no_acknowledged_commit() {
         command.spawn().expect("pgbench starts")
     };
     assert!(pgbench(&["-iq"]).wait().expect("pgbench ends").success());
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
     let load = pgbench(&["-n", "-c", "8", "-R", "300", "-T", "300"]);
-    let mut cutover = scene.start_cutover();
+    let mut cutover = shop.start_cutover();
     assert_eq!(cutover.wait(PATIENCE), 0, "{}", cutover.log());
 
     let output = load.wait_with_output().expect("pgbench ends");
@@ -75,67 +74,65 @@ async fn a_cutover_under_pgbench_loses_no_acknowledged_commit() {
     let acknowledged: u64 = count.expect(&report).parse().expect("a number");
     assert!(acknowledged > 0 && !report.contains("deadlock"), "{report}");
     assert_eq!(
-        scene
-            .spare
+        shop.spare
             .psql("shop", "SELECT count(*) FROM pgbench_history"),
         acknowledged.to_string()
     );
     assert!(server.try_psql("shop", WRITE).is_err());
     server.psql("postgres", REOPEN);
-    scene.assert_promoted();
+    shop.assert_promoted();
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn the_old_database_goes_on_after_whatever_stops_a_cutover() {
-    let scene = StandbyScene::new().await;
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
-    assert_ends(&scene.run("cutover", "--old $SERVER"), 4, "add --yes");
+    let shop = StandbyPair::new().await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    assert_ends(&shop.run("cutover", "--old $SERVER"), 4, "add --yes");
     assert_ends(
-        &scene.run(
+        &shop.run(
             "cutover",
-            &format!("--old '{}'", scene.spare.dsn("postgres")),
+            &format!("--old '{}'", shop.spare.dsn("postgres")),
         ),
         4,
         "the old server",
     );
 
-    drop(scene.start_fenced(&keeper).await);
+    drop(shop.start_fenced(&keeper).await);
     keeper.freeze(false);
-    scene.source.sql(WRITE);
+    shop.source.sql(WRITE);
     for (server, sql, cause) in [
         (
-            &scene.source.server,
+            &shop.source.server,
             "SET ROLE app; CREATE TABLE late AS SELECT 1",
             "a definition",
         ),
         (
-            &scene.source.server,
+            &shop.source.server,
             "SET ROLE app; SELECT lo_from_bytea(0, 'late')",
             "a large object",
         ),
         (
-            &scene.spare,
+            &shop.spare,
             "BEGIN READ WRITE; ALTER ROLE app RENAME TO other; COMMIT",
             "promotion begins",
         ),
     ] {
-        let mut cutover = scene.start_fenced(&keeper).await;
+        let mut cutover = shop.start_fenced(&keeper).await;
         server.psql("shop", sql);
         keeper.freeze(false);
         assert_ne!(cutover.wait(PATIENCE), 0, "{}", cutover.log());
         assert!(cutover.log().contains(cause), "{}", cutover.log());
-        scene.source.sql(WRITE);
+        shop.source.sql(WRITE);
     }
-    scene
-        .spare
+    shop.spare
         .psql("postgres", "ALTER ROLE other RENAME TO app");
 
     // Once the old database is closed, the same command completes the move.
-    let cutover = scene.start_fenced(&keeper).await;
-    scene.source.sql("SELECT nextval('orders_id_seq')");
-    let reader = connect(&scene.spare, "postgres").await;
+    let cutover = shop.start_fenced(&keeper).await;
+    shop.source.sql("SELECT nextval('orders_id_seq')");
+    let reader = connect(&shop.spare, "postgres").await;
     reader
         .batch_execute("BEGIN; COMMENT ON DATABASE shop IS 'in the way'")
         .await
@@ -151,13 +148,13 @@ async fn the_old_database_goes_on_after_whatever_stops_a_cutover() {
         .await
         .expect("the lock is released");
     assert_ends(
-        &scene.run("cutover", "--old $SERVER"),
+        &shop.run("cutover", "--old $SERVER"),
         0,
         "only the promotion is left",
     );
-    scene.source.server.psql("postgres", REOPEN);
+    shop.source.server.psql("postgres", REOPEN);
     assert_eq!(
-        differences(&scene.source.server, &scene.spare, "shop"),
+        differences(&shop.source.server, &shop.spare, "shop"),
         [""; 0]
     );
 }
@@ -165,14 +162,13 @@ async fn the_old_database_goes_on_after_whatever_stops_a_cutover() {
 #[tokio::test]
 #[ignore = "long"]
 async fn what_the_roles_cannot_lock_or_end_stops_a_cutover() {
-    let scene = StandbyScene::new().await;
-    scene.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
-    scene.source.sql("CREATE EXTENSION postgis");
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
-    let mut cutover = scene.start_fenced(&keeper).await;
-    scene
-        .source
+    let shop = StandbyPair::new().await;
+    shop.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
+    shop.source.sql("CREATE EXTENSION postgis");
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    let mut cutover = shop.start_fenced(&keeper).await;
+    shop.source
         .sql("INSERT INTO spatial_ref_sys (srid) VALUES (990001)");
     keeper.freeze(false);
     assert_eq!(cutover.wait(PATIENCE), 4);
@@ -182,22 +178,22 @@ async fn what_the_roles_cannot_lock_or_end_stops_a_cutover() {
         cutover.log()
     );
 
-    scene.spare.psql(
+    shop.spare.psql(
         "postgres",
         "ALTER ROLE keeper NOSUPERUSER; REVOKE analyst FROM keeper",
     );
-    let reader = connect(&scene.spare, "shop").await;
+    let reader = connect(&shop.spare, "shop").await;
     reader
         .batch_execute("SET application_name = report; COMMIT; BEGIN; TABLE orders")
         .await
         .expect("a lock");
     assert_ends(
-        &scene.run("cutover", "--old $SERVER --dry-run"),
+        &shop.run("cutover", "--old $SERVER --dry-run"),
         4,
         "has locks in the standby",
     );
     assert_ends(
-        &scene.run("add", "--reader analyst"),
+        &shop.run("add", "--reader analyst"),
         1,
         "may not disconnect",
     );
@@ -206,14 +202,13 @@ async fn what_the_roles_cannot_lock_or_end_stops_a_cutover() {
 #[tokio::test]
 #[ignore = "long"]
 async fn a_large_object_stops_a_cutover_if_it_is_written_or_too_long_for_the_pause() {
-    let scene = StandbyScene::new().await;
-    scene
-        .source
+    let shop = StandbyPair::new().await;
+    shop.source
         .sql("SET ROLE app; SELECT lo_put(lo_create(7), 3000000, 'end')");
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
-    let mut cutover = scene.start_fenced(&keeper).await;
-    scene.source.sql("SELECT lo_put(7, 2000000, 'middle')");
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    let mut cutover = shop.start_fenced(&keeper).await;
+    shop.source.sql("SELECT lo_put(7, 2000000, 'middle')");
     keeper.freeze(false);
     assert_eq!(cutover.wait(PATIENCE), 4);
     assert!(
@@ -221,17 +216,16 @@ async fn a_large_object_stops_a_cutover_if_it_is_written_or_too_long_for_the_pau
         "{}",
         cutover.log()
     );
-    scene.source.sql(WRITE);
+    shop.source.sql(WRITE);
 
     // This object is a hole of a terabyte, which no point should copy.
-    scene.follower.freeze(true);
-    scene
-        .source
+    shop.follower.freeze(true);
+    shop.source
         .sql("SET ROLE app; SELECT lo_put(lo_create(0), 1e12::int8, 'end')");
-    let old = scene.source.server.dsn_as("app", "shop");
+    let old = shop.source.server.dsn_as("app", "shop");
     let options = format!("--old '{old}' --max-pause 2s --dry-run");
     assert_ends(
-        &scene.run("cutover", &options),
+        &shop.run("cutover", &options),
         4,
         "large objects cannot be read twice",
     );

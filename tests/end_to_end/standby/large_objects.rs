@@ -1,12 +1,12 @@
 //! A standby has the contents of large objects before its promotion.
 
+use holdfast_tests::assert_ends;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::StandbyScene;
+use super::StandbyPair;
 use crate::exactness::seeds;
-use crate::mishaps::scene::assert_ends;
 
 /// An object that nothing changes at the source.
 const STILL: u32 = 70_004;
@@ -41,7 +41,7 @@ fn draw_change(random: &mut StdRng) -> String {
     )
 }
 
-impl StandbyScene {
+impl StandbyPair {
     fn change_objects(&self, random: &mut StdRng) {
         let changes = String::from_iter((0..30).map(|_| draw_change(random)));
         self.source.sql(&format!("SET ROLE app; {changes}"));
@@ -80,32 +80,29 @@ impl StandbyScene {
 async fn steps_between_points_write_only_the_pages_that_have_changed() {
     for seed in seeds() {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut scene = StandbyScene::new().await;
-        scene.create_still_object();
-        let keeper = scene.keep(&[]);
-        scene.change_objects(&mut random);
-        scene.wait_until_equal(CONTENTS).await;
-        scene.mark_still_object("drift");
+        let mut shop = StandbyPair::new().await;
+        shop.create_still_object();
+        let keeper = shop.keep(&[]);
+        shop.change_objects(&mut random);
+        shop.wait_until_equal(CONTENTS).await;
+        shop.mark_still_object("drift");
         for round in 0..12 {
-            scene.change_objects(&mut random);
-            scene.wait_until_equal(CONTENTS).await;
+            shop.change_objects(&mut random);
+            shop.wait_until_equal(CONTENTS).await;
             if round == 3 {
-                scene.source.sql("ALTER TABLE lines ADD note text");
-                scene.wait_for_incremental().await;
+                shop.source.sql("ALTER TABLE lines ADD note text");
+                shop.wait_for_incremental().await;
             }
         }
         // The promotion's own step leads from a point to a layer.
         drop(keeper);
-        scene.follower.kill();
-        scene.change_objects(&mut random);
-        scene.back_up("--append --state-dir follower");
-        let shown = scene
-            .source
-            .types("holdfast backups show ./c --json")
-            .json();
+        shop.follower.kill();
+        shop.change_objects(&mut random);
+        shop.back_up("--append --state-dir follower");
+        let shown = shop.source.types("holdfast backups show ./c --json").json();
         let last = shown["layers"].as_array().and_then(|it| it.last());
         let end = last.and_then(|it| it["end"].as_str()).expect("a layer");
-        scene.promote_without_comparing(&format!("--as-of {end}"));
+        shop.promote_without_comparing(&format!("--as-of {end}"));
     }
 }
 
@@ -114,45 +111,45 @@ async fn steps_between_points_write_only_the_pages_that_have_changed() {
 async fn steps_between_layers_write_only_the_objects_that_have_changed() {
     for seed in seeds() {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut scene = StandbyScene::new().await;
-        scene.follower.kill();
-        scene.create_still_object();
-        scene.change_objects(&mut random);
-        scene.back_up("--start-chain");
-        let keeper = scene.keep(&[]);
-        scene.wait_until_equal(CONTENTS).await;
-        scene.mark_still_object("drift");
+        let mut shop = StandbyPair::new().await;
+        shop.follower.kill();
+        shop.create_still_object();
+        shop.change_objects(&mut random);
+        shop.back_up("--start-chain");
+        let keeper = shop.keep(&[]);
+        shop.wait_until_equal(CONTENTS).await;
+        shop.mark_still_object("drift");
         for _ in 0..4 {
-            scene.change_objects(&mut random);
-            scene.back_up("--append");
-            scene.wait_until_equal(CONTENTS).await;
+            shop.change_objects(&mut random);
+            shop.back_up("--append");
+            shop.wait_until_equal(CONTENTS).await;
         }
         drop(keeper);
         for _ in 0..2 {
-            scene.change_objects(&mut random);
-            scene.back_up("--append");
+            shop.change_objects(&mut random);
+            shop.back_up("--append");
         }
-        scene.promote_without_comparing("");
+        shop.promote_without_comparing("");
     }
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_promotion_that_goes_back_compares_all_large_objects() {
-    let scene = StandbyScene::new().await;
+    let shop = StandbyPair::new().await;
     let mut random = StdRng::seed_from_u64(1);
-    scene.create_still_object();
-    scene.change_objects(&mut random);
-    scene.name_point("good");
+    shop.create_still_object();
+    shop.change_objects(&mut random);
+    shop.name_point("good");
     let all =
         "SELECT oid, lomowner::regrole, md5(lo_get(oid)) FROM pg_largeobject_metadata ORDER BY 1";
-    let good = scene.source.sql(all);
-    let _keeper = scene.keep(&[]);
-    scene.change_objects(&mut random);
-    scene.wait_until_equal(CONTENTS).await;
-    scene.mark_still_object("drifted");
-    scene.run("promote", "--as-of good").assert_ok();
-    assert_eq!(scene.spare.psql("shop", all), good);
+    let good = shop.source.sql(all);
+    let _keeper = shop.keep(&[]);
+    shop.change_objects(&mut random);
+    shop.wait_until_equal(CONTENTS).await;
+    shop.mark_still_object("drifted");
+    shop.run("promote", "--as-of good").assert_ok();
+    assert_eq!(shop.spare.psql("shop", all), good);
 }
 
 #[tokio::test]
@@ -160,39 +157,38 @@ async fn a_promotion_that_goes_back_compares_all_large_objects() {
 async fn a_step_may_lose_more_large_objects_than_the_server_has_locks() {
     const COUNT: u32 = 30_000;
     const SUM: &str = "SELECT count(*), sum(length(data)) FROM pg_largeobject WHERE data <> ''";
-    let scene = StandbyScene::new().await;
-    scene.source.sql(&format!(
+    let shop = StandbyPair::new().await;
+    shop.source.sql(&format!(
         "SET ROLE app; SELECT count(lo_from_bytea(0, 'x')) FROM generate_series(0, {COUNT})"
     ));
-    let mut keeper = scene.keep(&[]);
-    scene.wait_until_equal(SUM).await;
+    let mut keeper = shop.keep(&[]);
+    shop.wait_until_equal(SUM).await;
     keeper.kill();
     for _ in 0..COUNT / 1000 {
-        scene
-            .source
+        shop.source
             .sql("SELECT lo_unlink(oid) FROM pg_largeobject_metadata LIMIT 1000");
     }
-    scene.name_point("last");
+    shop.name_point("last");
     keeper.restart();
-    scene.wait_until_equal(SUM).await;
-    scene.run("promote", "").assert_ok();
-    scene.assert_promoted();
+    shop.wait_until_equal(SUM).await;
+    shop.run("promote", "").assert_ok();
+    shop.assert_promoted();
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_role_that_only_a_large_object_names_is_created_or_named() {
-    let scene = StandbyScene::new().await;
-    scene.source.sql(
+    let shop = StandbyPair::new().await;
+    shop.source.sql(
         "CREATE ROLE web; SET ROLE app; SELECT lo_from_bytea(7, 'shared'); GRANT SELECT ON LARGE OBJECT 7 TO web",
     );
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
-    let old = scene.source.server.dsn_as("app", "shop");
-    let plan = scene.run("cutover", &format!("--old '{old}' --dry-run"));
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    let old = shop.source.server.dsn_as("app", "shop");
+    let plan = shop.run("cutover", &format!("--old '{old}' --dry-run"));
     assert_ends(&plan, 0, "left out for roles that do not exist: web");
-    scene.spare.psql("postgres", "ALTER ROLE keeper CREATEROLE");
-    scene.run("promote", "").assert_ok();
+    shop.spare.psql("postgres", "ALTER ROLE keeper CREATEROLE");
+    shop.run("promote", "").assert_ok();
     let read = "SET ROLE web; SELECT length(lo_get(7))";
-    assert_eq!(scene.spare.psql("shop", read), "6");
+    assert_eq!(shop.spare.psql("shop", read), "6");
 }

@@ -125,7 +125,7 @@ fn count_steps(server: &Server, occasion: &str) -> Option<u64> {
     answer.split('|').next()?.parse().ok()
 }
 
-struct World {
+struct StandbyCluster {
     cluster: Cluster,
     source: &'static Server,
     spare: Server,
@@ -133,7 +133,7 @@ struct World {
     options: Vec<String>,
 }
 
-impl World {
+impl StandbyCluster {
     async fn start(seed: u64) -> Self {
         let source = Server::start(Options::default()).keep_for_test();
         source.psql("postgres", "CREATE DATABASE shop; CREATE ROLE app LOGIN");
@@ -264,19 +264,19 @@ impl World {
 }
 
 async fn follow_events(seed: u64) {
-    let mut world = World::start(seed).await;
+    let mut system = StandbyCluster::start(seed).await;
     let is_over = Arc::new(AtomicBool::new(false));
     let writers = Vec::from_iter((0..WRITERS).map(|writer| {
-        let source = world.source;
+        let source = system.source;
         let is_over = Arc::clone(&is_over);
         tokio::task::spawn_blocking(move || write_randomly(source, writer, seed, &is_over))
     }));
     let stop = StopWriters(is_over);
-    world.back_up("").await;
-    world
+    system.back_up("").await;
+    system
         .try_command("standby add shop FROM $C --into-source spare")
         .assert_ok();
-    let mut loaded = world.watch("the start").await;
+    let mut loaded = system.watch("the start").await;
     let mut events = [
         Event::Incremental,
         Event::Compaction,
@@ -292,33 +292,33 @@ async fn follow_events(seed: u64) {
     events.shuffle(&mut StdRng::seed_from_u64(seed));
     for event in events {
         let occasion = format!("seed {seed}, after {event:?}");
-        world.cause(event).await;
-        world.watch(&occasion).await;
-        let before = std::mem::replace(&mut loaded, world.watch(&occasion).await);
+        system.cause(event).await;
+        system.watch(&occasion).await;
+        let before = std::mem::replace(&mut loaded, system.watch(&occasion).await);
         assert_eq!(loaded != before, event == Event::Rebuild, "{occasion}");
     }
     drop(stop);
     for writer in writers {
         writer.await.expect("no write fails");
     }
-    world.watch("the end").await;
-    let metrics = world.cluster.metrics(0).expect("metrics");
+    system.watch("the end").await;
+    let metrics = system.cluster.metrics(0).expect("metrics");
     assert!(
         metrics.contains("holdfast_standby_lag_seconds{"),
         "{metrics}"
     );
-    world.try_command("point add last $C").assert_ok();
-    world
+    system.try_command("point add last $C").assert_ok();
+    system
         .try_command("standby promote shop FROM $C --into-source spare")
         .assert_ok();
     assert_eq!(
-        differences(world.source, &world.spare, "shop"),
+        differences(system.source, &system.spare, "shop"),
         [""; 0],
         "seed {seed}"
     );
 
     // A comparison would hide a wrong step.
-    let jobs = world
+    let jobs = system
         .cluster
         .client()
         .list_jobs(v1::ListJobsRequest::default())

@@ -1,86 +1,83 @@
 //! Generated columns and indexes whose functions read other rows, although they claim to be immutable.
 
 use holdfast_postgres_testing::connect;
-use holdfast_tests::eventually;
+use holdfast_tests::{assert_ends, eventually};
 
-use super::{PATIENCE, ROWS, StandbyScene};
-use crate::mishaps::scene::assert_ends;
+use super::{PATIENCE, ROWS, StandbyPair};
 use crate::ordinary::compare::differences;
 
 #[tokio::test]
 #[ignore = "long"]
 async fn columns_and_indexes_that_read_a_table_see_its_rows() {
-    let scene = StandbyScene::new().await;
-    scene.source.sql(concat!(
+    let shop = StandbyPair::new().await;
+    shop.source.sql(concat!(
         "SET ROLE app;",
         include_str!("../../../sources/postgres/tests/ordinary/functions_that_read_tables.sql")
     ));
-    scene.wait_for_layer().await;
-    let _keeper = scene.keep(&[]);
+    shop.wait_for_layer().await;
+    let _keeper = shop.keep(&[]);
     let rows = "SET enable_seqscan = off; TABLE bills ORDER BY 1; SELECT count(*) FROM parcels WHERE rate_of(id) = 7";
-    scene.wait_until_equal(rows).await;
+    shop.wait_until_equal(rows).await;
     for id in 2..=4 {
-        scene.source.sql(&format!(
+        shop.source.sql(&format!(
             r#"BEGIN; INSERT INTO "Zone Rates" VALUES ({id}, 7); INSERT INTO prices VALUES ({id});
                INSERT INTO parcels VALUES ({id}); INSERT INTO bills VALUES ({id}); COMMIT"#
         ));
-        scene.wait_until_equal(rows).await;
+        shop.wait_until_equal(rows).await;
     }
-    scene
-        .source
+    shop.source
         .sql(r#"UPDATE "Zone Rates" SET rate = 8; REINDEX TABLE parcels"#);
-    scene.name_point("last");
-    scene.run("promote", "--as-of last").assert_ok();
-    scene
-        .source
+    shop.name_point("last");
+    shop.run("promote", "--as-of last").assert_ok();
+    shop.source
         .sql("UPDATE prices SET id = id; UPDATE bills SET id = id");
-    assert_eq!(scene.spare.psql("shop", rows), scene.source.sql(rows));
+    assert_eq!(shop.spare.psql("shop", rows), shop.source.sql(rows));
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_column_that_the_source_has_computed_again_is_not_stale() {
-    let scene = StandbyScene::new().await;
-    scene.source.sql(
+    let shop = StandbyPair::new().await;
+    shop.source.sql(
         "SET ROLE app; CREATE TABLE rates (id int PRIMARY KEY, rate int); INSERT INTO rates VALUES (1, 1);
          CREATE FUNCTION add_tax(int) RETURNS int IMMUTABLE RETURN $1 * (SELECT rate FROM rates);
          CREATE TABLE keyed (id int PRIMARY KEY GENERATED ALWAYS AS IDENTITY, net int, gross int GENERATED ALWAYS AS (add_tax(net)) STORED);
          CREATE TABLE keyless (LIKE keyed INCLUDING GENERATED);
          INSERT INTO keyed (net) VALUES (10); INSERT INTO keyless VALUES (1, 10)",
     );
-    let keeper = scene.keep(&[]);
+    let keeper = shop.keep(&[]);
     let rows = "TABLE keyed; TABLE keyless";
     let refresh = "UPDATE keyed SET net = net; UPDATE keyless SET net = net";
-    scene.wait_until_equal(rows).await;
-    scene.source.sql(&format!(
+    shop.wait_until_equal(rows).await;
+    shop.source.sql(&format!(
         "BEGIN; UPDATE rates SET rate = 2; {refresh}; INSERT INTO audit VALUES (0); COMMIT"
     ));
-    scene.wait_until_equal(rows).await;
+    shop.wait_until_equal(rows).await;
 
     // No backup has the values that the source keeps here, so a promotion gives those of a restore.
-    scene.source.sql("UPDATE rates SET rate = 3");
-    scene.wait_for_present(&keeper).await;
-    let old = scene.source.server.dsn_as("app", "shop");
-    let plan = scene.run("cutover", &format!("--old '{old}' --dry-run"));
+    shop.source.sql("UPDATE rates SET rate = 3");
+    shop.wait_for_present(&keeper).await;
+    let old = shop.source.server.dsn_as("app", "shop");
+    let plan = shop.run("cutover", &format!("--old '{old}' --dry-run"));
     assert_ends(&plan, 0, "table public.keyed may read other rows");
-    scene.run("promote", "").assert_ok();
-    scene.source.sql(refresh);
-    scene.assert_promoted();
+    shop.run("promote", "").assert_ok();
+    shop.source.sql(refresh);
+    shop.assert_promoted();
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn functions_may_read_large_objects_and_their_own_table() {
-    let scene = StandbyScene::new().await;
+    let shop = StandbyPair::new().await;
     // A parent follows its children.
     let add_rows = |first: u32| {
-        scene.source.sql(&format!(
+        shop.source.sql(&format!(
             "SET ROLE app; BEGIN; SELECT lo_from_bytea({first}, 'old'); INSERT INTO files VALUES ({first}, {first});
              SELECT lo_put({first}, 0, 'new'); UPDATE files SET object = object; INSERT INTO tree VALUES ({first}, NULL); INSERT INTO tree VALUES ({first} - 1, {first});
              INSERT INTO tree VALUES ({first} - 2, {first} - 1); COMMIT"
         ))
     };
-    scene.source.sql(
+    shop.source.sql(
         "SET ROLE app; CREATE FUNCTION read_text(oid) RETURNS text IMMUTABLE RETURN convert_from(lo_get($1), 'UTF8');
          CREATE TABLE files (id int PRIMARY KEY, object oid, body text GENERATED ALWAYS AS (read_text(object)) STORED) PARTITION BY RANGE (id);
          CREATE TABLE all_files PARTITION OF files DEFAULT; CREATE INDEX ON files (read_text(object));
@@ -96,90 +93,89 @@ async fn functions_may_read_large_objects_and_their_own_table() {
          CREATE TABLE notes AS SELECT 3 AS folder; CREATE INDEX ON notes (folder_of(folder))",
     );
     add_rows(10);
-    scene.wait_for_layer().await;
-    let keeper = scene.keep(&[]);
+    shop.wait_for_layer().await;
+    let keeper = shop.keep(&[]);
     let files = "TABLE files ORDER BY 1";
     let tree = "TABLE tree ORDER BY 1";
-    scene.wait_until_equal(tree).await;
+    shop.wait_until_equal(tree).await;
     add_rows(20);
-    scene.wait_until_equal(files).await;
+    shop.wait_until_equal(files).await;
     drop(keeper);
     add_rows(30);
-    scene.name_point("last");
-    scene.run("promote", "").assert_ok();
+    shop.name_point("last");
+    shop.run("promote", "").assert_ok();
     let indexed =
         "SET enable_seqscan = off; SELECT count(*) FROM files WHERE read_text(object) = 'new'";
-    assert_eq!(scene.spare.psql("shop", indexed), "3");
-    scene.assert_promoted();
+    assert_eq!(shop.spare.psql("shop", indexed), "3");
+    shop.assert_promoted();
 
     let query = format!("holdfast query ./c --as-of last '{tree}' --format csv");
-    assert_ends(&scene.source.types(&query), 0, "/30/29/28");
-    scene.spare.psql("postgres", "DROP DATABASE shop");
-    let to = scene.spare.dsn_as("keeper", "postgres");
+    assert_ends(&shop.source.types(&query), 0, "/30/29/28");
+    shop.spare.psql("postgres", "DROP DATABASE shop");
+    let to = shop.spare.dsn_as("keeper", "postgres");
     let restore = format!("holdfast restore FROM ./c --to '{to}' --as-of last");
-    assert_ends(&scene.source.types(&restore), 0, "may read other rows");
+    assert_ends(&shop.source.types(&restore), 0, "may read other rows");
     assert_eq!(
-        differences(&scene.source.server, &scene.spare, "shop"),
+        differences(&shop.source.server, &shop.spare, "shop"),
         [""; 0]
     );
     let indexed =
         "SET enable_seqscan = off; SELECT folder FROM notes WHERE folder_of(folder) = '/a/docs'";
-    assert_eq!(scene.spare.psql("shop", indexed), "3");
+    assert_eq!(shop.spare.psql("shop", indexed), "3");
     let one_table =
         "holdfast restore FROM ./c --to $SERVER/shop --table folders --new-table-name back";
-    assert_ends(&scene.source.types(one_table), 8, "reads its own table");
+    assert_ends(&shop.source.types(one_table), 8, "reads its own table");
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn what_no_restore_can_compute_is_named_and_stops_nothing() {
-    let scene = StandbyScene::new().await;
-    scene.source.sql(
+    let shop = StandbyPair::new().await;
+    shop.source.sql(
         "SET ROLE app; CREATE FUNCTION is_line(int) RETURNS bool IMMUTABLE LANGUAGE sql AS 'SELECT $1 IN (TABLE public.line_ids)';
          CREATE INDEX of_view ON lines (is_line(id));
          CREATE FUNCTION next_number() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT coalesce(max(n), 0) + 1 FROM public.bills); END';
          CREATE TABLE bills (id int PRIMARY KEY, n int GENERATED ALWAYS AS (next_number() + 0 * id) STORED)",
     );
-    scene.wait_for_layer().await;
-    let _keeper = scene.keep(&[]);
-    scene.wait_until_equal(ROWS).await;
-    scene
-        .source
+    shop.wait_for_layer().await;
+    let _keeper = shop.keep(&[]);
+    shop.wait_until_equal(ROWS).await;
+    shop.source
         .sql("INSERT INTO lines VALUES (3, 1); INSERT INTO bills VALUES (1)");
-    scene.wait_until_equal(ROWS).await;
-    let promotion = scene.run("promote", "");
+    shop.wait_until_equal(ROWS).await;
+    let promotion = shop.run("promote", "");
     assert_ends(&promotion, 8, "of_view");
     assert_ends(&promotion, 8, "table public.bills may be wrong");
-    assert_eq!(scene.spare.psql("shop", ROWS), scene.source.sql(ROWS));
+    assert_eq!(shop.spare.psql("shop", ROWS), shop.source.sql(ROWS));
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_promotion_that_builds_an_index_gives_way_to_a_later_one() {
-    let scene = StandbyScene::new().await;
+    let shop = StandbyPair::new().await;
     // The index waits for the test.
-    scene.source.sql(
+    shop.source.sql(
         "SET ROLE app; CREATE FUNCTION wait(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN
              WHILE EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND objid = 7) LOOP PERFORM pg_sleep(0.1); END LOOP;
              RETURN (SELECT count(*) FROM public.orders); END $$;
          CREATE INDEX ON lines (wait(id))",
     );
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
     drop(keeper);
-    let holder = connect(&scene.spare, "postgres").await;
+    let holder = connect(&shop.spare, "postgres").await;
     holder
         .batch_execute("SELECT pg_advisory_lock(7)")
         .await
         .expect("a lock");
-    let mut first = scene.start("promote", &[]);
-    let read = |sql: &str| scene.spare.psql("postgres", sql);
+    let mut first = shop.start("promote", &[]);
+    let read = |sql: &str| shop.spare.psql("postgres", sql);
     let builders = "SELECT pid FROM pg_stat_activity WHERE state = 'active' AND query ~ 'CREATE INDEX' AND datname = 'shop'";
     let earlier = eventually("the index is being built", || async {
         Some(read(builders)).filter(|it| !it.is_empty())
     })
     .await;
-    let mut second = scene.start_as("second", "promote", &[]);
+    let mut second = shop.start_as("second", "promote", &[]);
     let later = eventually("the second promotion builds it", || async {
         Some(read(builders)).filter(|it| !it.is_empty() && !it.contains(&earlier))
     })
@@ -198,5 +194,5 @@ async fn a_promotion_that_builds_an_index_gives_way_to_a_later_one() {
     for promoter in [&mut second, &mut first] {
         assert_eq!(promoter.wait(PATIENCE), 0, "{}", promoter.log());
     }
-    scene.assert_promoted();
+    shop.assert_promoted();
 }

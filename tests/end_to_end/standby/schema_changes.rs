@@ -4,7 +4,7 @@ use holdfast_postgres_testing::connect;
 use holdfast_tests::eventually;
 use std::collections::BTreeMap;
 
-use super::{PATIENCE, ROWS, StandbyScene};
+use super::{PATIENCE, ROWS, StandbyPair};
 
 /// Each paragraph is one step. A comment names the tables that it may write anew.
 const STEPS: &str = include_str!("schema_changes.sql");
@@ -16,7 +16,7 @@ const ALL_ROWS: &str = r#"SET enable_seqscan = off;
 
 const DATABASES: &str = "SELECT array_agg(oid ORDER BY oid) FROM pg_database";
 
-impl StandbyScene {
+impl StandbyPair {
     /// Returns each table's name and its file in the standby, by its OID at the source.
     fn list_files(&self) -> BTreeMap<String, (String, String)> {
         let select = |column| {
@@ -35,11 +35,11 @@ impl StandbyScene {
 #[tokio::test]
 #[ignore = "long"]
 async fn odd_changes_reload_only_the_tables_that_they_must() {
-    let scene = StandbyScene::new().await;
-    let keeper = scene.keep(&["--reader", "analyst"]);
-    scene.wait_until_equal(ROWS).await;
-    let databases = scene.spare.psql("postgres", DATABASES);
-    let mut before = scene.list_files();
+    let shop = StandbyPair::new().await;
+    let keeper = shop.keep(&["--reader", "analyst"]);
+    shop.wait_until_equal(ROWS).await;
+    let databases = shop.spare.psql("postgres", DATABASES);
+    let mut before = shop.list_files();
     let mut needless = Vec::new();
     for step in STEPS.split("\n\n") {
         let role = if step.starts_with("VACUUM") {
@@ -47,22 +47,21 @@ async fn odd_changes_reload_only_the_tables_that_they_must() {
         } else {
             "SET ROLE app;"
         };
-        scene.source.sql(&format!("{role}{step}"));
-        scene.wait_for_present(&keeper).await;
+        shop.source.sql(&format!("{role}{step}"));
+        shop.wait_for_present(&keeper).await;
         assert_eq!(
-            scene
-                .spare
+            shop.spare
                 .psql("shop", &format!("SET ROLE analyst; {ALL_ROWS}")),
-            scene.source.sql(ALL_ROWS),
+            shop.source.sql(ALL_ROWS),
             "{step}"
         );
         assert_eq!(
-            scene.spare.psql("postgres", DATABASES),
+            shop.spare.psql("postgres", DATABASES),
             databases,
             "{step}\n{}",
             keeper.log_tail()
         );
-        let after = scene.list_files();
+        let after = shop.list_files();
         for (oid, (name, file)) in &after {
             if before.get(oid).is_some_and(|(_, old)| old != file)
                 && !step.starts_with(&format!("-- reloads: {name}\n"))
@@ -74,62 +73,59 @@ async fn odd_changes_reload_only_the_tables_that_they_must() {
     }
     assert_eq!(needless, [""; 0]);
     assert!(!keeper.log().contains("differed"), "{}", keeper.log());
-    scene.name_point("last");
-    scene.run("promote", "--as-of last").assert_ok();
-    scene.assert_promoted();
+    shop.name_point("last");
+    shop.run("promote", "--as-of last").assert_ok();
+    shop.assert_promoted();
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_large_table_gets_a_column_without_a_write_and_a_reader_cannot_prevent_it() {
-    let scene = StandbyScene::new().await;
-    scene.source.sql("SET ROLE app; CREATE TABLE large (id int PRIMARY KEY, filler char(1000)); INSERT INTO large SELECT generate_series(1, 20000), ''");
-    scene.wait_for_incremental().await;
-    let keeper = scene.keep(&["--reader", "analyst"]);
-    scene.wait_for_present(&keeper).await;
+    let shop = StandbyPair::new().await;
+    shop.source.sql("SET ROLE app; CREATE TABLE large (id int PRIMARY KEY, filler char(1000)); INSERT INTO large SELECT generate_series(1, 20000), ''");
+    shop.wait_for_incremental().await;
+    let keeper = shop.keep(&["--reader", "analyst"]);
+    shop.wait_for_present(&keeper).await;
     let version = "SELECT xmin FROM large WHERE id = 9";
-    let loaded = scene.spare.psql("shop", version);
-    let reader = connect(&scene.spare, "shop").await;
-    scene.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
+    let loaded = shop.spare.psql("shop", version);
+    let reader = connect(&shop.spare, "shop").await;
+    shop.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
     reader
         .batch_execute("BEGIN; TABLE large LIMIT 1")
         .await
         .expect("a lock");
-    scene.source.sql(
+    shop.source.sql(
         "UPDATE large SET filler = 'before' WHERE id = 1; ALTER TABLE large ADD born timestamptz NOT NULL DEFAULT now();
          ALTER TABLE large ALTER born DROP DEFAULT; UPDATE large SET born = 'epoch' WHERE id = 2",
     );
-    scene.wait_for_present(&keeper).await;
+    shop.wait_for_present(&keeper).await;
     assert!(reader.batch_execute("COMMIT").await.is_err());
-    assert_eq!(
-        scene.spare.psql("shop", ALL_ROWS),
-        scene.source.sql(ALL_ROWS)
-    );
-    assert_eq!(scene.spare.psql("shop", version), loaded);
+    assert_eq!(shop.spare.psql("shop", ALL_ROWS), shop.source.sql(ALL_ROWS));
+    assert_eq!(shop.spare.psql("shop", version), loaded);
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_killed_rehearsal_leaves_nothing_and_a_promotion_goes_back_before_a_migration() {
-    let scene = StandbyScene::new().await;
-    let mut keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
-    let databases = scene.spare.psql("postgres", DATABASES);
-    let good = scene.source.sql(ALL_ROWS);
-    scene.name_point("good");
-    scene
+    let shop = StandbyPair::new().await;
+    let mut keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    let databases = shop.spare.psql("postgres", DATABASES);
+    let good = shop.source.sql(ALL_ROWS);
+    shop.name_point("good");
+    shop
         .source
         .sql("DROP TABLE lines CASCADE; ALTER TABLE orders DROP place CASCADE; CREATE TABLE idle (n int) PARTITION BY LIST (n)");
-    scene.wait_for_present(&keeper).await;
+    shop.wait_for_present(&keeper).await;
     // This holds up the standby's dump.
-    let reader = connect(&scene.spare, "shop").await;
+    let reader = connect(&shop.spare, "shop").await;
     reader
         .batch_execute("BEGIN READ WRITE; LOCK idle")
         .await
         .expect("a lock");
-    scene.source.sql("CREATE TABLE more ()");
+    shop.source.sql("CREATE TABLE more ()");
     eventually("a rehearsal is under way", || async {
-        (scene.spare.psql("postgres", DATABASES) != databases).then_some(())
+        (shop.spare.psql("postgres", DATABASES) != databases).then_some(())
     })
     .await;
     keeper.kill();
@@ -137,23 +133,23 @@ async fn a_killed_rehearsal_leaves_nothing_and_a_promotion_goes_back_before_a_mi
         .batch_execute("ROLLBACK")
         .await
         .expect("the lock is released");
-    scene.run("promote", "--as-of good").assert_ok();
-    assert_eq!(scene.spare.psql("shop", ALL_ROWS), good);
-    assert_eq!(scene.spare.psql("postgres", DATABASES), databases);
+    shop.run("promote", "--as-of good").assert_ok();
+    assert_eq!(shop.spare.psql("shop", ALL_ROWS), good);
+    assert_eq!(shop.spare.psql("postgres", DATABASES), databases);
 }
 
 #[tokio::test]
 #[ignore = "long"]
 async fn no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_values() {
-    let scene = StandbyScene::new().await;
-    scene.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
+    let shop = StandbyPair::new().await;
+    shop.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
     let reading = async {
         let sql = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_sleep(0.1);
             DO $$ BEGIN ASSERT (SELECT count(*) FROM lines WHERE lines IS NOT NULL) = 2; END $$; COMMIT";
         loop {
-            if let Err(error) = scene.spare.try_psql("shop", sql) {
+            if let Err(error) = shop.spare.try_psql("shop", sql) {
                 assert!(!error.contains("assertion"), "{error}");
             }
             tokio::task::yield_now().await;
@@ -164,8 +160,8 @@ async fn no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_valu
             "ADD is_open bool NOT NULL DEFAULT true",
             "ALTER order_id TYPE bigint",
         ] {
-            scene.source.sql(&format!("ALTER TABLE lines {action}"));
-            scene.wait_for_present(&keeper).await;
+            shop.source.sql(&format!("ALTER TABLE lines {action}"));
+            shop.wait_for_present(&keeper).await;
         }
     };
     tokio::select! {
@@ -177,20 +173,20 @@ async fn no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_valu
 #[tokio::test]
 #[ignore = "long"]
 async fn a_promotion_goes_on_if_a_rehearsal_drops_its_own_databases_meanwhile() {
-    let scene = StandbyScene::new().await;
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
+    let shop = StandbyPair::new().await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
     drop(keeper);
-    let run = |sql: &str| scene.spare.psql("postgres", sql);
+    let run = |sql: &str| shop.spare.psql("postgres", sql);
     let oid = run("SELECT oid FROM pg_database WHERE datname = 'shop'");
     let [model, twin] = ["a", "b"].map(|it| format!("holdfast_restore_1_0000000{it}_for{oid}"));
     for name in [&model, &twin] {
         run(&format!("CREATE DATABASE {name} OWNER keeper"));
     }
-    let holder = connect(&scene.spare, "postgres").await;
+    let holder = connect(&shop.spare, "postgres").await;
     let lock = format!("BEGIN; COMMENT ON DATABASE {model} IS 'in the way'");
     holder.batch_execute(&lock).await.expect("a lock");
-    let mut promoter = scene.start("promote", &[]);
+    let mut promoter = shop.start("promote", &[]);
     eventually("the promotion has listed both", || async {
         (run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1").then_some(())
     })
@@ -206,23 +202,23 @@ async fn a_promotion_goes_on_if_a_rehearsal_drops_its_own_databases_meanwhile() 
 #[tokio::test]
 #[ignore = "long"]
 async fn a_promotion_rehearses_again_after_its_sessions_were_ended() {
-    let scene = StandbyScene::new().await;
-    let keeper = scene.keep(&[]);
-    scene.wait_for_present(&keeper).await;
+    let shop = StandbyPair::new().await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
     drop(keeper);
-    scene.source.sql("ALTER TABLE lines ADD note text");
-    scene.name_point("last");
+    shop.source.sql("ALTER TABLE lines ADD note text");
+    shop.name_point("last");
     // The dump of the standby waits for this.
-    let holder = connect(&scene.spare, "shop").await;
+    let holder = connect(&shop.spare, "shop").await;
     holder
         .batch_execute("BEGIN READ WRITE; LOCK lines")
         .await
         .expect("a lock");
-    let mut promoter = scene.start("promote", &["--as-of", "last"]);
+    let mut promoter = shop.start("promote", &["--as-of", "last"]);
     let end_sessions = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'keeper'
         AND EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'relation' AND query ~ '^LOCK TABLE')";
     eventually("the dump is ended", || async {
-        (scene.spare.psql("postgres", end_sessions) != "0").then_some(())
+        (shop.spare.psql("postgres", end_sessions) != "0").then_some(())
     })
     .await;
     holder
@@ -230,5 +226,5 @@ async fn a_promotion_rehearses_again_after_its_sessions_were_ended() {
         .await
         .expect("the lock is released");
     assert_eq!(promoter.wait(PATIENCE), 0, "{}", promoter.log());
-    scene.assert_promoted();
+    shop.assert_promoted();
 }

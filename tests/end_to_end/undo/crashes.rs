@@ -4,7 +4,7 @@ use holdfast_postgres_testing::connect;
 use holdfast_tests::{Process, eventually};
 
 use super::SHOP;
-use crate::exactness::follow_scene::Scene;
+use crate::exactness::followed_database::FollowedDatabase;
 
 /// Each sale that comes back waits for a lock, so that the undo can be stopped in the middle of its writes.
 const GATE: &str = "CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
@@ -16,7 +16,7 @@ const WAITING: &str =
 
 const BOTH: [&str; 2] = ["customers", "sales"];
 
-impl Scene {
+impl FollowedDatabase {
     async fn wait_at_gate(&self) -> String {
         let waiting = || async { Some(self.psql(WAITING)).filter(|pid| !pid.is_empty()) };
         eventually("the undo is writing", waiting).await
@@ -37,21 +37,21 @@ impl Scene {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_undo_is_all_or_nothing_whatever_is_killed() {
-    let mut scene = Scene::new(&format!("{SHOP}; {GATE}")).await;
-    let before = scene.rows(&BOTH);
-    let keeper = connect(scene.server, &scene.database).await;
+    let mut shop = FollowedDatabase::new(&format!("{SHOP}; {GATE}")).await;
+    let before = shop.rows(&BOTH);
+    let keeper = connect(shop.server, &shop.database).await;
     for victim in ["workers", "leader", "backend", "command"] {
-        let accident = scene.commit("DELETE FROM customers WHERE id <= 10").await;
-        let damaged = scene.rows(&BOTH);
+        let accident = shop.commit("DELETE FROM customers WHERE id <= 10").await;
+        let damaged = shop.rows(&BOTH);
         keeper
             .batch_execute("SELECT pg_advisory_lock(1)")
             .await
             .expect("the lock");
-        let job = (victim != "command").then(|| scene.submit_undo(&accident));
-        let to = scene.server.dsn(&scene.database);
+        let job = (victim != "command").then(|| shop.submit_undo(&accident));
+        let to = shop.server.dsn(&shop.database);
         let own = ["--yes", "--fire-triggers", "--member", "m0", "--to", &to];
         let mut command = job.is_none().then(|| {
-            let cluster = &scene.followed.world.cluster;
+            let cluster = &shop.followed.system.cluster;
             let collection = cluster.collection();
             let line = ["undo", &collection, "--transaction", &accident]
                 .into_iter()
@@ -62,8 +62,8 @@ async fn an_undo_is_all_or_nothing_whatever_is_killed() {
                 line.map(str::to_owned).collect(),
             )
         });
-        let backend = scene.wait_at_gate().await;
-        let cluster = &mut scene.followed.world.cluster;
+        let backend = shop.wait_at_gate().await;
+        let cluster = &mut shop.followed.system.cluster;
         let leader = cluster.leader().await;
         let restarted = match victim {
             "workers" => &mut cluster.workers[..],
@@ -76,34 +76,34 @@ async fn an_undo_is_all_or_nothing_whatever_is_killed() {
         }
         command.iter_mut().for_each(Process::kill);
         if victim == "backend" {
-            scene.psql(&format!("SELECT pg_terminate_backend({backend})"));
+            shop.psql(&format!("SELECT pg_terminate_backend({backend})"));
         }
-        assert_eq!(scene.rows(&BOTH), damaged, "{victim}");
+        assert_eq!(shop.rows(&BOTH), damaged, "{victim}");
         keeper
             .batch_execute("SELECT pg_advisory_unlock(1)")
             .await
             .expect("no lock");
         match job {
-            Some(job) => drop(scene.followed.world.cluster.succeeded(job).await),
-            None => scene.undo(&accident, &own).assert_ok(),
+            Some(job) => drop(shop.followed.system.cluster.succeeded(job).await),
+            None => shop.undo(&accident, &own).assert_ok(),
         }
-        assert_eq!(scene.rows(&BOTH), before, "{victim}");
+        assert_eq!(shop.rows(&BOTH), before, "{victim}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_row_that_the_application_changes_meanwhile_is_a_conflict() {
-    let scene = Scene::new(SHOP).await;
-    let accident = scene.commit("UPDATE sales SET total = 0").await;
-    let application = connect(scene.server, &scene.database).await;
+    let shop = FollowedDatabase::new(SHOP).await;
+    let accident = shop.commit("UPDATE sales SET total = 0").await;
+    let application = connect(shop.server, &shop.database).await;
     application
         .batch_execute("BEGIN; UPDATE sales SET total = 5 WHERE id = 200")
         .await
         .expect("a lock");
-    let job = scene.submit_undo(&accident);
+    let job = shop.submit_undo(&accident);
     let waits = "SELECT 1 FROM pg_locks WHERE locktype = 'transactionid' AND NOT granted";
     eventually("the undo waits", || async {
-        (scene.psql(waits) == "1").then_some(())
+        (shop.psql(waits) == "1").then_some(())
     })
     .await;
     // The undo has locked this row, and must let go of it.
@@ -111,8 +111,8 @@ async fn a_row_that_the_application_changes_meanwhile_is_a_conflict() {
         .batch_execute("UPDATE sales SET state = 'paid' WHERE id = 1; COMMIT")
         .await
         .expect("no deadlock");
-    let failed = scene.followed.world.cluster.until_over(job, "failed").await;
+    let failed = shop.followed.system.cluster.until_over(job, "failed").await;
     let error = failed.error.expect("an error").message;
     assert!(error.contains("conflict"), "{error}");
-    assert_eq!(scene.psql("SELECT sum(total) FROM sales"), "5");
+    assert_eq!(shop.psql("SELECT sum(total) FROM sales"), "5");
 }

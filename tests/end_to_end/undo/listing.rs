@@ -4,7 +4,7 @@ use holdfast_tests::eventually;
 use serde_json::{Value, json};
 
 use super::{SHOP, assert_refused, numbered, select_all};
-use crate::exactness::follow_scene::Scene;
+use crate::exactness::followed_database::FollowedDatabase;
 
 fn numbers(transactions: &[Value]) -> Vec<&str> {
     transactions
@@ -15,19 +15,18 @@ fn numbers(transactions: &[Value]) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_accident_is_reported_and_found_among_many_transactions() {
-    let scene = Scene::with(SHOP, &[("alert_rows", "50")]).await;
+    let shop = FollowedDatabase::with(SHOP, &[("alert_rows", "50")]).await;
     // They are more than a summary names.
     let small = "UPDATE sales SET total = total + 1 WHERE id IN (19, 39);".repeat(60);
-    let first = scene.psql(&numbered("UPDATE sales SET state = 'paid' WHERE id = 1"));
-    scene.psql(&small);
-    let accident = scene.psql(&numbered("DELETE FROM customers WHERE id <= 10"));
-    let event = scene.psql(&numbered("INSERT INTO events VALUES (1)"));
-    scene.run_to_point(&small).await;
-    scene
-        .run_to_point("CREATE INDEX by_state ON sales (state)")
+    let first = shop.psql(&numbered("UPDATE sales SET state = 'paid' WHERE id = 1"));
+    shop.psql(&small);
+    let accident = shop.psql(&numbered("DELETE FROM customers WHERE id <= 10"));
+    let event = shop.psql(&numbered("INSERT INTO events VALUES (1)"));
+    shop.run_to_point(&small).await;
+    shop.run_to_point("CREATE INDEX by_state ON sales (state)")
         .await;
 
-    let largest = scene.list(&["--largest", "--limit", "1"]);
+    let largest = shop.list(&["--largest", "--limit", "1"]);
     assert_eq!(numbers(&largest), [&accident]);
     let tables = largest[0]["tables"].as_array().expect("tables").iter();
     let deleted = Value::from_iter(
@@ -37,15 +36,15 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
         deleted,
         json!({"public.customers": 10, "public.sales": 100})
     );
-    assert_eq!(numbers(&scene.list(&["--limit", "1000"])).len(), 123);
-    assert_eq!(numbers(&scene.list(&["--min-rows", "3"])), [&accident]);
-    assert_eq!(numbers(&scene.list(&["--table", "events"])), [&event]);
-    assert_eq!(numbers(&scene.list(&["--transaction", &first])), [&first]);
-    let schema = Value::from(scene.list(&["--kind", "schema"])).to_string();
+    assert_eq!(numbers(&shop.list(&["--limit", "1000"])).len(), 123);
+    assert_eq!(numbers(&shop.list(&["--min-rows", "3"])), [&accident]);
+    assert_eq!(numbers(&shop.list(&["--table", "events"])), [&event]);
+    assert_eq!(numbers(&shop.list(&["--transaction", &first])), [&first]);
+    let schema = Value::from(shop.list(&["--kind", "schema"])).to_string();
     assert!(schema.contains("public.sales"), "{schema}");
-    assert_refused(&scene.undo("3", &[]), "has no transaction 3");
+    assert_refused(&shop.undo("3", &[]), "has no transaction 3");
 
-    let row = scene
+    let row = shop
         .holdfast("changes", &["--table", "sales", "--key", "id=1", "--json"])
         .json();
     assert_eq!(
@@ -55,11 +54,11 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
     assert_eq!(row["versions"][1]["change"]["kind"], "delete");
     assert_eq!(row["versions"][1]["transaction"]["id"], *accident);
     assert_refused(
-        &scene.holdfast("changes", &["--table", "sales", "--key", "state=new"]),
+        &shop.holdfast("changes", &["--table", "sales", "--key", "state=new"]),
         "id",
     );
 
-    let cluster = &scene.followed.world.cluster;
+    let cluster = &shop.followed.system.cluster;
     let remedy = format!("holdfast changes exact --transaction {accident}");
     let health =
         || async { Some(cluster.command(&["health"]).stdout).filter(|it| it.contains(&remedy)) };
@@ -98,34 +97,34 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
     );
     assert!(sql(&format!("UNDO TRANSACTION {accident} HERE DRY RUN")).contains("put back"));
     assert!(sql(&format!("UNDO TRANSACTION {accident} HERE")).contains("succeeded"));
-    assert_eq!(scene.psql("SELECT count(*) FROM sales"), "200");
+    assert_eq!(shop.psql("SELECT count(*) FROM sales"), "200");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_gives_the_state_on_either_side_of_a_transaction_or_only_some_rows() {
-    let scene = Scene::new(SHOP).await;
+    let shop = FollowedDatabase::new(SHOP).await;
     let all = select_all(&["customers", "sales"]);
-    let before = scene.psql(&format!("UPDATE sales SET state = 'paid'; {all}"));
-    let accident = scene.psql(&numbered("DELETE FROM customers WHERE id <= 10"));
-    let after = scene.psql(&all);
-    scene.run("UPDATE sales SET state = 'later'").await;
+    let before = shop.psql(&format!("UPDATE sales SET state = 'paid'; {all}"));
+    let accident = shop.psql(&numbered("DELETE FROM customers WHERE id <= 10"));
+    let after = shop.psql(&all);
+    shop.run("UPDATE sales SET state = 'later'").await;
     for (side, expected) in [("before", before), ("after", after)] {
         let options = [
             "--as-of",
             &format!("{side}:{accident}"),
             "--database",
-            &scene.database,
+            &shop.database,
             "--new-db-name",
             side,
         ];
-        scene.holdfast("restore", &options).assert_ok();
-        assert_eq!(scene.server.psql(side, &all), expected);
+        shop.holdfast("restore", &options).assert_ok();
+        assert_eq!(shop.server.psql(side, &all), expected);
     }
 
     let as_of = format!("before:{accident}");
-    let table = format!("{}.public.sales", scene.database);
+    let table = format!("{}.public.sales", shop.database);
     let restore = |condition: &str| {
-        scene.holdfast(
+        shop.holdfast(
             "restore",
             &[
                 "--as-of",
@@ -149,7 +148,7 @@ async fn a_restore_gives_the_state_on_either_side_of_a_transaction_or_only_some_
     }
     restore("customer = 7 AND total > 100 -- the large ones").assert_ok();
     assert_eq!(
-        scene.psql(
+        shop.psql(
             "SELECT count(*), min(total), min(state), (SELECT count(*) FROM victims) FROM \"some\""
         ),
         "5|106|paid|0"

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::Client;
 
 use super::numbered;
-use crate::exactness::follow_scene::Scene;
+use crate::exactness::followed_database::FollowedDatabase;
 use crate::exactness::seeds;
 
 const ROUNDS: usize = 14;
@@ -257,21 +257,21 @@ fn predict(
 }
 
 /// Returns whether the undo had conflicts.
-async fn play_round(scene: &Scene, workload: &mut Workload) -> bool {
+async fn play_round(shop: &FollowedDatabase, workload: &mut Workload) -> bool {
     workload.run(3).await;
     let (accident, later, replay) = workload.choose_round().await;
     // Only complete points tell the changes of this table apart.
     let separate = async || {
         if accident.contains("scanned") {
-            scene.run_to_point("").await;
+            shop.run_to_point("").await;
         }
     };
     separate().await;
     let before = read_state(&workload.client).await;
-    let number = scene.psql(&numbered(&accident));
+    let number = shop.psql(&numbered(&accident));
     let after = read_state(&workload.client).await;
     separate().await;
-    scene.run(&later).await;
+    shop.run(&later).await;
     let live = read_state(&workload.client).await;
     if before == after {
         return false;
@@ -279,7 +279,7 @@ async fn play_round(scene: &Scene, workload: &mut Workload) -> bool {
     println!("undoing {accident}\nafter {later}");
 
     let (conflicts, expected) = predict([&before, &after, &live], &accident, &later);
-    let plan = scene.undo(&number, &["--json"]);
+    let plan = shop.undo(&number, &["--json"]);
     assert_eq!(
         plan.code == 0,
         conflicts.is_empty(),
@@ -300,7 +300,7 @@ async fn play_round(scene: &Scene, workload: &mut Workload) -> bool {
         "a plan writes nothing"
     );
 
-    let undone = scene.undo(&number, &["--yes", "--on-conflict", "skip"]);
+    let undone = shop.undo(&number, &["--yes", "--on-conflict", "skip"]);
     assert_eq!(
         undone.code,
         if conflicts.is_empty() { 0 } else { 8 },
@@ -311,13 +311,13 @@ async fn play_round(scene: &Scene, workload: &mut Workload) -> bool {
     assert_eq!(state, expected);
     if conflicts.is_empty() {
         assert_eq!(Some(state), replay);
-        repeat_undo(scene, &workload.client, &accident, &number).await;
+        repeat_undo(shop, &workload.client, &accident, &number).await;
     }
     !conflicts.is_empty()
 }
 
 /// The application writes the accident's values on purpose. A second undo must keep them.
-async fn repeat_undo(scene: &Scene, client: &Client, accident: &str, number: &str) {
+async fn repeat_undo(shop: &FollowedDatabase, client: &Client, accident: &str, number: &str) {
     let statements = accident.split("; ");
     let is_repeatable = |sql: &&str| {
         ["UPDATE parents", "logged", "scanned"]
@@ -328,25 +328,26 @@ async fn repeat_undo(scene: &Scene, client: &Client, accident: &str, number: &st
     if repeated.is_empty() {
         return;
     }
-    scene.run(&repeated.join("; ")).await;
+    shop.run(&repeated.join("; ")).await;
     let meant = read_state(client).await;
-    let again = scene.undo(number, &["--yes", "--on-conflict", "merge"]);
+    let again = shop.undo(number, &["--yes", "--on-conflict", "merge"]);
     assert!([0, 8].contains(&again.code), "{}", again.stderr);
     assert_eq!(read_state(client).await, meant);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn an_undo_gives_the_workload_without_the_transaction_or_names_exactly_the_conflicts() {
     for seed in seeds() {
-        let scene = Scene::with(TABLES, &[("point_budget", "100%")]).await;
+        let shop = FollowedDatabase::with(TABLES, &[("point_budget", "100%")]).await;
         let mut workload = Workload {
             random: StdRng::seed_from_u64(seed),
             last_value: 100,
-            client: connect(scene.server, &scene.database).await,
+            client: connect(shop.server, &shop.database).await,
         };
         let mut with_conflicts = 0;
         for _ in 0..ROUNDS {
-            with_conflicts += usize::from(play_round(&scene, &mut workload).await);
+            with_conflicts += usize::from(play_round(&shop, &mut workload).await);
         }
         println!("seed {seed}: {with_conflicts} of {ROUNDS} rounds had conflicts");
     }

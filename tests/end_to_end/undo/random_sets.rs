@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::Client;
 
-use crate::exactness::follow_scene::Scene;
+use crate::exactness::followed_database::FollowedDatabase;
 use crate::exactness::seeds;
 
 const TRANSACTIONS: usize = 40;
@@ -122,36 +122,35 @@ impl Workload {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_the_transactions_of_a_bug_the_tables_equal_their_twins() {
     for seed in seeds() {
-        let scene = Scene::with(&in_both(TABLES), &[("point_budget", "100%")]).await;
+        let shop = FollowedDatabase::with(&in_both(TABLES), &[("point_budget", "100%")]).await;
         let mut workload = Workload {
             random: StdRng::seed_from_u64(seed),
             last_value: 100,
-            client: connect(scene.server, &scene.database).await,
+            client: connect(shop.server, &shop.database).await,
         };
-        let now = || scene.psql("SELECT clock_timestamp()");
+        let now = || shop.psql("SELECT clock_timestamp()");
         for has_filter in [false, true] {
             let since = now();
             let mut numbers = workload.run(TRANSACTIONS / 2).await;
             if has_filter {
                 // A table's changes are known up to the last segment before DDL, and again from the first
                 // point after the next one.
-                scene.run("").await;
-                scene
-                    .run(&in_both("ALTER TABLE {s}.plain ADD c int DEFAULT 7;"))
+                shop.run("").await;
+                shop.run(&in_both("ALTER TABLE {s}.plain ADD c int DEFAULT 7;"))
                     .await;
-                scene.run_to_point("").await;
-                scene.run_to_point("").await;
+                shop.run_to_point("").await;
+                shop.run_to_point("").await;
             }
             numbers.extend(workload.run(TRANSACTIONS / 2).await);
             let until = now();
             let numbers = numbers.join(",");
-            scene.run("").await;
+            shop.run("").await;
             let choice: &[&str] = if has_filter {
                 &["--since", &since, "--until", &until, "--where", "is_bug"]
             } else {
                 &["--transaction", &numbers]
             };
-            let undone = scene.holdfast(
+            let undone = shop.holdfast(
                 "undo",
                 &[choice, &["--on-conflict", "merge", "--yes"]].concat(),
             );
@@ -170,7 +169,7 @@ async fn without_the_transactions_of_a_bug_the_tables_equal_their_twins() {
             );
             for table in ["plain", "parted", "keyless", "runs"] {
                 let [live, twin] =
-                    ["live", "twin"].map(|it| scene.rows(&[&format!("{it}.{table}")]));
+                    ["live", "twin"].map(|it| shop.rows(&[&format!("{it}.{table}")]));
                 assert!(
                     live == twin,
                     "seed {seed}, table {table}: {}",

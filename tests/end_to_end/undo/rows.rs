@@ -1,38 +1,37 @@
 //! What an undo does with cascades, conflicts, truncations, triggers and odd values.
 
 use super::{SHOP, assert_refused};
-use crate::exactness::follow_scene::Scene;
+use crate::exactness::followed_database::FollowedDatabase;
 
 const BOTH: [&str; 2] = ["customers", "sales"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_accident_is_undone_and_an_undo_is_a_transaction_like_any_other() {
-    let scene = Scene::new(SHOP).await;
+    let shop = FollowedDatabase::new(SHOP).await;
     let good = "UPDATE sales SET state = 'paid' WHERE customer = 15; INSERT INTO customers (id, name) VALUES (77, 'new')";
-    let expected = scene.psql(&format!(
+    let expected = shop.psql(&format!(
         "BEGIN; {good}; {} ROLLBACK",
         super::select_all(&BOTH)
     ));
-    let accident = scene.commit("DELETE FROM customers WHERE id <= 10").await;
-    scene.run(good).await;
-    let damaged = scene.rows(&BOTH);
-    let plan = scene.undo(&accident, &[]);
+    let accident = shop.commit("DELETE FROM customers WHERE id <= 10").await;
+    shop.run(good).await;
+    let damaged = shop.rows(&BOTH);
+    let plan = shop.undo(&accident, &[]);
     plan.assert_ok();
     assert!(plan.stderr.contains("add --yes"), "{}", plan.stderr);
-    assert_eq!(scene.rows(&BOTH), damaged);
+    assert_eq!(shop.rows(&BOTH), damaged);
     for _ in 0..2 {
-        scene.undo(&accident, &["--yes"]).assert_ok();
-        assert_eq!(scene.rows(&BOTH), expected);
+        shop.undo(&accident, &["--yes"]).assert_ok();
+        assert_eq!(shop.rows(&BOTH), expected);
     }
-    scene.run("").await;
-    let undo = scene
+    shop.run("").await;
+    let undo = shop
         .list(&["--kind", "insert", "--min-rows", "100"])
         .remove(0);
-    scene
-        .undo(undo["id"].as_str().expect("a number"), &["--yes"])
+    shop.undo(undo["id"].as_str().expect("a number"), &["--yes"])
         .assert_ok();
-    assert_eq!(scene.rows(&BOTH), damaged);
-    let audit = scene.followed.world.cluster.command(&["audit"]);
+    assert_eq!(shop.rows(&BOTH), damaged);
+    let audit = shop.followed.system.cluster.command(&["audit"]);
     assert!(
         audit.stdout.contains("SubmitUndo"),
         "{}{}",
@@ -41,54 +40,57 @@ async fn only_the_accident_is_undone_and_an_undo_is_a_transaction_like_any_other
     );
 
     // The sequence starts anew, and must not hand out the keys that come back.
-    let truncation = scene.commit("TRUNCATE sales RESTART IDENTITY").await;
-    scene.undo(&truncation, &["--yes"]).assert_ok();
-    assert_eq!(scene.rows(&BOTH), damaged);
+    let truncation = shop.commit("TRUNCATE sales RESTART IDENTITY").await;
+    shop.undo(&truncation, &["--yes"]).assert_ok();
+    assert_eq!(shop.rows(&BOTH), damaged);
     assert_eq!(
-        scene.psql("SELECT nextval('sales_id_seq') > max(id) FROM sales"),
+        shop.psql("SELECT nextval('sales_id_seq') > max(id) FROM sales"),
         "t"
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_repeated_undo_keeps_later_writes_that_look_like_the_accident() {
-    let scene = Scene::new(SHOP).await;
+    let shop = FollowedDatabase::new(SHOP).await;
     let accident = "UPDATE sales SET state = 'void' WHERE id <= 2; DELETE FROM sales WHERE id = 3";
-    let accident = scene.commit(accident).await;
-    let other = scene
+    let accident = shop.commit(accident).await;
+    let other = shop
         .commit("UPDATE sales SET state = 'void' WHERE id = 4")
         .await;
     let both = format!("{accident},{other}");
-    scene.undo(&both, &["--yes"]).assert_ok();
-    scene.run("UPDATE sales SET state = 'void', total = 7 WHERE id = 1; DELETE FROM sales WHERE id = 3").await;
-    let expected = scene.rows(&BOTH);
+    shop.undo(&both, &["--yes"]).assert_ok();
+    shop.run(
+        "UPDATE sales SET state = 'void', total = 7 WHERE id = 1; DELETE FROM sales WHERE id = 3",
+    )
+    .await;
+    let expected = shop.rows(&BOTH);
     for chosen in [&accident, &both] {
-        let plan = scene.undo(chosen, &["--on-conflict", "merge"]).stdout;
+        let plan = shop.undo(chosen, &["--on-conflict", "merge"]).stdout;
         assert!(plan.contains("got the same value again"), "{plan}");
         assert!(plan.contains("it was deleted since"), "{plan}");
-        let merged = scene.undo(chosen, &["--on-conflict", "merge", "--yes"]);
+        let merged = shop.undo(chosen, &["--on-conflict", "merge", "--yes"]);
         assert_eq!(merged.code, 8, "{}", merged.stderr);
-        assert_eq!(scene.rows(&BOTH), expected);
+        assert_eq!(shop.rows(&BOTH), expected);
     }
-    scene
-        .undo(&accident, &["--on-conflict", "overwrite", "--yes"])
+    shop.undo(&accident, &["--on-conflict", "overwrite", "--yes"])
         .assert_ok();
     assert_eq!(
-        scene.psql("SELECT count(*) FROM sales WHERE state = 'new'"),
+        shop.psql("SELECT count(*) FROM sales WHERE state = 'new'"),
         "200"
     );
 
     // A value that an undo has brought back is still the accident's.
-    let first = scene
+    let first = shop
         .commit("UPDATE sales SET state = 'a' WHERE id = 9; DELETE FROM sales WHERE id = 10")
         .await;
     let second = "UPDATE sales SET state = 'b' WHERE id = 9; INSERT INTO sales (id) OVERRIDING SYSTEM VALUE VALUES (10)";
-    for chosen in [scene.commit(second).await, first] {
-        scene.undo(&chosen, &["--yes"]).assert_ok();
-        scene.run("").await;
+    for chosen in [shop.commit(second).await, first] {
+        shop.undo(&chosen, &["--yes"]).assert_ok();
+        shop.run("").await;
     }
     assert_eq!(
-        scene.psql("SELECT count(*) FROM sales WHERE state = 'new'"),
+        shop.psql("SELECT count(*) FROM sales WHERE state = 'new'"),
         "200"
     );
 
@@ -100,54 +102,54 @@ async fn a_repeated_undo_keeps_later_writes_that_look_like_the_accident() {
         ("DELETE FROM sales WHERE id = 8", "TRUNCATE sales"),
     ];
     for (accident, meant) in repeated {
-        let accident = scene.commit(accident).await;
-        scene.undo(&accident, &["--yes"]).assert_ok();
-        scene.run(meant).await;
-        assert_refused(&scene.undo(&accident, &["--yes"]), "conflict");
+        let accident = shop.commit(accident).await;
+        shop.undo(&accident, &["--yes"]).assert_ok();
+        shop.run(meant).await;
+        assert_refused(&shop.undo(&accident, &["--yes"]), "conflict");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_repair_is_noticed_in_a_table_without_a_key() {
     let tables = "CREATE TABLE visits AS SELECT n, 'a' AS page FROM generate_series(1, 3) n";
-    let scene = Scene::with(tables, &[("point_budget", "100%")]).await;
+    let shop = FollowedDatabase::with(tables, &[("point_budget", "100%")]).await;
     let commit_alone = async |sql| {
-        scene.run_to_point("").await;
-        let number = scene.commit(sql).await;
-        scene.run_to_point("").await;
+        shop.run_to_point("").await;
+        let number = shop.commit(sql).await;
+        shop.run_to_point("").await;
         number
     };
     let deletion = "DELETE FROM visits WHERE n = 1";
     let accident = commit_alone(deletion).await;
-    scene.undo(&accident, &["--yes"]).assert_ok();
-    scene.run(deletion).await;
-    assert_refused(&scene.undo(&accident, &["--yes"]), "conflict");
+    shop.undo(&accident, &["--yes"]).assert_ok();
+    shop.run(deletion).await;
+    assert_refused(&shop.undo(&accident, &["--yes"]), "conflict");
 
     // Later updates are undone first. That brings back the rows of the earlier one, and is no repair.
     let update = "UPDATE visits SET page = 'b'";
     let first = commit_alone(update).await;
     let second = commit_alone("UPDATE visits SET page = 'c'").await;
-    scene.undo(&second, &["--yes"]).assert_ok();
-    scene.run("").await;
-    scene.undo(&first, &[]).assert_ok();
-    scene.run("UPDATE visits SET page = 'a'").await;
-    scene.run(update).await;
-    assert_refused(&scene.undo(&first, &["--yes"]), "conflict");
-    scene
-        .undo(&first, &["--yes", "--on-conflict", "overwrite"])
+    shop.undo(&second, &["--yes"]).assert_ok();
+    shop.run("").await;
+    shop.undo(&first, &[]).assert_ok();
+    shop.run("UPDATE visits SET page = 'a'").await;
+    shop.run(update).await;
+    assert_refused(&shop.undo(&first, &["--yes"]), "conflict");
+    shop.undo(&first, &["--yes", "--on-conflict", "overwrite"])
         .assert_ok();
-    assert_eq!(scene.rows(&["visits"]), "(2,a)\n(3,a)");
+    assert_eq!(shop.rows(&["visits"]), "(2,a)\n(3,a)");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
-    let scene = Scene::new(SHOP).await;
+    let shop = FollowedDatabase::new(SHOP).await;
     let sales = || {
-        scene.psql("SELECT string_agg(concat_ws(' ', state, total, twice), ', ' ORDER BY id) FROM sales WHERE id <= 4")
+        shop.psql("SELECT string_agg(concat_ws(' ', state, total, twice), ', ' ORDER BY id) FROM sales WHERE id <= 4")
     };
-    let accident = scene.commit("UPDATE sales SET total = 0").await;
-    scene.run("UPDATE sales SET total = 9 WHERE id = 1; UPDATE sales SET state = 'paid' WHERE id = 2; DELETE FROM sales WHERE id = 3").await;
-    let stopped = scene.undo(&accident, &["--yes"]);
+    let accident = shop.commit("UPDATE sales SET total = 0").await;
+    shop.run("UPDATE sales SET total = 9 WHERE id = 1; UPDATE sales SET state = 'paid' WHERE id = 2; DELETE FROM sales WHERE id = 3").await;
+    let stopped = shop.undo(&accident, &["--yes"]);
     assert_refused(&stopped, "conflicts stop the undo");
     for reason in [
         "id=1  it was changed again",
@@ -158,23 +160,21 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
     }
     assert_eq!(sales(), "new 9 18, paid 0 0, new 0 0");
     assert_refused(
-        &scene.undo(&accident, &["--yes", "--on-conflict", "skip"]),
+        &shop.undo(&accident, &["--yes", "--on-conflict", "skip"]),
         "succeeded with 3 problems",
     );
     assert_eq!(sales(), "new 9 18, paid 0 0, new 4 8");
-    scene
-        .undo(&accident, &["--yes", "--on-conflict", "overwrite"])
+    shop.undo(&accident, &["--yes", "--on-conflict", "overwrite"])
         .assert_ok();
     assert_eq!(sales(), "new 1 2, paid 2 4, new 3 6, new 4 8");
 
     // The sales of a customer must not go to the one who has got the key, or come back without theirs.
-    let accident = scene
+    let accident = shop
         .commit("DELETE FROM customers WHERE id IN (1, 2, 3)")
         .await;
-    scene
-        .run("INSERT INTO customers VALUES (1, 'other', NULL), (99, 'other', '2@example.org')")
+    shop.run("INSERT INTO customers VALUES (1, 'other', NULL), (99, 'other', '2@example.org')")
         .await;
-    let skipped = scene.undo(&accident, &["--yes", "--on-conflict", "skip"]);
+    let skipped = shop.undo(&accident, &["--yes", "--on-conflict", "skip"]);
     assert_eq!(skipped.code, 8, "{}", skipped.stderr);
     for reason in [
         "another row has its key",
@@ -184,7 +184,7 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
         assert!(skipped.stdout.contains(reason), "{}", skipped.stdout);
     }
     assert_eq!(
-        scene.psql("SELECT customer, count(*) FROM sales WHERE customer <= 3 GROUP BY 1"),
+        shop.psql("SELECT customer, count(*) FROM sales WHERE customer <= 3 GROUP BY 1"),
         "3|10"
     );
 }
@@ -195,17 +195,17 @@ async fn triggers_fire_only_on_request_and_missing_rights_are_named() {
         CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO trail (what) VALUES (TG_OP); RETURN NULL; END $$;
         CREATE TRIGGER keep AFTER INSERT OR DELETE ON customers FOR EACH ROW EXECUTE FUNCTION keep();
         CREATE ROLE clerk LOGIN; GRANT SELECT ON ALL TABLES IN SCHEMA public TO clerk";
-    let scene = Scene::new(&format!("{SHOP}; {audit}")).await;
-    let before = scene.rows(&BOTH);
-    let accident = scene.commit("DELETE FROM customers WHERE id = 1").await;
-    let as_clerk = scene.undo(
+    let shop = FollowedDatabase::new(&format!("{SHOP}; {audit}")).await;
+    let before = shop.rows(&BOTH);
+    let accident = shop.commit("DELETE FROM customers WHERE id = 1").await;
+    let as_clerk = shop.undo(
         &accident,
         &[
             "--yes",
             "--member",
             "m0",
             "--to",
-            &scene.server.dsn_as("clerk", &scene.database),
+            &shop.server.dsn_as("clerk", &shop.database),
         ],
     );
     assert_refused(
@@ -219,30 +219,29 @@ async fn triggers_fire_only_on_request_and_missing_rights_are_named() {
         "{}",
         as_clerk.stdout
     );
-    scene.undo(&accident, &["--yes"]).assert_ok();
+    shop.undo(&accident, &["--yes"]).assert_ok();
     assert_eq!(
-        (scene.rows(&BOTH), scene.rows(&["trail"])),
+        (shop.rows(&BOTH), shop.rows(&["trail"])),
         (before.clone(), String::new())
     );
 
-    let accident = scene.commit("DELETE FROM customers WHERE id = 2").await;
-    scene
-        .undo(
-            &accident,
-            &["--yes", "--fire-triggers", "--exclude-table", "trail"],
-        )
-        .assert_ok();
-    assert_eq!(scene.rows(&BOTH), before);
+    let accident = shop.commit("DELETE FROM customers WHERE id = 2").await;
+    shop.undo(
+        &accident,
+        &["--yes", "--fire-triggers", "--exclude-table", "trail"],
+    )
+    .assert_ok();
+    assert_eq!(shop.rows(&BOTH), before);
     assert_eq!(
-        scene.psql("SELECT what FROM trail ORDER BY id"),
+        shop.psql("SELECT what FROM trail ORDER BY id"),
         "DELETE\nINSERT"
     );
 
     let guard = "CREATE OR REPLACE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
         RAISE insufficient_privilege USING MESSAGE = NEW.email, DETAIL = NEW::text; END $$";
-    let accident = scene.commit("DELETE FROM customers WHERE id = 3").await;
-    scene.run(guard).await;
-    let refused = scene.undo(
+    let accident = shop.commit("DELETE FROM customers WHERE id = 3").await;
+    shop.run(guard).await;
+    let refused = shop.undo(
         &accident,
         &["--yes", "--fire-triggers", "--exclude-table", "trail"],
     );
@@ -263,15 +262,15 @@ async fn odd_names_and_values_stay_text_in_a_script_and_on_a_terminal() {
         INSERT INTO {table} VALUES (E'\'); DROP TABLE victims; --', E'\e]0;x\a\n\\.\n\\q :x $undo$ é', '{{"a":  1}}', '\x00ff', 0.1 + 0.2::float8, '{{ok,NULL}}', '(1,2)'),
             ('', NULL, 'null', '', 'NaN', '{{}}', NULL)"#
     );
-    let scene = Scene::new(&schema).await;
-    let before = scene.rows(&[table]);
+    let shop = FollowedDatabase::new(&schema).await;
+    let before = shop.rows(&[table]);
     let accident = format!(
         "DELETE FROM {table} WHERE \"k;'\" <> ''; UPDATE {table} SET f = 1, t = '[]'; INSERT INTO {table} VALUES ('new')"
     );
-    let accident = scene.commit(&accident).await;
-    let script = scene.undo(&accident, &["--sql", "-"]);
+    let accident = shop.commit(&accident).await;
+    let script = shop.undo(&accident, &["--sql", "-"]);
     script.assert_ok();
-    let row = scene.holdfast(
+    let row = shop.holdfast(
         "changes",
         &["--table", "it*", "--key", "k;'='); DROP TABLE victims; --"],
     );
@@ -284,24 +283,24 @@ async fn odd_names_and_values_stay_text_in_a_script_and_on_a_terminal() {
     let shown = [
         script.stderr,
         row.stdout,
-        scene.holdfast("changes", &[]).stdout,
+        shop.holdfast("changes", &[]).stdout,
     ]
     .concat();
     assert!(!shown.contains(['\u{1b}', '\u{7}']), "{shown:?}");
 
     // The script checks the rows when it runs.
-    scene.psql(&format!("UPDATE {table} SET f = 2 WHERE f = 1"));
-    let refusal = scene
+    shop.psql(&format!("UPDATE {table} SET f = 2 WHERE f = 1"));
+    let refusal = shop
         .server
-        .try_psql(&scene.database, &script.stdout)
+        .try_psql(&shop.database, &script.stdout)
         .expect_err("a conflict");
     assert!(
         refusal.contains("conflicts have stopped the undo"),
         "{refusal}"
     );
-    scene.psql(&format!("UPDATE {table} SET f = 1 WHERE f = 2"));
+    shop.psql(&format!("UPDATE {table} SET f = 1 WHERE f = 2"));
     for _ in 0..2 {
-        scene.psql(&script.stdout);
-        assert_eq!(scene.rows(&[table, "victims"]), before);
+        shop.psql(&script.stdout);
+        assert_eq!(shop.rows(&[table, "victims"]), before);
     }
 }

@@ -2,14 +2,14 @@
 //! servers, and then the simulator and the end-to-end tests, all from one build. It stops at the
 //! first failing step, and finally prints each step's duration.
 //!
-//! It must take less than 55 minutes from a clean clone on two slow cores. `--long` runs the checks
+//! It must take less than 50 minutes from a clean clone on two slow cores. `--long` runs the checks
 //! that do not fit.
 
 use crate::package::{output, run_command};
 use crate::step::{Steps, execute, execute_built, succeeds};
 use crate::suites::{self, END_TO_END, Length};
 use crate::tree::{self, Tree};
-use crate::{Result, exactness, ledger_fuzz, package, servers, test, tidy};
+use crate::{Result, command_coverage, exactness, ledger_fuzz, package, servers, test, tidy};
 use cargo_metadata::Message;
 use clap::Args;
 use std::path::Path;
@@ -122,7 +122,9 @@ fn lint(steps: &mut Steps, root: &Path, suites: &[&str]) -> Result<()> {
 /// Runs the simulator from the test build. The `sim` profile is faster, but would require another
 /// full build.
 fn simulate(steps: &mut Steps, root: &Path, name: &str, arguments: &str) -> Result<()> {
-    steps.run(name, || execute_built(root, "holdfast-sim", arguments))
+    steps.run(name, || {
+        execute_built(root, "holdfast", &format!("sim {arguments}"))
+    })
 }
 
 /// Runs the hunt on the test build.
@@ -167,7 +169,8 @@ fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
     steps.run("demo", || {
         check_shared_build(root)?;
         execute(root, "cargo run --locked -- demo")
-    })
+    })?;
+    steps.run("commands", command_coverage::check)
 }
 
 /// Checks that `cargo run` finds everything compiled by `cargo test`.

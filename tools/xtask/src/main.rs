@@ -3,6 +3,7 @@
 
 mod applications;
 mod ci;
+mod command_coverage;
 mod end_to_end;
 mod exactness;
 mod fixtures;

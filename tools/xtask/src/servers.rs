@@ -87,6 +87,9 @@ const PINS: &str = "tools/xtask/servers";
 /// If something is missing and this user may not install it, or the system has no such package.
 pub(crate) fn install(root: &Path) -> Result<()> {
     install_packages(root, &NEEDED)?;
+    if !succeeds(root, "micromamba --version") {
+        return Err("the tests get PostgreSQL 17.4 with micromamba: install it".into());
+    }
     install_seaweed(root)?;
     install_node(root)?;
     // Azure Blob Storage.

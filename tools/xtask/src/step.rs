@@ -1,6 +1,6 @@
 //! Runs and times the steps of CI.
 
-use crate::{Result, tree};
+use crate::{Result, command_coverage, tree};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -74,6 +74,7 @@ fn execute_program(root: &Path, program: &Path, arguments: &str) -> Result<()> {
         .args(arguments.split_whitespace())
         .current_dir(root)
         .env("CARGO_TARGET_DIR", tree::target_directory())
+        .env(command_coverage::VARIABLE, command_coverage::log_path())
         .env("PROPTEST_RNG_SEED", PROPERTY_SEED)
         .status()
         .map_err(|error| format!("cannot run {}: {error}", program.display()))?;

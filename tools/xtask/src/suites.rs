@@ -71,13 +71,16 @@ pub(crate) enum Length {
     Long,
 }
 
+pub(crate) fn has_nextest(root: &Path) -> bool {
+    succeeds(root, "cargo nextest --version")
+}
+
 /// Runs tests of the selected `targets`. nextest is used if it is installed, because it ends a test
 /// that hangs.
 pub(crate) fn run(root: &Path, targets: &str, length: Length) -> Result<()> {
-    let has_nextest = succeeds(root, "cargo nextest --version");
     // Tests spend much time waiting for servers and timers.
     let threads = std::thread::available_parallelism().map_or(2, usize::from) + 1;
-    let line = if has_nextest {
+    let line = if has_nextest(root) {
         format!("cargo nextest run --locked {targets} --test-threads {threads} --")
     } else {
         format!("cargo test --locked --no-fail-fast {targets} -- --test-threads {threads}")

@@ -2,9 +2,9 @@
 //! no place for: PostgreSQL is found or fetched before the build, and the end says what was left out.
 
 use crate::step::{Steps, execute};
-use crate::suites::{self, LONG};
+use crate::suites::{self, LONG, Length};
 use crate::tree::{self, Tree};
-use crate::{Result, postgres};
+use crate::{Result, command_coverage, postgres};
 
 /// Runs the tests, and prints what they leave out.
 pub(crate) fn run() -> Result<()> {
@@ -19,10 +19,16 @@ pub(crate) fn run() -> Result<()> {
 /// Runs the tests as steps of a longer run.
 pub(crate) fn run_steps(steps: &mut Steps) -> Result<()> {
     let root = tree::root();
+    command_coverage::clear_log()?;
     steps.run("PostgreSQL", || postgres::provide(&root))?;
     steps.command("build", &root, "cargo test --locked --no-run")?;
     steps.run("tests", || {
-        execute(&root, "cargo test --locked --no-fail-fast -- --quiet")
+        if !suites::has_nextest(&root) {
+            return execute(&root, "cargo test --locked --no-fail-fast -- --quiet");
+        }
+        // cargo runs one test program after the other, and each leaves cores idle at its end.
+        suites::run(&root, "--status-level slow", Length::Short)?;
+        execute(&root, "cargo test --locked --doc -- --quiet")
     })
 }
 

@@ -15,6 +15,8 @@ mod tests_named;
 mod unsafe_code;
 mod vocabulary;
 
+pub(crate) use commands::list_commands;
+
 use crate::Result;
 use crate::tree::Tree;
 use clap::Args;

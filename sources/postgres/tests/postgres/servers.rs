@@ -3,6 +3,7 @@
 use holdfast_postgres_testing::{Options, Server, Version, client_tools_18, connect};
 
 #[test]
+#[ignore = "long"]
 fn every_version_starts_and_writes_logical_log() {
     for version in Version::ALL {
         let server = Server::start(Options::of(version));

@@ -47,6 +47,7 @@ async fn s3_with_sha256_and_without_checksums_keeps_every_promise() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn s3_over_tls_keeps_every_promise() {
     let weed = Seaweed::shared();
     let uri = weed.uri_at(&weed.secure_endpoint(), &weed.bucket(), "");
@@ -64,6 +65,7 @@ async fn s3_over_tls_keeps_every_promise() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn s3_under_an_assumed_role_keeps_every_promise() {
     let weed = Seaweed::shared();
     let more = format!("ASSUME_ROLE={}", encoded(weed.role()));
@@ -100,6 +102,7 @@ fn assert_immutable(weed: &Seaweed, bucket: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn s3_with_a_default_retention_keeps_every_promise_and_loses_nothing() {
     let weed = Seaweed::shared();
     let bucket = weed.locked_bucket();

@@ -12,16 +12,20 @@
 mod binaries;
 mod guard;
 mod options;
+mod pooler;
+mod provider;
 mod proxy;
+mod psql;
 mod release;
 mod server;
-mod session_pooler;
 mod stand_in;
 
 pub use binaries::{Version, client_tools_18, local_binaries};
 pub use options::Options;
+pub use pooler::Pooler;
+pub use provider::{PASSWORD, Provider};
 pub use proxy::Proxy;
+pub use psql::run_psql;
 pub use release::Release;
 pub use server::{ColdCopy, Server, connect};
-pub use session_pooler::SessionPooler;
 pub use stand_in::{gated_pg_dump, pg_dump_19};

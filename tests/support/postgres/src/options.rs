@@ -1,6 +1,7 @@
 //! Server configuration.
 
 use crate::binaries::Version;
+use crate::provider::Provider;
 use crate::release::Release;
 
 /// A server's configuration. The defaults suit most tests: the local version, trust authentication,
@@ -21,6 +22,8 @@ pub struct Options {
     pub files: Vec<(String, Vec<u8>)>,
     /// Locales that this server has besides the system's, such as `de_DE`.
     pub locales: Vec<String>,
+    /// The managed service that the server imitates.
+    pub provider: Option<Provider>,
 }
 
 impl Default for Options {
@@ -41,6 +44,7 @@ impl Options {
             initdb: Vec::new(),
             files: Vec::new(),
             locales: Vec::new(),
+            provider: None,
         }
     }
 

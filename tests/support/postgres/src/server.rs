@@ -6,13 +6,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::binaries::{install, local_binaries};
+use crate::binaries::install;
 use crate::guard::{Guard, User};
 use crate::options::Options;
+use crate::psql::run_psql;
 
+mod managed;
 mod of_test;
 mod recovery;
 
@@ -24,6 +27,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a server may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The number of cached data directories for [`Server::start`]. A test with its own process seldom starts
+/// more servers.
+const DISTINCT_COPIES: u32 = 3;
+
 /// A dedicated server on a free port of 127.0.0.1, with a socket in [`Server::directory`]. It stops
 /// when the value is dropped or the process exits.
 #[derive(Debug)]
@@ -34,25 +41,32 @@ pub struct Server {
     port: u16,
     user: User,
     postmaster: Mutex<Option<Child>>,
+    /// The sessions that a provider keeps open.
+    residents: Mutex<Vec<Child>>,
     databases: Mutex<u32>,
     guard: Guard,
 }
 
 impl Server {
-    /// Creates and starts a server.
+    /// Creates and starts a server. No other server of this process has its system identifier.
     ///
     /// # Panics
     /// With the server's log, if it does not start.
     #[must_use]
     pub fn start(options: Options) -> Self {
+        static STARTED: AtomicU32 = AtomicU32::new(0);
         let server = Self::place(options);
-        server.initialise();
+        // A copy takes a tenth of the time of `initdb`.
+        match STARTED.fetch_add(1, Ordering::Relaxed) {
+            number if number < DISTINCT_COPIES => server.copy_initialised(&format!("data{number}")),
+            _ => server.initialise(),
+        }
         server.finish_setup();
         server.launch();
         server
     }
 
-    /// Like [`Server::start`], but much faster. All servers of one version that are started this
+    /// Like [`Server::start`], but always fast. All servers of one version that are started this
     /// way, with the same arguments for `initdb`, share a system identifier.
     ///
     /// # Panics
@@ -60,7 +74,7 @@ impl Server {
     #[must_use]
     pub fn start_alike(options: Options) -> Self {
         let server = Self::place(options);
-        server.copy_initialised();
+        server.copy_initialised("data");
         server.finish_setup();
         server.launch();
         server
@@ -122,6 +136,7 @@ impl Server {
             directory,
             user,
             postmaster: Mutex::new(None),
+            residents: Mutex::default(),
             databases: Mutex::new(0),
             guard,
         }
@@ -130,7 +145,7 @@ impl Server {
     fn initialise(&self) {
         let data = self.data();
         let mut command = self.user.command(&self.binaries.join("initdb"));
-        command.args(["--username=postgres", "--auth=trust", "--no-sync"]);
+        command.args(["--username", &self.superuser(), "--auth=trust", "--no-sync"]);
         // C.UTF-8 is the only locale that every machine has.
         if !self
             .options
@@ -158,8 +173,8 @@ impl Server {
         );
     }
 
-    /// Copies the cached output of `initdb`.
-    fn copy_initialised(&self) {
+    /// Copies the output of `initdb` that is cached under a name.
+    fn copy_initialised(&self, cache: &str) {
         let copy = |from: &Path, to: &Path| {
             let mut command = Command::new("cp");
             let status = command.arg("-a").arg(from).arg(to).status();
@@ -169,7 +184,8 @@ impl Server {
             Some(release) => release.name.clone(),
             None => self.options.version.major().to_string(),
         };
-        let name = format!("data-{version}{}", self.options.initdb.concat());
+        let arguments = self.options.initdb.concat();
+        let name = format!("{cache}-{version}-{}{arguments}", self.superuser());
         let kept = install(&name, |directory| {
             self.initialise();
             copy(&self.data(), &directory.join("data"));
@@ -350,12 +366,6 @@ impl Server {
         &self.binaries
     }
 
-    /// Returns a DSN for the superuser over TCP.
-    #[must_use]
-    pub fn dsn(&self, database: &str) -> String {
-        self.dsn_as("postgres", database)
-    }
-
     /// Returns a DSN for a role over TCP, without a password.
     #[must_use]
     pub fn dsn_as(&self, role: &str, database: &str) -> String {
@@ -398,41 +408,7 @@ impl Server {
     /// # Errors
     /// The standard error output of `psql`.
     pub fn try_psql(&self, database: &str, sql: &str) -> Result<String, String> {
-        use std::io::Write;
-        let psql = local_binaries().join("psql");
-        let mut child = Command::new(psql)
-            .args([
-                "-X",
-                "-q",
-                "-A",
-                "-t",
-                "-v",
-                "ON_ERROR_STOP=1",
-                "-f",
-                "-",
-                "-d",
-            ])
-            .arg(self.dsn(database))
-            .env("PGCLIENTENCODING", "UTF8")
-            .env("PGOPTIONS", "-c client_min_messages=warning")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("psql starts");
-        let mut input = child.stdin.take().expect("its input is a pipe");
-        let sql = sql.to_owned();
-        // Write from a separate thread, because the output pipe may fill before all input is read.
-        let writer = std::thread::spawn(move || input.write_all(sql.as_bytes()));
-        let output = child.wait_with_output().expect("psql ends");
-        // If psql exits early, the pipe breaks. Its exit status reports the failure.
-        let _ = writer.join();
-        if output.status.success() {
-            let text = String::from_utf8_lossy(&output.stdout);
-            Ok(text.trim_end_matches('\n').to_owned())
-        } else {
-            Err(String::from_utf8_lossy(&output.stderr).into_owned())
-        }
+        run_psql(&self.superuser_dsn(database), sql)
     }
 
     /// Ends the server at once, and removes its directory.
@@ -441,6 +417,10 @@ impl Server {
         if let Some(mut child) = running.take() {
             let _ = kill_process(Pid::from_child(&child), Signal::QUIT);
             let _ = child.wait();
+        }
+        for mut resident in self.residents.lock().drain(..) {
+            // Waiting closes its input.
+            let _ = resident.wait();
         }
         self.guard.clean_up();
     }

@@ -30,7 +30,7 @@ PGPORT={} PGDATABASE={database} exec {}/pg_dump "$@"
     install(&script, directory)
 }
 
-/// Writes a `pg_dump` to `directory`, and returns that. When it dumps a snapshot, it waits for the
+/// Writes a `pg_dump` to `directory`, and returns that. When it dumps a schema, it waits for the
 /// database's advisory lock 1 before it starts, and for lock 2 before it exits.
 ///
 /// # Panics
@@ -40,7 +40,7 @@ pub fn gated_pg_dump(server: &Server, directory: &str) -> String {
     let script = format!(
         r#"#!/bin/sh
 gate() {{ {bin}/psql -Xqc "SELECT pg_advisory_lock($1)" >/dev/null; }}
-case "$*" in *--snapshot=*) ;; *) exec {bin}/pg_dump "$@" ;; esac
+case "$*" in *--format=custom*) ;; *) exec {bin}/pg_dump "$@" ;; esac
 gate 1 && {bin}/pg_dump "$@" && gate 2
 "#,
         bin = server.binaries().display()

@@ -162,6 +162,26 @@ impl Oracle {
     }
 }
 
+/// Returns every command that a program's help lists, such as `job list`.
+pub(crate) fn list_commands(program: &Path) -> Vec<String> {
+    let mut commands = Vec::new();
+    let mut pending = vec![Vec::new()];
+    while let Some(command) = pending.pop() {
+        let mut inner = subcommands(&read_help(program, &command).unwrap_or_default());
+        inner.retain(|name| name != "help");
+        if inner.is_empty() {
+            commands.push(command.join(" "));
+        }
+        pending.extend(
+            inner
+                .into_iter()
+                .map(|name| [command.clone(), vec![name]].concat()),
+        );
+    }
+    commands.sort();
+    commands
+}
+
 fn read_help(path: &Path, command: &[String]) -> Option<String> {
     let output = Command::new(path)
         .args(command)

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The allowed direct dependencies of each crate, outside tests. `*` allows everything, and nothing
 /// may depend on such a crate.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
     ("types", &[]),
     ("ledger", &["types"]),
     ("format", &["types"]),
@@ -24,6 +24,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 30] = [
     ("postgres-local", &["env", "postgres", "types"]),
     ("test-ports", &[]),
     ("postgres-testing", &["test-ports"]),
+    ("test-application", &["postgres-testing"]),
     ("env-testing", &["env"]),
     ("source-testing", &["source", "types"]),
     (

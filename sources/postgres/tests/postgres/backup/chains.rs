@@ -111,6 +111,7 @@ async fn load(server: &'static Server, database: String, seed: u64, is_over: Arc
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn layers_under_load_are_exact_at_their_ends() {
     let server = Server::of_test();
     let database = server.create_database("load");

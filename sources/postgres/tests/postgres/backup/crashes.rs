@@ -192,6 +192,7 @@ async fn connections_that_are_cut_in_the_middle() {
 
 /// An operator or watchdog terminates sessions and cancels statements, including ours.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn statements_that_are_cancelled_and_sessions_that_are_ended() {
     let server = Server::of_test();
     let database = server.create_database("ended");

@@ -15,6 +15,7 @@ use holdfast_types::{ErrorCode, Target};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::backup::standby::follows;
 use crate::backup::support::{Job, limits};
 use crate::collection::SharedLayer;
 
@@ -213,16 +214,7 @@ async fn a_standby_is_backed_up_in_snapshot_mode() {
     let database = primary.create_database("standby");
     primary.psql(&database, TABLE);
     let standby = Server::standby_of(primary).keep_for_test();
-    for _ in 0..200 {
-        if standby
-            .try_psql(&database, "SELECT count(*) FROM t")
-            .as_deref()
-            == Ok("100")
-        {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    follows(primary, standby).await;
     let mut job = Job::new(standby, &database, 14);
     job.run(false).await.expect("a full");
     job.compare(&[&database]).await;

@@ -296,6 +296,7 @@ async fn a_partitioned_table_brings_its_partitions() {
 /// An incremental keeps every table that its chain covers directly: either by name, even after a
 /// rename, or because the chain covers the whole database.
 #[tokio::test]
+#[ignore = "long"]
 async fn partitions_that_are_covered_by_themselves_stay_when_they_are_detached() {
     let server = Server::of_test();
     let database = server.create_database("stays");

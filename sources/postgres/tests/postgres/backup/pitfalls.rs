@@ -6,8 +6,8 @@ use holdfast_postgres_testing::{Server, connect};
 use holdfast_source::{CheckLevel, LoggedSource};
 use holdfast_types::{ErrorCode, Timestamp};
 use std::pin::pin;
-use std::time::Duration;
 
+use crate::backup::standby::follows;
 use crate::backup::support::Job;
 use crate::collection::SharedLayer;
 use crate::waiting::{IS_LOCK_AWAITED, run_until};
@@ -21,17 +21,11 @@ async fn entry(job: &Job, layer: usize, table: &str) -> RelationEntry {
     entry.expect("it is there")
 }
 
-/// Starts a standby and waits until it has caught up with table `t` of the database.
-async fn standby_of(primary: &'static Server, database: &str) -> &'static Server {
+/// Starts a standby and waits until it has caught up.
+async fn standby_of(primary: &'static Server) -> &'static Server {
     let standby = Server::standby_of(primary).keep_for_test();
-    for _ in 0..200 {
-        let rows = standby.try_psql(database, "SELECT count(*) FROM t");
-        if rows.as_deref() == Ok("100") {
-            return standby;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("the standby does not follow");
+    follows(primary, standby).await;
+    standby
 }
 
 /// Rows of unlogged tables and values of unlogged sequences cannot be read on a standby.
@@ -43,7 +37,7 @@ async fn unlogged_tables_on_a_standby_are_definitions() {
         &database,
         &format!("CREATE UNLOGGED TABLE fleeting (id serial PRIMARY KEY); INSERT INTO fleeting DEFAULT VALUES; CREATE UNLOGGED SEQUENCE numbers; {TABLE}"),
     );
-    let standby = standby_of(primary, &database).await;
+    let standby = standby_of(primary).await;
     let mut job = Job::new(standby, &database, 80);
     let check = job.member.check().await.expect("a check");
     assert_eq!(check.blocking().count(), 0, "{check:#?}");
@@ -76,7 +70,7 @@ async fn a_promotion_ends_the_chain() {
     primary.psql(&database, TABLE);
     let mut job = Job::new(primary, &database, 81);
     job.run(false).await.expect("a full");
-    let standby = standby_of(primary, &database).await;
+    let standby = standby_of(primary).await;
     standby.psql("postgres", "SELECT pg_promote()");
     let mut promoted = Job::new(standby, &database, 81);
     promoted.chain = job.chain.clone();
@@ -245,6 +239,7 @@ async fn a_truncation_cascades() {
 
 /// One transaction is many times larger than a fold's memory budget.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_huge_transaction_is_folded_in_little_memory() {
     let server = Server::of_test();
     let database = server.create_database("huge");
@@ -264,6 +259,7 @@ async fn a_huge_transaction_is_folded_in_little_memory() {
 /// A publication with the hold's name that Holdfast did not create is neither used nor dropped.
 /// Filters added to our own publication would hide changes, so they are detected and removed.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_publication_of_anothers_making_is_not_used() {
     let server = Server::of_test();
     let database = server.create_database("foreign");

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::backup::support::{Job, limits};
 use crate::collection::SharedLayer;
+use crate::waiting::eventually;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t SELECT i, repeat(md5(i::text), 10) FROM generate_series(1, 4000) i";
 
@@ -224,12 +225,9 @@ async fn the_last_connections_are_the_applications() {
     assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}");
     assert!(fault.message.contains("application"), "{fault}");
     applications.truncate(0);
-    for _ in 0..100 {
-        if job.member.begin(&job.backup(false)).await.is_ok() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let remaining =
+        "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'holdfast-test'";
+    eventually(server, "postgres", remaining, "0").await;
     job.run(false).await.expect("room");
     job.compare(&[&database]).await;
     job.member.release(job.hold).await.expect("released");

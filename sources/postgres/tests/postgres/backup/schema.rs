@@ -48,6 +48,7 @@ async fn dumps_after(job: &mut Job, archive: Option<Bytes>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_schema_is_dumped_again_after_any_change_to_the_catalogs() {
     let (server, database) = server();
     let mut job = Job::new(server, &database, 1);

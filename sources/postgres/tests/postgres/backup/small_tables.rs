@@ -60,6 +60,7 @@ async fn newest(job: &Job) -> DatabaseCatalog {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn objects_follow_the_bytes_and_not_the_tables() {
     let server = Server::of_test();
     let database = server.create_database("kinds");
@@ -258,6 +259,7 @@ async fn follow_their_journal(job: &Job, database: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn small_tables_are_exact_whatever_happens_to_them_meanwhile() {
     let server = Server::of_test();
     let database = server.create_database("watched");
@@ -351,7 +353,7 @@ async fn a_table_that_is_truncated_all_the_time_keeps_no_backup_from_its_end() {
     );
     let client = connect(server, &database).await;
     let writer = tokio::spawn(async move {
-        for v in 1..200 {
+        for v in 1..2000 {
             let sql = format!(
                 "BEGIN; TRUNCATE restless; INSERT INTO restless SELECT i, {v} FROM generate_series(1, 3) i; COMMIT"
             );

@@ -2,26 +2,115 @@
 
 use bytes::Bytes;
 use holdfast_postgres::backup::Limits;
-use holdfast_postgres_testing::{Options, Server};
+use holdfast_postgres_testing::{Options, Server, connect, gated_pg_dump};
 use holdfast_source::LoggedSource;
 use holdfast_types::{ErrorCode, Relation};
 use std::pin::pin;
-use std::time::Duration;
 
 use crate::backup::support::{Job, limits};
 use crate::collection::SharedLayer;
-use crate::waiting::run_until;
+use crate::waiting::{IS_LOCK_AWAITED, eventually, run_until};
 
 pub(crate) async fn follows(primary: &Server, standby: &Server) {
     let end = primary.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
-    for _ in 0..400 {
-        let sql = format!("SELECT pg_last_wal_replay_lsn() >= '{end}'");
-        if standby.try_psql("postgres", &sql).as_deref() == Ok("t") {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+    let has_replayed = format!("SELECT pg_last_wal_replay_lsn() >= '{end}'");
+    eventually(standby, "postgres", &has_replayed, "t").await;
+}
+
+/// Starts a standby whose snapshots have an open transaction for as long as the client lives, so that none
+/// is exported.
+async fn start_busy_standby(primary: &'static Server) -> (&'static Server, tokio_postgres::Client) {
+    let standby = Server::standby_of(primary).keep_for_test();
+    let writer = connect(primary, "postgres").await;
+    let write = "BEGIN; CREATE TABLE uncommitted ()";
+    writer.batch_execute(write).await.expect("a transaction");
+    primary.psql("postgres", "CREATE TABLE later ()");
+    follows(primary, standby).await;
+    (standby, writer)
+}
+
+/// The one session changes its encoding between readers, and outlives a reader's error.
+#[tokio::test]
+async fn one_session_reads_a_busy_standby_past_a_damaged_table() {
+    let primary = Server::of_test();
+    primary.psql(
+        "postgres",
+        "CREATE DATABASE latin TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'",
+    );
+    primary.psql(
+        "latin",
+        "CREATE TABLE bad AS SELECT md5(n::text) FROM generate_series(1, 3000) n;
+         CREATE TABLE grün AS SELECT 'é' || n AS text FROM generate_series(1, 3000) n;
+         SELECT lo_from_bytea(0, 'kept')",
+    );
+    let (standby, _writer) = start_busy_standby(primary).await;
+    standby.overwrite_page("latin", "'bad'", 5, &[0xff; 24]);
+    primary.psql("postgres", "CREATE TABLE after_restart ()");
+    follows(primary, standby).await;
+    let mut jobs = Vec::new();
+    for (hold, small_relation) in [(64, 0), (65, 1 << 20)] {
+        let limits = Limits {
+            small_relation,
+            ..limits()
+        };
+        let mut job = Job::over(standby, &standby.dsn("postgres"), "latin", hold, limits);
+        job.run(false).await.expect("a backup");
+        let notes = format!("{:?}", job.notes.take_all());
+        assert!(notes.contains("one session reads"), "{notes}");
+        assert!(notes.contains("public.bad"), "{notes}");
+        jobs.push(job);
     }
-    panic!("the standby does not follow");
+    primary.psql("latin", "DROP TABLE bad");
+    follows(primary, standby).await;
+    for job in jobs {
+        job.compare(&["latin"]).await;
+    }
+}
+
+/// pg_dump takes a later snapshot than the one session.
+#[tokio::test]
+async fn a_schema_that_changes_before_its_dump_on_a_standby_is_read_again() {
+    let primary = Server::of_test();
+    // The backup must not give way at the lock that holds its pg_dump up.
+    primary.psql(
+        "postgres",
+        "ALTER ROLE postgres SET deadlock_timeout = '100s'",
+    );
+    let database = primary.create_database("late");
+    primary.psql(&database, "CREATE TABLE early AS SELECT 1 AS id");
+    let (standby, _writer) = start_busy_standby(primary).await;
+    let tools = tempfile::tempdir().expect("a directory");
+    let limits = Limits {
+        tools: Some(gated_pg_dump(
+            standby,
+            tools.path().to_str().expect("UTF-8"),
+        )),
+        ..limits()
+    };
+    let mut job = Job::over(standby, &standby.dsn("postgres"), &database, 66, limits);
+    let backup = job.backup(false);
+    let relations = job.member.begin(&backup).await.expect("begun");
+    let gate = connect(standby, &database).await;
+    gate.batch_execute("SELECT pg_advisory_lock(1)")
+        .await
+        .expect("a lock");
+    let altering = async {
+        eventually(standby, "postgres", IS_LOCK_AWAITED, "t").await;
+        primary.psql(&database, "CREATE TABLE late AS SELECT 2 AS id");
+        follows(primary, standby).await;
+        drop(gate);
+    };
+    let layer = SharedLayer::default();
+    let settling = relations.iter().find(|relation| relation.settles);
+    let settling = job.settle(
+        &backup,
+        &settling.expect("a database").relation,
+        &relations,
+        &layer,
+    );
+    tokio::join!(settling, altering).0.expect("a backup");
+    job.chain.0.push(layer);
+    job.compare(&[&database]).await;
 }
 
 /// Vacuum on the primary removes rows that the standby's backup still sees, so the standby cancels

@@ -76,7 +76,7 @@ impl Job {
         let path = directory.path().to_str().expect("UTF-8").to_owned();
         let dsn: Dsn = dsn.parse().expect("a connection string");
         let limits = Limits {
-            tools: Some(server.binaries().to_str().expect("UTF-8").to_owned()),
+            tools: (limits.tools.clone()).or_else(|| server.binaries().to_str().map(str::to_owned)),
             ..limits
         };
         let member = PostgresMember::new(Env::system(), dsn, "test", path, limits);

@@ -72,6 +72,7 @@ const NEW_THINGS: &str = "
 ";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_database_of_18_comes_back_on_18_and_19() {
     let server = newest();
     let database = make_everything(server);

@@ -71,6 +71,7 @@ fn change_rows(server: &Server, database: &str, number: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn rows_are_carried_across_added_dropped_and_renamed_columns() {
     Box::pin(carry_rows(false)).await;
 }

@@ -30,6 +30,7 @@ async fn merged_layers_restore_as_the_ones_that_they_were_made_of() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn small_tables_that_share_objects_go_the_same_way() {
     let server = Server::of_test();
     let source = member_with(server, "shared", Limits::default());

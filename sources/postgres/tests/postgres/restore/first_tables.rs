@@ -58,6 +58,7 @@ fn with_first(job: u64, database: &str, tables: &[&str]) -> (String, LoggedResto
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_database_opens_with_its_first_tables_and_ends_as_it_was_whenever_a_worker_stops() {
     let server = Server::of_test();
     let (database, chain) = back_up_shop(server, 4701).await;
@@ -113,6 +114,7 @@ async fn a_database_opens_with_its_first_tables_and_ends_as_it_was_whenever_a_wo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn an_open_database_outlives_its_cancelled_restore_and_a_lost_parent_is_named() {
     let server = Server::of_test();
     let (database, chain) = back_up_shop(server, 4702).await;

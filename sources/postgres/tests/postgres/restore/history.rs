@@ -27,6 +27,7 @@ pub(crate) fn now(server: &Server) -> Position {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn every_commit_of_a_history_is_as_it_was() {
     let server = Server::of_test();
     let database = server.create_database("history");

@@ -110,7 +110,7 @@ struct Moment {
 /// Name fragments of the objects whose changes in a window the log does not record.
 type UnloggedChanges = BTreeSet<&'static str>;
 
-struct World {
+struct RandomServer {
     server: Server,
     random: StdRng,
     number: u32,
@@ -121,6 +121,7 @@ struct World {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn an_instant_is_what_was_or_is_refused_by_name() {
     let number = |name: &str, usual: u64| {
         let text = std::env::var(name).ok();
@@ -130,14 +131,14 @@ async fn an_instant_is_what_was_or_is_refused_by_name() {
     let version = Version::requested().unwrap_or_else(Version::local);
     for seed in first..first + number("HOLDFAST_EXACTNESS_SEEDS", 2) {
         println!("seed {seed}");
-        let mut world = World {
+        let mut random_server = RandomServer {
             server: Server::start(Options::of(version)),
             random: StdRng::seed_from_u64(seed),
             number: 0,
             jobs: 0,
             young: BTreeSet::new(),
         };
-        let counts = world.run().await;
+        let counts = random_server.run().await;
         println!(
             "seed {seed}: {} instants restored whole, {} refused",
             counts.0, counts.1
@@ -154,7 +155,7 @@ fn definitions(server: &Server, database: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-impl World {
+impl RandomServer {
     fn databases(&self) -> Vec<String> {
         let names = self.server.psql(
             "postgres",

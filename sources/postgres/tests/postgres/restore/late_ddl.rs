@@ -116,6 +116,7 @@ async fn is_included(read: Before, sql: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn the_schema_does_not_show_later_names() {
     for sql in [
         swap("ALTER TABLE calm RENAME {} TO {}"),
@@ -128,6 +129,7 @@ async fn the_schema_does_not_show_later_names() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn rows_do_not_show_later_names_or_types() {
     for (table, sql) in [
         ("reread", swap("ALTER TABLE reread RENAME {} TO {}")),

@@ -51,6 +51,7 @@ async fn every_kind_of_object_goes_from_15_to_18() {
 /// Version 19 raises `wal_level` automatically, has new catalog columns, and keeps versions of
 /// composite types in column options.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn every_kind_of_object_goes_from_19_to_19() {
     let server = Server::start_alike(Options::of(Version::V19).set("wal_level", "replica"));
     let twin = Server::start_alike(Options::of(Version::V18));

@@ -228,6 +228,7 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
 
 /// A server can hold more locks than its settings guarantee.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn more_tables_than_promised_locks_are_told_of_and_restored() {
     let server = Server::of_test();
     let database = server.create_database("locked");

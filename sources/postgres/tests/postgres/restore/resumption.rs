@@ -67,6 +67,7 @@ async fn a_load_stopped_at_any_part_goes_on_and_loads_nothing_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_server_that_is_killed_while_it_is_restored_has_every_row_in_the_end() {
     let server = Server::start_alike(Options::default());
     let database = server.create_database("crashed");

@@ -28,6 +28,7 @@ const CHANGES: &str = "UPDATE t1 SET v = 'new'; DELETE FROM t2; INSERT INTO t9 V
     UPDATE t5 SET id = -id; CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1); UPDATE paired SET p.a = 7";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn workers_and_the_server_are_killed_and_every_row_is_there_once() {
     let server = Server::start_alike(Options::default());
     let database = server.create_database("together");

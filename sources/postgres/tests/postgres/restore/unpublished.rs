@@ -56,26 +56,26 @@ const WINDOWS: [(&str, &str, bool); 16] = [
 ];
 
 /// A database and its chain.
-struct Scene {
+struct ChainedDatabase {
     server: &'static Server,
     source: PostgresMember,
     database: String,
     chain: Chain,
 }
 
-impl Scene {
+impl ChainedDatabase {
     async fn start(server: &'static Server, source: PostgresMember) -> Self {
         let database = server.create_database("unpublished");
         server.psql(&database, SCHEMA);
         let chain = Chain::default();
-        let mut scene = Self {
+        let mut chained = Self {
             server,
             source,
             database,
             chain,
         };
-        scene.back_up("SELECT").await;
-        scene
+        chained.back_up("SELECT").await;
+        chained
     }
 
     async fn back_up(&mut self, sql: &str) {
@@ -103,16 +103,17 @@ impl Scene {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn changes_count_only_if_name_and_file_are_the_tables_own() {
     // Another test's tables could take the numbers between two files.
     let server = Server::start_alike(Default::default()).keep_for_test();
-    let mut scene = Scene::start(server, member(server, "names")).await;
+    let mut chained = ChainedDatabase::start(server, member(server, "names")).await;
     for (number, (sql, table, is_kept)) in WINDOWS.into_iter().enumerate() {
-        scene.back_up(sql).await;
-        let content = entry(&scene.chain, number + 1, table).content;
+        chained.back_up(sql).await;
+        let content = entry(&chained.chain, number + 1, table).content;
         assert_eq!(content.continues(), is_kept, "{sql}");
         if is_kept {
-            let restored = scene.restore(&scene.chain, 1000 + number as u64).await;
+            let restored = chained.restore(&chained.chain, 1000 + number as u64).await;
             assert_eq!(restored, (true, Vec::new()), "{sql}");
         }
     }
@@ -121,30 +122,34 @@ async fn changes_count_only_if_name_and_file_are_the_tables_own() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_small_table_that_may_hide_an_update_of_its_key_is_copied() {
     let server = Server::of_test();
-    let mut scene = Scene::start(server, member_with(server, "hidden", Limits::default())).await;
-    scene
+    let mut chained =
+        ChainedDatabase::start(server, member_with(server, "hidden", Limits::default())).await;
+    chained
         .back_up(&format!("{HIDDEN_KEY_UPDATE}; {GRANT}"))
         .await;
-    assert_eq!(scene.restore(&scene.chain, 1020).await, (true, Vec::new()));
-    scene.source.release(HoldId(1)).await.expect("released");
+    assert_eq!(
+        chained.restore(&chained.chain, 1020).await,
+        (true, Vec::new())
+    );
+    chained.source.release(HoldId(1)).await.expect("released");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hidden_update_of_a_large_tables_key_is_found() {
     let server = Server::of_test();
-    let mut scene = Scene::start(server, member(server, "surplus")).await;
-    scene
+    let mut chained = ChainedDatabase::start(server, member(server, "surplus")).await;
+    chained
         .back_up(&format!("{HIDDEN_KEY_UPDATE}; {GRANT}"))
         .await;
-    scene
+    chained
         .back_up("DELETE FROM s.t WHERE id IN (-5, 7); INSERT INTO s.t VALUES (0, 'new')")
         .await;
-    scene.source.release(HoldId(1)).await.expect("released");
-    assert!(entry(&scene.chain, 1, "t").content.continues());
+    chained.source.release(HoldId(1)).await.expect("released");
+    assert!(entry(&chained.chain, 1, "t").content.continues());
 
-    let merged = scene.chain.merge(&scene.source, 1..=2).await;
-    for (chain, job) in [(&scene.chain, 1021), (&merged, 1022)] {
-        assert_eq!(scene.restore(chain, job).await, (true, Vec::new()));
+    let merged = chained.chain.merge(&chained.source, 1..=2).await;
+    for (chain, job) in [(&chained.chain, 1021), (&merged, 1022)] {
+        assert_eq!(chained.restore(chain, job).await, (true, Vec::new()));
     }
 }
 
@@ -166,15 +171,15 @@ const KEYLESS: [(&str, bool); 5] = [
 async fn incrementals_have_only_the_changes_of_tables_without_a_key_and_of_large_objects() {
     // Another test's open transaction would make old pages seem new.
     let server = Server::start_alike(Default::default()).keep_for_test();
-    let mut scene = Scene::start(server, member(server, "keyless")).await;
+    let mut chained = ChainedDatabase::start(server, member(server, "keyless")).await;
     let create = "CREATE TABLE bag (n int, note text); ALTER TABLE bag REPLICA IDENTITY FULL, ALTER note SET STORAGE EXTERNAL;
         INSERT INTO bag SELECT nullif(i % 6, 5), CASE WHEN i % 5 = 0 THEN repeat('n', 5000) END FROM generate_series(1, 300) i;
         CREATE TABLE events AS SELECT i % 9 AS n FROM generate_series(1, 300) i;
         SELECT lo_from_bytea(i, convert_to(repeat(i::text, 6000), 'UTF8')) FROM generate_series(1, 6) i";
-    scene.back_up(create).await;
+    chained.back_up(create).await;
     for (number, (sql, keeps_events)) in KEYLESS.into_iter().enumerate() {
-        scene.back_up(sql).await;
-        let is_kept = |table| entry(&scene.chain, number + 2, table).content.continues();
+        chained.back_up(sql).await;
+        let is_kept = |table| entry(&chained.chain, number + 2, table).content.continues();
         assert_eq!(
             (is_kept("bag"), is_kept("events")),
             (number != 3, keeps_events),
@@ -182,25 +187,30 @@ async fn incrementals_have_only_the_changes_of_tables_without_a_key_and_of_large
         );
         if number == 2 {
             for (layers, job) in [(1..=4, 1030), (2..=4, 1031), (2..=2, 1032)] {
-                let merged = scene.chain.merge(&scene.source, layers).await;
+                let merged = chained.chain.merge(&chained.source, layers).await;
                 assert_eq!(
-                    scene.restore(&merged, job).await,
+                    chained.restore(&merged, job).await,
                     (true, Vec::new()),
                     "{job}"
                 );
             }
         }
     }
-    let last = DatabaseCatalog::decode(&scene.chain.0[6].catalogs()[0]).expect("a catalog");
+    let last = DatabaseCatalog::decode(&chained.chain.0[6].catalogs()[0]).expect("a catalog");
     assert_eq!(
         (last.large_objects.count, last.large_objects.chunks),
         (5, Vec::new())
     );
-    assert_eq!(scene.restore(&scene.chain, 1033).await, (true, Vec::new()));
+    assert_eq!(
+        chained.restore(&chained.chain, 1033).await,
+        (true, Vec::new())
+    );
 
-    scene.back_up(&"UPDATE bag SET n = n + 1;".repeat(9)).await;
+    chained
+        .back_up(&"UPDATE bag SET n = n + 1;".repeat(9))
+        .await;
     assert!(
-        entry(&scene.chain, 7, "bag").content.is_whole(),
+        entry(&chained.chain, 7, "bag").content.is_whole(),
         "its changes are larger"
     );
 }
@@ -228,23 +238,27 @@ const KEYLESS_UPDATES: [(&str, bool); 6] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_table_without_a_key_is_not_stored_again_for_a_few_updates() {
     let server = Server::start_alike(Default::default()).keep_for_test();
-    let mut scene = Scene::start(server, member(server, "multiset")).await;
+    let mut chained = ChainedDatabase::start(server, member(server, "multiset")).await;
     let create = "CREATE TABLE visits (n int, score float8, pages int[], note text);
         INSERT INTO visits SELECT i % 500, -'NaN'::float8 FROM generate_series(1, 2000) i";
-    scene.back_up(create).await;
+    chained.back_up(create).await;
     for ((sql, is_kept), layer) in KEYLESS_UPDATES.into_iter().zip(2..) {
-        scene.back_up(sql).await;
-        let visits = entry(&scene.chain, layer, "visits");
+        chained.back_up(sql).await;
+        let visits = entry(&chained.chain, layer, "visits");
         assert_eq!(visits.content.continues(), is_kept, "{sql}");
         assert!(visits.changes.is_none_or(|it| it.rows < 30), "{sql}");
         if layer == 5 {
-            assert_eq!(scene.restore(&scene.chain, 1040).await, (true, Vec::new()));
+            assert_eq!(
+                chained.restore(&chained.chain, 1040).await,
+                (true, Vec::new())
+            );
             for (layers, job) in [(1..=5, 1041), (2..=4, 1042)] {
-                let merged = scene.chain.merge(&scene.source, layers).await;
+                let merged = chained.chain.merge(&chained.source, layers).await;
                 assert_eq!(
-                    scene.restore(&merged, job).await,
+                    chained.restore(&merged, job).await,
                     (true, Vec::new()),
                     "{job}"
                 );

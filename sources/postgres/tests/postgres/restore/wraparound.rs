@@ -47,6 +47,7 @@ fn next(server: &Server) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_chain_across_the_end_of_transaction_numbers() {
     let server = Server::start_alike(Options::default()).keep_for_test();
     jump(server, 2_000_000_000);
@@ -106,6 +107,7 @@ async fn a_chain_across_the_end_of_transaction_numbers() {
 
 /// A window contains transactions from both sides of the wraparound, in both ID orders.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn an_incremental_across_the_end_of_transaction_numbers() {
     let server = Server::start_alike(Options::default()).keep_for_test();
     jump(server, 2_000_000_000);

@@ -104,7 +104,10 @@ async fn a_snapshot_outlives_one_holder() {
         import(&early, held.id().expect("held"))
             .await
             .expect("imports");
-        let holders = "FROM pg_stat_activity WHERE datname = current_database() AND query LIKE '%pg_export_snapshot%' AND state = 'idle in transaction'";
+        let holders = format!(
+            "FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle in transaction' AND pid <> {}",
+            early.info().pid
+        );
         assert_eq!(
             server.psql(&database, &format!("SELECT count(*) {holders}")),
             "2"
@@ -164,7 +167,7 @@ async fn what_moved_since_the_snapshot_is_named() {
     let held = HeldSnapshot::exact(&env(), &dsn(server, &database), PATIENCE)
         .await
         .expect("F");
-    let session = held.session().expect("held");
+    let session = &held.session().await.expect("held");
     assert!(moved_since(session).await.expect("asks").is_empty());
     server.psql(
         &database,

@@ -1,3 +1,4 @@
+use holdfast_env::LeaseScope;
 use holdfast_postgres::log::pages::{OpenOutcome, PageRange, copy_statement, open_range};
 use holdfast_postgres::log::snapshot::import;
 use holdfast_postgres::server::dsn::Dsn;
@@ -5,7 +6,7 @@ use holdfast_postgres::server::plugin::Plugin;
 use holdfast_postgres::server::replication::ReplicationSession;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres_testing::{Options, Server, Version, connect};
-use holdfast_types::ErrorCode;
+use holdfast_types::{Epoch, ErrorCode, JobId, TaskId};
 use std::time::Duration;
 
 use crate::server::{control, copied, data, dsn, dsn_as, env, layout};
@@ -46,6 +47,52 @@ async fn settings_of_roles_and_databases_are_overruled() {
         texts,
         ["2026-11-23", "\\x00ff", "0.30000000000000004", "0", "off"]
     );
+}
+
+#[tokio::test]
+async fn an_idle_transaction_keeps_no_snapshot_of_its_last_query() {
+    let server = Server::of_test();
+    let session = control(server, "postgres").await;
+    session.execute("BEGIN").await.expect("a transaction");
+    let pid = session.info().pid;
+    let xmin = format!("SELECT backend_xmin FROM pg_stat_activity WHERE pid = {pid}");
+    session
+        .query("SELECT FROM pg_class", &[])
+        .await
+        .expect("rows");
+    assert_eq!(server.psql("postgres", &xmin), "");
+    session
+        .query_one("SELECT $1::int", &[&pid])
+        .await
+        .expect("a row");
+    assert_eq!(server.psql("postgres", &xmin), "");
+}
+
+/// A worker that wakes up after its lease must not end its successor's sessions.
+#[tokio::test]
+async fn a_lease_ends_only_the_sessions_of_earlier_leases_of_its_task() {
+    let server = Server::of_test();
+    let open = |index, epoch| {
+        let task = TaskId {
+            job: JobId(7),
+            index,
+        };
+        LeaseScope::run(task, Epoch(epoch), control(server, "postgres"))
+    };
+    let other_task = open(1, 65_535).await;
+    let earlier = open(0, 65_535).await;
+    let mut reused = open(0, 65_535).await;
+    reused.join_current_lease().await.expect("no lease");
+    let later = open(0, 65_536).await;
+    let is_gone = format!(
+        "SELECT count(*) FROM pg_stat_activity WHERE pid = {}",
+        earlier.info().pid
+    );
+    eventually(server, "postgres", &is_gone, "0").await;
+    let late = open(0, 65_535).await;
+    for session in [other_task, reused, later, late] {
+        session.execute("SELECT").await.expect("it was not ended");
+    }
 }
 
 /// Text is never converted, and non-ASCII names are still found.

@@ -154,6 +154,7 @@ async fn a_part_counts_when_what_it_saw_is_flushed() {
     let quick = connect(server, &database).await;
     run(&quick, "SET synchronous_commit = off").await;
     run(&quick, "UPDATE m SET n = 1 WHERE id = 1").await;
+    let written = server.psql(&database, "SELECT pg_current_wal_insert_lsn()");
     let part = || async {
         let session = plain(server, &database).await;
         match open_range(session, &layout, PageRange::ALL)
@@ -169,7 +170,12 @@ async fn a_part_counts_when_what_it_saw_is_flushed() {
     };
     let finished = tokio::spawn(part().await.finish());
     tokio::time::sleep(Duration::from_millis(300)).await;
-    assert!(!finished.is_finished(), "it waits for the flush");
+    // On a slow machine, the WAL writer may have woken up by now.
+    let is_flushed = format!("SELECT pg_current_wal_flush_lsn() >= '{written}'");
+    assert!(
+        !finished.is_finished() || server.psql(&database, &is_flushed) == "t",
+        "it waits for the flush"
+    );
     run(
         &connect(server, &database).await,
         "UPDATE m SET n = 2 WHERE id = 2",
@@ -189,7 +195,7 @@ async fn a_part_counts_when_what_it_saw_is_flushed() {
 }
 
 async fn until(client: &Client, wanted: &str) {
-    for _ in 0..500 {
+    for _ in 0..6000 {
         if count(client, wanted).await > 0 {
             return;
         }

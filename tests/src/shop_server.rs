@@ -2,33 +2,34 @@
 
 use holdfast_format::{StoredSegment, decode_pack};
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{
-    Output, Process, Shape, TestDirectory, eventually, holdfast_binary, type_line,
-};
 use holdfast_types::{RelationId, SegmentId, Timestamp};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The cluster for the cases that need one.
-pub(crate) const SMALL: Shape = Shape {
+use crate::{Output, Process, Shape, TestDirectory, eventually, holdfast_binary, type_line};
+
+/// The smallest cluster.
+pub const SMALL: Shape = Shape {
     coordinators: 1,
     zones: 1,
     workers_per_zone: 1,
     slots: 2,
 };
 
-pub(crate) struct Scene {
-    pub(crate) server: Server,
-    pub(crate) directory: TestDirectory,
+/// A server whose database `shop` has the test's own schema.
+#[derive(Debug)]
+pub struct ShopServer {
+    pub server: Server,
+    pub directory: TestDirectory,
 }
 
-impl Scene {
+impl ShopServer {
     /// Starts a server, and runs `sql` in `shop`.
-    pub(crate) fn new(sql: &str) -> Self {
+    pub fn new(sql: &str) -> Self {
         Self::with(Options::default(), sql)
     }
 
-    pub(crate) fn with(options: Options, sql: &str) -> Self {
+    pub fn with(options: Options, sql: &str) -> Self {
         let server = Server::start(options);
         server.psql("postgres", "CREATE DATABASE shop");
         server.psql("shop", sql);
@@ -38,33 +39,33 @@ impl Scene {
         }
     }
 
-    pub(crate) fn sql(&self, sql: &str) -> String {
+    pub fn sql(&self, sql: &str) -> String {
         self.server.psql("shop", sql)
     }
 
     /// Runs a shell line, in which `$SERVER` is the server's address without a database.
-    pub(crate) fn types(&self, line: &str) -> Output {
+    pub fn types(&self, line: &str) -> Output {
         let server = format!("postgres://postgres@127.0.0.1:{}", self.server.port());
         type_line(self.directory.root(), &format!("SERVER={server}\n{line}"))
     }
 
-    pub(crate) fn now(&self) -> Timestamp {
+    pub fn now(&self) -> Timestamp {
         let micros = self.sql("SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8");
         Timestamp::from_micros(micros.parse().expect("a number"))
     }
 
     /// Protects `shop` continuously in the collection `c`.
-    pub(crate) async fn follow(&self) -> Process {
+    pub async fn follow(&self) -> Process {
         let follower = self.start_follower(&self.directory.path("c"));
         self.wait_for_log().await;
         follower
     }
 
-    pub(crate) fn start_follower(&self, into: &str) -> Process {
+    pub fn start_follower(&self, into: &str) -> Process {
         self.start_follower_of(&holdfast_binary(), into)
     }
 
-    pub(crate) fn start_follower_of(&self, binary: &Path, into: &str) -> Process {
+    pub fn start_follower_of(&self, binary: &Path, into: &str) -> Process {
         let server = self.server.dsn("shop");
         let state = self.directory.path("follower");
         let words = [
@@ -86,12 +87,12 @@ impl Scene {
     }
 
     /// Waits until the collected log reaches the present.
-    pub(crate) async fn wait_for_log(&self) {
+    pub async fn wait_for_log(&self) {
         self.wait_for_logs(1).await;
     }
 
     /// Waits until the logs of this many databases reach the present.
-    pub(crate) async fn wait_for_logs(&self, databases: usize) {
+    pub async fn wait_for_logs(&self, databases: usize) {
         let now = self.now();
         let reach = || {
             let own = self.segments().into_iter().filter_map(|(id, path)| {
@@ -121,7 +122,7 @@ impl Scene {
     }
 
     /// Returns the segments of the collection `c`, in order.
-    pub(crate) fn segments(&self) -> Vec<(SegmentId, PathBuf)> {
+    pub fn segments(&self) -> Vec<(SegmentId, PathBuf)> {
         let files = self.files("c", ".hfl").into_iter();
         let named =
             files.filter_map(|path| Some((path.file_name()?.to_str()?.parse().ok()?, path)));
@@ -131,7 +132,7 @@ impl Scene {
     }
 
     /// Returns the files below a directory whose names have this ending, in order.
-    pub(crate) fn files(&self, directory: &str, ending: &str) -> Vec<PathBuf> {
+    pub fn files(&self, directory: &str, ending: &str) -> Vec<PathBuf> {
         let mut files = Vec::new();
         list(&self.directory.root().join(directory), &mut files);
         files.retain(|path| path.to_string_lossy().ends_with(ending));
@@ -147,15 +148,4 @@ fn list(directory: &Path, files: &mut Vec<PathBuf>) {
             path => files.push(path),
         }
     }
-}
-
-/// Checks a command's exit code, and that it has said something.
-#[track_caller]
-pub(crate) fn assert_ends(output: &Output, code: i32, words: &str) {
-    let said = format!("{}{}", output.stdout, output.stderr);
-    assert!(
-        output.code == code && said.contains(words),
-        "{}: {said}",
-        output.code
-    );
 }

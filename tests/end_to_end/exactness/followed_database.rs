@@ -6,7 +6,7 @@ use holdfast_tests::eventually;
 use holdfast_types::{Millis, Timestamp};
 use std::process::Command;
 
-use crate::exactness::follow::{FollowedWorld, clock};
+use crate::exactness::follow::{FollowingCluster, clock};
 use crate::exactness::injection::is_over;
 
 pub(crate) const SCHEMA: &str = "
@@ -20,14 +20,14 @@ CREATE TABLE events_0 PARTITION OF events FOR VALUES FROM (0) TO (10)";
 pub(crate) const ORDERS: &str = "SELECT id, state, md5(note) FROM orders ORDER BY id";
 
 /// A followed database, and the number of restores so far.
-pub(crate) struct Scene {
+pub(crate) struct FollowedDatabase {
     pub(crate) server: &'static Server,
     pub(crate) database: String,
-    pub(crate) followed: FollowedWorld,
+    pub(crate) followed: FollowingCluster,
     restores: u32,
 }
 
-impl Scene {
+impl FollowedDatabase {
     pub(crate) async fn new(more: &str) -> Self {
         Self::with(more, &[]).await
     }
@@ -45,7 +45,7 @@ impl Scene {
     ) -> Self {
         server.psql(&database, &format!("{SCHEMA}; {more}"));
         Self {
-            followed: FollowedWorld::start_with(server, &database, Millis(1000), options).await,
+            followed: FollowingCluster::start_with(server, &database, Millis(1000), options).await,
             server,
             database,
             restores: 0,
@@ -86,9 +86,9 @@ impl Scene {
     ) -> (String, v1::Job) {
         self.restores += 1;
         let name = format!("copy_{}", self.restores);
-        let cluster = &self.followed.world.cluster;
+        let cluster = &self.followed.system.cluster;
         let mut request = cluster.restore_request(&time.to_string(), &name);
-        request.target = self.followed.world.target();
+        request.target = self.followed.system.target();
         request.last_state = request.as_of.is_empty();
         let strict = v1::JobOption {
             name: "strict".to_owned(),
@@ -136,7 +136,7 @@ impl Scene {
 
     /// Waits for the incremental that the follower starts, and returns its description.
     pub(crate) async fn automatic_layer(&self) -> String {
-        let client = self.followed.world.cluster.client();
+        let client = self.followed.system.cluster.client();
         eventually("an automatic incremental", || async {
             let jobs = client.list_jobs(v1::ListJobsRequest::default()).await;
             let jobs = jobs.ok()?.jobs.into_iter();

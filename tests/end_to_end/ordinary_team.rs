@@ -1,0 +1,165 @@
+//! What an ordinary team does with Holdfast while its application runs. Each test ends with the
+//! application's checks: it is unharmed, and it works on the result.
+
+mod harms;
+mod providers;
+mod replicas;
+
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_test_application::{Application, require_passwords};
+use holdfast_tests::{
+    Output, Process, STEP_TIMEOUT, TestDirectory, assert_ends, eventually, type_line,
+};
+use std::time::Duration;
+
+use crate::protect::Machine;
+
+/// The default of a cutover's `--max-pause`.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+const PRODUCTS: &str = "SELECT count(*), sum(price) FROM products";
+
+fn start_server() -> Server {
+    Server::start(require_passwords(Options::default()))
+}
+
+/// A directory in which somebody types commands without a cluster. The collection is `./c`.
+struct Terminal(TestDirectory);
+
+impl Terminal {
+    fn open() -> Self {
+        Self(TestDirectory::create())
+    }
+
+    fn run(&self, line: &str) -> Output {
+        type_line(self.0.root(), &format!("holdfast {line}"))
+    }
+
+    /// Starts a command in the background. Its words contain no spaces.
+    fn start(&self, name: &str, line: &str) -> Process {
+        let line = line.replace("./c", &self.0.path("c"));
+        let mut words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        words.extend(["--state-dir".to_owned(), self.0.path(name)]);
+        Process::start(name, self.0.root(), words)
+    }
+
+    /// Starts a follower, and waits until the collection has the present.
+    async fn follow(&self, server: &Server) -> Process {
+        let line = format!("backup {} INTO ./c --recovery-point 1s", server.dsn("shop"));
+        let follower = self.start("follower", &line);
+        eventually("the log is followed", || async {
+            (self.run("point add followed ./c").code == 0).then_some(())
+        })
+        .await;
+        follower
+    }
+}
+
+async fn wait_for(server: &Server, database: &str, condition: &str) {
+    eventually(condition, || async {
+        let holds = server.try_psql(database, &format!("SELECT {condition}"));
+        (holds.as_deref() == Ok("t")).then_some(())
+    })
+    .await;
+}
+
+#[test]
+fn a_protected_application_gets_its_rows_back_and_outlives_its_server() {
+    let server = start_server();
+    let mut application = Application::start(&server);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let pooled = machine.protect_at(&application.pooled_dsn(), "");
+    machine.expect(&pooled, 4, "a pooler that shares server connections");
+    let protect = machine.protect_at(&server.dsn("shop"), "--recovery-point 1s");
+    machine.expect(&protect, 0, "shop is protected");
+
+    assert_eq!(application.migrate(PRODUCTS), "200|20100.00");
+    let accident = application.migrate(
+        "BEGIN; DELETE FROM products WHERE id > 20; UPDATE products SET price = 0; SELECT pg_current_xact_id(); COMMIT",
+    );
+    application.migrate("UPDATE products SET price = 7 WHERE id = 1");
+    machine.expect("holdfast point add accident", 0, "accident");
+    machine.expect("holdfast changes shop --kind delete", 0, &accident);
+    let undo = format!("holdfast undo shop --transaction {accident} --yes");
+    machine.expect(&undo, 4, "--on-conflict");
+    machine.expect(&format!("{undo} --on-conflict skip"), 8, "199 rows written");
+    assert_eq!(application.migrate(PRODUCTS), "200|20106.00");
+
+    application.deploy();
+    let acknowledged = application.acknowledged();
+    machine.expect("holdfast point add last", 0, "last");
+    machine.expect("holdfast unprotect shop --yes", 0, "What is left");
+    application.assert_unharmed();
+
+    let spare = start_server();
+    let restore = format!(
+        "HOLDFAST_COORDINATOR= holdfast restore FROM $C --to {} --as-of last",
+        spare.dsn("shop")
+    );
+    machine.expect(&restore, 4, "passphrase");
+    let with_key = format!("{restore} --passphrase-file holdfast-shop.passphrase");
+    machine.expect(&with_key, 0, "succeeded");
+    application.assert_works(&spare, "shop", &acknowledged);
+}
+
+#[tokio::test]
+async fn a_standby_follows_a_deploy_and_is_promoted_after_the_loss_of_its_source() {
+    let server = start_server();
+    let spare = start_server();
+    let mut application = Application::start(&server);
+    let terminal = Terminal::open();
+    let mut follower = terminal.follow(&server).await;
+    let standby = format!("shop FROM ./c --to {}", spare.dsn("shop"));
+    let promote = format!("standby promote {standby}");
+    assert_ends(&terminal.run(&promote), 1, "no standby shop");
+    let mut keeper = terminal.start("keeper", &format!("standby add {standby}"));
+    wait_for(&spare, "shop", "count(*) > 100 FROM shop.orders").await;
+
+    application.deploy();
+    let acknowledged = application.acknowledged();
+    terminal.run("point add last ./c").assert_ok();
+    follower.kill();
+    application.assert_unharmed();
+    application.stop();
+    server.kill();
+
+    assert_ends(&terminal.run(&promote), 0, "promoted:  shop");
+    application.assert_works(&spare, "shop", &acknowledged);
+    assert_eq!(keeper.wait(STEP_TIMEOUT), 0, "{}", keeper.log_tail());
+    let again = terminal.run(&format!("standby add {standby}"));
+    assert_ends(&again, 1, "already exists");
+}
+
+#[test]
+fn a_cutover_moves_the_application_with_every_acknowledged_commit() {
+    let old = start_server();
+    let new = start_server();
+    let application = Application::start(&old);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let to = new.dsn("shop");
+    let options = format!("--standby {to} --prove never --recovery-point 1s --no-encryption");
+    let protect = machine.protect_at(&old.dsn("shop"), &options);
+    for expected in ["keeps the standby", "has the standby already"] {
+        machine.expect(&protect, 0, expected);
+    }
+    machine.expect("holdfast standby list", 0, "shop_standby");
+    let health = machine.types("holdfast health");
+    assert!(!health.stdout.contains("source remove"), "{health:?}");
+
+    let cutover = format!("holdfast standby cutover shop --into-source shop_standby --to {to}");
+    let pooled = format!("{cutover} --old {} --dry-run", application.pooled_dsn());
+    machine.expect(&pooled, 4, "a pooler that shares server connections");
+    let unconfirmed = format!("{cutover} --old {}", old.dsn("shop"));
+    machine.expect(&unconfirmed, 4, "add --yes");
+    application.assert_undisturbed();
+
+    machine.expect(&format!("{unconfirmed} --yes"), 0, "can be used");
+    application.assert_closed_out(MAX_PAUSE);
+    application.assert_works(&new, "shop", &application.acknowledged());
+    machine.expect("holdfast unprotect shop --yes", 0, "What is left");
+    assert_eq!(old.psql("postgres", "TABLE pg_replication_slots"), "");
+}

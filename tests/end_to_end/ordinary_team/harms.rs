@@ -1,0 +1,152 @@
+//! Holdfast's sessions must not reach the application: not through its pooler, not with an idle snapshot,
+//! and not after their machine is gone.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_env::Env;
+use holdfast_postgres::server::session::{Purpose, Session};
+use holdfast_postgres_testing::{Server, connect};
+use holdfast_test_application::Application;
+use holdfast_tests::{Cluster, SMALL, Shape, assert_ends, eventually};
+
+use super::{Terminal, start_server, wait_for};
+
+/// Rows that take long to read at 1 MiB a second.
+pub(super) const LARGE_TABLE: &str = "CREATE TABLE archive (id int PRIMARY KEY, body text);
+    INSERT INTO archive SELECT n, repeat(md5(n::text), 30) FROM generate_series(1, 24000) n";
+
+/// Whether a `COPY` has that table locked.
+const IS_COPYING: &str = "count(*) > 0 FROM pg_stat_progress_copy WHERE relid = 'shop.archive'::regclass AND tuples_processed > 0";
+
+/// Starts a backup that reads 1 MiB a second, and waits until it copies the large table. Returns the job.
+pub(super) async fn start_slow_backup(cluster: &Cluster, server: &Server) -> u64 {
+    let member = format!("main={}", server.dsn("postgres"));
+    let add = [
+        "source",
+        "add",
+        "shop",
+        "--member",
+        &member,
+        "--max-rate-mib",
+        "1",
+    ];
+    cluster.command(&add).assert_ok();
+    let request = v1::SubmitBackupRequest {
+        source: "shop".to_owned(),
+        target: None,
+        ..cluster.backup_request(false, false)
+    };
+    let submitted = cluster.client().submit_backup(request).await;
+    let job = submitted.expect("a backup job").job;
+    wait_for(server, "shop", IS_COPYING).await;
+    job
+}
+
+/// Waits until a job says that it has given way.
+pub(super) async fn wait_for_yield(cluster: &Cluster, job: u64) {
+    let has_yielded = |job: &v1::Job| format!("{job:?}").contains("gave way to the application");
+    cluster
+        .until(job, "the backup gives way", has_yielded)
+        .await;
+}
+
+#[test]
+fn no_command_leaves_anything_on_a_pooled_connection() {
+    let server = start_server();
+    let application = Application::start(&server);
+    let terminal = Terminal::open();
+    let backup = format!("backup {} INTO ./c", server.dsn("shop"));
+    terminal.run(&backup).assert_ok();
+    let pooled = application.pooled_dsn();
+    for line in [
+        format!("backup {pooled} INTO ./other"),
+        format!("restore ./c --to {pooled} --table shop.tags --dry-run"),
+        format!("undo ./c --transaction 1000 --to {pooled}"),
+        format!("query ./c --server {pooled} 'SELECT 1'"),
+        format!("standby add shop FROM ./c --to {pooled}"),
+    ] {
+        let output = terminal.run(&line);
+        assert_ends(&output, 4, "a pooler that shares server connections");
+    }
+    application.assert_unharmed();
+}
+
+#[tokio::test]
+async fn a_concurrent_index_build_does_not_wait_for_the_follower() {
+    let server = start_server();
+    let mut application = Application::start(&server);
+    let terminal = Terminal::open();
+    let follower = terminal.follow(&server).await;
+    // The transaction that locks the database has run a query, and will last for many seconds.
+    let is_guarding = "count(*) > 0 FROM pg_stat_activity a JOIN pg_locks l USING (pid)
+        WHERE l.classid = 'pg_database'::regclass AND a.state = 'idle in transaction'
+          AND a.state_change > a.xact_start + '0.9 s' AND clock_timestamp() < a.xact_start + '5 s'";
+    wait_for(&server, "shop", is_guarding).await;
+    application.deploy();
+    drop(follower);
+    application.assert_unharmed();
+}
+
+#[tokio::test]
+async fn a_backup_gives_way_to_a_deploy() {
+    let server = start_server();
+    let mut application = Application::start(&server);
+    application.migrate(LARGE_TABLE);
+    let cluster = Cluster::start(SMALL).await;
+    let job = start_slow_backup(&cluster, &server).await;
+    application.deploy();
+    wait_for_yield(&cluster, job).await;
+    wait_for(&server, "shop", IS_COPYING).await;
+    application.migrate("ALTER TABLE archive ADD note text");
+    drop(cluster);
+    application.assert_unharmed();
+}
+
+/// A frozen process looks like a machine that is lost behind a proxy: its connections stay open, and
+/// nothing arrives.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_sessions_of_a_lost_worker_end_and_those_of_a_live_one_stay() {
+    let server = start_server();
+    let application = Application::start(&server);
+    application.migrate(LARGE_TABLE);
+    let live = open_idle_transaction(&server).await;
+    let shape = Shape {
+        workers_per_zone: 2,
+        ..SMALL
+    };
+    let mut cluster = Cluster::start(shape).await;
+    cluster.workers[1].kill();
+    let job = start_slow_backup(&cluster, &server).await;
+    cluster.workers[0].freeze(true);
+    let reader = server.psql("shop", "SELECT pid FROM pg_stat_progress_copy");
+    cluster.workers[1].restart();
+    let ended_by_lease =
+        format!("[{reader}] FATAL:  terminating connection due to administrator command");
+    eventually("the new lease ends the old one's session", || async {
+        server.log().contains(&ended_by_lease).then_some(())
+    })
+    .await;
+    application.migrate("CREATE INDEX CONCURRENTLY ON customers (region)");
+    cluster.succeeded(job).await;
+
+    // The frozen worker's other sessions belong to no lease, so the server's timeout ends them.
+    application.assert_unharmed();
+    let watcher = connect(&server, "postgres").await;
+    let is_old = "SELECT pg_sleep_until(backend_start + '62 s') FROM pg_stat_activity WHERE application_name = 'live'";
+    watcher.batch_execute(is_old).await.expect("a wait");
+    let settings =
+        "SELECT current_setting('tcp_keepalives_idle'), current_setting('tcp_user_timeout')";
+    let row = live
+        .query_one(settings, &[])
+        .await
+        .expect("heartbeats have kept the session");
+    assert_eq!((row.get(0), row.get(1)), ("15", "45000"));
+}
+
+async fn open_idle_transaction(server: &Server) -> Session {
+    let dsn = format!("{}?application_name=live", server.dsn("postgres"));
+    let dsn = dsn.parse().expect("an address");
+    let session = Session::connect(&Env::system(), &dsn, Purpose::Control).await;
+    let session = session.expect("a session");
+    session.execute("BEGIN").await.expect("a transaction");
+    session
+}

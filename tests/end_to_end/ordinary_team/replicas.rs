@@ -1,0 +1,108 @@
+//! Backups of a read replica.
+
+use holdfast_postgres_testing::{Options, Release, Server, connect};
+use holdfast_test_application::{Application, require_passwords};
+use holdfast_tests::{Cluster, SMALL, assert_ends};
+use tokio_postgres::Client;
+
+use super::harms::{LARGE_TABLE, start_slow_backup, wait_for_yield};
+use super::{Terminal, start_server, wait_for};
+
+/// An import job: one transaction, with a savepoint for each row.
+const IMPORT: &str = "BEGIN; DO $$ BEGIN FOR n IN 1..100 LOOP
+    BEGIN INSERT INTO shop.products (name, price) VALUES ('imported', n); EXCEPTION WHEN unique_violation THEN NULL; END;
+    END LOOP; END $$";
+
+const COUNT: &str = "SELECT count(*) FROM shop.products";
+
+fn describe_primary(options: Options) -> Options {
+    require_passwords(options).set("hot_standby_feedback", "on")
+}
+
+async fn wait_for_replay(primary: &Server, replica: &Server) {
+    let end = primary.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
+    let has_replayed = format!("pg_last_wal_replay_lsn() >= '{end}'");
+    wait_for(replica, "postgres", &has_replayed).await;
+}
+
+/// Begins the import, and leaves it open until the replica knows of it and of a later commit.
+async fn begin_import(application: &Application<'_>, primary: &Server, replica: &Server) -> Client {
+    let import = connect(primary, "shop").await;
+    let sql = format!("SET application_name = import; {IMPORT}");
+    import.batch_execute(&sql).await.expect("an import");
+    application.assert_undisturbed();
+    wait_for_replay(primary, replica).await;
+    import
+}
+
+/// This release damages a replica that imports its own snapshot (`tests/upstream/standby_snapshot.sql`).
+#[tokio::test]
+async fn a_backup_beside_an_open_import_is_exact_and_leaves_the_replica_intact() {
+    let release = Release::install("17.4").expect("PostgreSQL 17.4");
+    let options = describe_primary(Options::of_release(release));
+    let primary = Server::start(options.clone());
+    let application = Application::start(&primary);
+    let replica = Server::standby_of(&primary);
+    let acknowledged = application.acknowledged();
+    let import = begin_import(&application, &primary, &replica).await;
+    let terminal = Terminal::open();
+    let tools = format!("--pg-tools {}", primary.binaries().display());
+    let backup = terminal.run(&format!("backup {} INTO ./c {tools}", replica.dsn("shop")));
+
+    import.batch_execute("COMMIT").await.expect("a commit");
+    wait_for_replay(&primary, &replica).await;
+    assert_eq!(replica.psql("shop", COUNT), "300");
+    assert_ends(&backup, 0, "one session reads all tables");
+    application.assert_unharmed();
+
+    let spare = Server::start(options);
+    let restore = format!("restore ./c --to {} {tools}", spare.dsn("shop"));
+    terminal.run(&restore).assert_ok();
+    assert_eq!(spare.psql("shop", COUNT), "200");
+    application.assert_works(&spare, "shop", &acknowledged);
+}
+
+#[tokio::test]
+async fn a_backup_does_not_hold_up_the_replay_of_a_migration() {
+    // Without this limit, only Holdfast can end the wait.
+    let options = describe_primary(Options::default()).set("max_standby_streaming_delay", "-1");
+    let primary = Server::start(options);
+    let application = Application::start(&primary);
+    application.migrate(LARGE_TABLE);
+    let replica = Server::standby_of(&primary);
+    let _import = begin_import(&application, &primary, &replica).await;
+    let cluster = Cluster::start(SMALL).await;
+    let job = start_slow_backup(&cluster, &replica).await;
+    application.migrate("ALTER TABLE archive ADD note text");
+    wait_for_replay(&primary, &replica).await;
+    wait_for_yield(&cluster, job).await;
+}
+
+#[tokio::test]
+async fn a_backup_of_a_replica_that_lags_states_the_time_of_its_rows() {
+    let primary = Server::start(describe_primary(Options::default()));
+    let application = Application::start(&primary);
+    let replica = Server::standby_of(&primary);
+    let acknowledged = application.acknowledged();
+    wait_for_replay(&primary, &replica).await;
+    replica.psql("postgres", "SELECT pg_wal_replay_pause()");
+    wait_for(
+        &replica,
+        "postgres",
+        "pg_get_wal_replay_pause_state() = 'paused'",
+    )
+    .await;
+    let replayed = replica.psql(
+        "postgres",
+        r#"SELECT to_char(pg_last_xact_replay_timestamp(), 'YYYY-MM-DD"T"HH24:MI:SS')"#,
+    );
+    application.assert_undisturbed();
+    let terminal = Terminal::open();
+    let backup = terminal.run(&format!("backup {} INTO ./c", replica.dsn("shop")));
+    assert_ends(&backup, 0, "the standby is not current");
+
+    let spare = start_server();
+    let restore = terminal.run(&format!("restore ./c --to {}", spare.dsn("shop")));
+    assert_ends(&restore, 0, &replayed);
+    application.assert_works(&spare, "shop", &acknowledged);
+}

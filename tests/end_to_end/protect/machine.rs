@@ -1,0 +1,104 @@
+//! A machine on which `holdfast protect` runs its cluster of one process.
+
+use holdfast_postgres_testing::Server;
+use holdfast_test_ports::free_port;
+use holdfast_tests::{Output, TestDirectory, type_line};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+
+use super::Background;
+
+const PATIENCE: Duration = Duration::from_secs(180);
+
+/// A machine that runs Holdfast. The collection is on none of them.
+pub(crate) struct Machine<'a> {
+    home: &'a TestDirectory,
+    collection: &'a str,
+    listen: String,
+    console: String,
+    _process: Background<'a>,
+}
+
+impl<'a> Machine<'a> {
+    pub(crate) fn new(home: &'a TestDirectory, collection: &'a str) -> Self {
+        Self {
+            home,
+            collection,
+            listen: format!("127.0.0.1:{}", free_port()),
+            console: format!("127.0.0.1:{}", free_port()),
+            _process: Background(home),
+        }
+    }
+
+    pub(crate) fn types(&self, line: &str) -> Output {
+        let variables = format!(
+            "export HOLDFAST_COORDINATOR={} C={}",
+            self.listen, self.collection
+        );
+        type_line(self.home.root(), &format!("{variables}; {line}"))
+    }
+
+    #[track_caller]
+    pub(crate) fn expect(&self, line: &str, code: i32, text: &str) {
+        let output = self.types(line);
+        let has_text = output.stdout.contains(text) || output.stderr.contains(text);
+        assert!(
+            output.code == code && has_text,
+            "{line}: {text}: {output:?}"
+        );
+    }
+
+    pub(crate) fn protect(&self, server: &Server, options: &str) -> String {
+        self.protect_at(&server.dsn_as("backup", "shop"), options)
+    }
+
+    pub(crate) fn protect_at(&self, address: &str, options: &str) -> String {
+        format!(
+            "holdfast protect {address} INTO $C --yes --data-dir one --listen {} --http-addr {} {options}",
+            self.listen, self.console,
+        )
+    }
+
+    pub(crate) fn lose_power(&self) {
+        let running = "grep -sqv '^[0-9]* ([^)]*) Z' /proc/$(cat one/holdfast.pid)/stat";
+        self.types(&format!(
+            "kill -9 $(cat one/holdfast.pid); while {running}; do sleep 0.1; done"
+        ))
+        .assert_ok();
+    }
+
+    pub(crate) fn list_chains(&self) -> Vec<String> {
+        let listed = self.types("holdfast backups list $C --json");
+        let listed: Value = serde_json::from_str(&listed.stdout).expect("a list of chains");
+        let chains = listed["chains"].as_array().into_iter().flatten();
+        chains.map(|chain| chain["subdir"].to_string()).collect()
+    }
+
+    /// An expiry follows each full.
+    pub(crate) fn await_expiry(&self, chain: &String) {
+        wait_until("the chain has expired", || {
+            self.take_full();
+            std::thread::sleep(Duration::from_secs(15));
+            !self.list_chains().contains(chain)
+        });
+    }
+
+    pub(crate) fn take_full(&self) {
+        let before = self.list_chains().pop();
+        let full = "holdfast schedule list | awk '/FULL/ { print $1 }'";
+        self.types(&format!("holdfast schedule run $({full})"))
+            .assert_ok();
+        wait_until("there is a new chain", || {
+            self.list_chains().pop() != before
+        });
+    }
+}
+
+#[track_caller]
+pub(super) fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !holds() {
+        assert!(start.elapsed() < PATIENCE, "it never held that {what}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
