@@ -63,6 +63,7 @@ const SOURCES_AND_SCHEDULES: &[Case] = &[
         "ACTIVE",
     ),
     ("schedule list", 0, "yearly"),
+    ("schedule show yearly", 0, "@yearly"),
     ("schedule pause yearly", 0, "is paused"),
     ("schedule resume yearly", 0, "is resumed"),
     ("schedule remove yearly", 0, "its backups stay"),

@@ -90,6 +90,7 @@ fn a_protected_application_gets_its_rows_back_and_outlives_its_server() {
     application.deploy();
     let acknowledged = application.acknowledged();
     machine.expect("holdfast point add last", 0, "last");
+    machine.expect("holdfast unprotect shop", 4, "nothing was changed");
     machine.expect("holdfast unprotect shop --yes", 0, "What is left");
     application.assert_unharmed();
 

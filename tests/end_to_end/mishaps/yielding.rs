@@ -122,11 +122,14 @@ async fn rename_while_the_store_hangs(sql: &str) {
     .await;
     shop.sql(sql);
     faults.expect(Method::PUT, [Act::Hang; 100]);
+    eventually("an upload hangs", || async {
+        (faults.left() < 100).then_some(())
+    })
+    .await;
     shop.server.psql(
         "postgres",
-        "SELECT pg_sleep(0.5); SET statement_timeout = '4s'; ALTER DATABASE shop RENAME TO store",
+        "SET statement_timeout = '4s'; ALTER DATABASE shop RENAME TO store",
     );
-    assert!(faults.left() < 100);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,9 +4,9 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Env;
 use holdfast_postgres::server::session::{Purpose, Session};
-use holdfast_postgres_testing::{Server, connect};
+use holdfast_postgres_testing::{Pooler, Server, connect};
 use holdfast_test_application::Application;
-use holdfast_tests::{Cluster, SMALL, Shape, assert_ends, eventually};
+use holdfast_tests::{Cluster, SMALL, STEP_TIMEOUT, Shape, assert_ends, eventually};
 
 use super::{Terminal, start_server, wait_for};
 
@@ -84,6 +84,87 @@ async fn a_concurrent_index_build_does_not_wait_for_the_follower() {
     application.deploy();
     drop(follower);
     application.assert_unharmed();
+}
+
+/// An index build that sees the follower's transaction during one of its queries waits for the transaction's
+/// end. This many builds meet several queries.
+#[tokio::test]
+#[ignore = "long"]
+async fn index_builds_that_meet_a_query_of_the_follower_do_not_wait_for_its_transaction() {
+    let server = start_server();
+    let application = Application::start(&server);
+    let terminal = Terminal::open();
+    let follower = terminal.follow(&server).await;
+    let build =
+        "CREATE INDEX CONCURRENTLY by_name ON tags (name); DROP INDEX CONCURRENTLY by_name;";
+    application.migrate(&build.repeat(5000));
+    drop(follower);
+    application.assert_unharmed();
+}
+
+/// A complete point has a snapshot, and shares its thread with the reader of the log.
+#[tokio::test]
+async fn index_builds_pass_a_follower_that_reads_a_large_transaction() {
+    let server = start_server();
+    let application = Application::start(&server);
+    application.migrate("CREATE TABLE events (id int PRIMARY KEY, body text)");
+    let terminal = Terminal::open();
+    let follower = terminal.follow(&server).await;
+    application
+        .migrate("INSERT INTO events SELECT n, md5(n::text) FROM generate_series(1, 400000) n");
+    let build = "SELECT pg_sleep(0.5); CREATE INDEX CONCURRENTLY ON tags (name);";
+    application.migrate(&build.repeat(10));
+    drop(follower);
+    application.assert_unharmed();
+}
+
+#[tokio::test]
+async fn a_restore_into_the_live_database_gives_way_to_an_index_build() {
+    let server = start_server();
+    let application = Application::start(&server);
+    // The check holds the restore's load up, until the test lets it pass.
+    application.migrate(
+        "CREATE FUNCTION pass() RETURNS bool LANGUAGE sql AS 'SELECT true FROM pg_advisory_xact_lock_shared(1)';
+         CREATE TABLE invoices (id int PRIMARY KEY CHECK (shop.pass())); INSERT INTO invoices VALUES (1)",
+    );
+    let terminal = Terminal::open();
+    let address = server.dsn("shop");
+    terminal
+        .run(&format!("backup {address} INTO ./c"))
+        .assert_ok();
+    application.migrate("DROP TABLE invoices");
+    let gate = connect(&server, "shop").await;
+    gate.batch_execute("SET application_name = gate; SELECT pg_advisory_lock(1)")
+        .await
+        .expect("a lock");
+    let line = format!("restore ./c --table shop.shop.invoices --to {address}");
+    let mut restore = terminal.start("restore", &line);
+    let is_loading = "count(*) > 0 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
+    wait_for(&server, "shop", is_loading).await;
+    application.migrate("CREATE INDEX CONCURRENTLY ON tags (name)");
+    gate.batch_execute("SELECT pg_advisory_unlock(1)")
+        .await
+        .expect("the lock is released");
+    assert_eq!(restore.wait(STEP_TIMEOUT), 0, "{}", restore.log());
+    assert_eq!(application.migrate("TABLE invoices"), "1");
+    application.assert_unharmed();
+}
+
+#[test]
+fn a_session_pooler_serves_a_backup_and_its_restore_and_keeps_out_of_template1() {
+    let server = start_server();
+    let application = Application::start(&server);
+    let pooler = Pooler::of_sessions(&server);
+    let terminal = Terminal::open();
+    let acknowledged = application.acknowledged();
+    terminal
+        .run(&format!("backup {} INTO ./c", pooler.dsn("shop")))
+        .assert_ok();
+    server.psql("postgres", "CREATE DATABASE ci");
+    terminal
+        .run(&format!("restore ./c --to {}", pooler.dsn("copy")))
+        .assert_ok();
+    application.assert_works(&server, "copy", &acknowledged);
 }
 
 #[tokio::test]

@@ -54,11 +54,11 @@ fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
     let server = start_server();
     server.psql("postgres", ROLES);
     let mut application = Application::start(&server);
-    server.psql("postgres", "ALTER ROLE backup BYPASSRLS");
+    server.psql("postgres", "GRANT shop_owner TO backup");
     let first = Machine::new(&first_home, &collection);
     let idle = open_idle_connections(&server.dsn_as("app", "shop"));
     let protect = first.protect(&server, &format!("--heartbeat {}", monitor.url()));
-    first.expect(&protect, 0, "not tested: ");
+    first.expect(&protect, 0, "shop is protected");
     wait_until("the monitor hears a beat", || {
         !monitor.requests().is_empty()
     });

@@ -124,7 +124,10 @@ async fn release_one(
     is_entered: bool,
 ) -> Result<(), Fault> {
     let names = member.hold_names(hold, database.oid)?;
-    if !is_entered {
+    // A session in template1 makes CREATE DATABASE fail, and a pooler would keep that session for minutes.
+    let is_spared =
+        database.name == "template1" && hold::state(session, &names.slot).await?.is_none();
+    if !is_entered || is_spared {
         // The slot can be dropped from any database, and only the slot uses server resources.
         return hold::drop_slot(session, &names.slot).await;
     }

@@ -2,6 +2,8 @@
 //!
 //! A slot retains all WAL of its server, including that of scratch databases. A test therefore
 //! fails as soon as a hold there has used half of its budget. The other half is the application's.
+//!
+//! A restore into a live database is watched too. It gives way to a concurrent index build.
 
 use futures::future::{Either, select};
 use holdfast_postgres_log::hold::PREFIX;
@@ -11,6 +13,7 @@ use holdfast_source::LoggedRestore;
 use holdfast_types::{ByteCount, Fault};
 use std::time::Duration;
 
+use crate::yielding::{Lookout, WorkSessions, YieldingWork};
 use crate::{PostgresMember, any_database, wal_budget};
 
 /// The interval between two checks.
@@ -25,6 +28,14 @@ pub(crate) async fn watched<T>(
     restore: &LoggedRestore,
     step: impl Future<Output = Result<T, Fault>> + Unpin,
 ) -> Result<T, Fault> {
+    if restore.into_existing && !restore.job_options.purpose().is_test() {
+        let work = YieldingWork {
+            database: "",
+            sessions: WorkSessions::Restoring(&member.dsn.application_name),
+            is_cheap: false,
+        };
+        return Lookout::new(member).watch(work, step).await;
+    }
     if !restore.job_options.purpose().is_test() {
         return step.await;
     }

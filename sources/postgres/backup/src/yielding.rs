@@ -6,6 +6,7 @@
 //! for the first look, and closed with the last [`Lookout`].
 
 use holdfast_env::LeaseScope;
+use holdfast_postgres_schema::HIDDEN;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::{Fault, printable};
 use parking_lot::Mutex;
@@ -37,18 +38,20 @@ const LONGEST_GRACE: Duration = Duration::from_secs(1);
 const WAITS: &str = "
 WITH lock AS MATERIALIZED (SELECT * FROM pg_catalog.pg_locks WHERE NOT granted OR locktype = 'object')
 SELECT d.datname::text, l.pid, l.relation, b.pid, a.application_name,
-       coalesce(pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - l.waitstart), 0)
+       coalesce(pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - l.waitstart), 0),
+       (SELECT application_name FROM pg_catalog.pg_stat_get_activity(l.pid))
 FROM lock l, pg_catalog.unnest(pg_catalog.pg_blocking_pids(l.pid)) AS b(pid),
     pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
 WHERE NOT l.granted AND l.locktype IN ('relation', 'virtualxid')
 UNION ALL
 SELECT d.datname::text, l.pid, l.relation, b.pid, a.application_name,
-       coalesce(pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - l.waitstart), 0)
+       coalesce(pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - l.waitstart), 0),
+       (SELECT application_name FROM pg_catalog.pg_stat_get_activity(l.pid))
 FROM lock l JOIN pg_catalog.pg_locks b ON b.granted AND (b.database, b.relation) = (l.database, l.relation),
     pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
 WHERE pg_catalog.pg_is_in_recovery() AND NOT l.granted AND l.mode = 'AccessExclusiveLock'
 UNION ALL
-SELECT d.datname::text, l.pid, NULL, NULL, NULL, 0
+SELECT d.datname::text, l.pid, NULL, NULL, NULL, 0, NULL
 FROM lock l JOIN pg_catalog.pg_database d ON d.oid = l.objid
 WHERE l.locktype = 'object' AND l.classid = 'pg_catalog.pg_database'::pg_catalog.regclass
   AND l.mode IN ('ShareLock', 'AccessExclusiveLock') AND l.pid IS NOT NULL";
@@ -58,6 +61,7 @@ WHERE l.locktype = 'object' AND l.classid = 'pg_catalog.pg_database'::pg_catalog
 struct Wait {
     database: String,
     pid: i32,
+    application_name: String,
     /// The table, unless it waits for a snapshot or for the database.
     table: Option<u32>,
     /// `None` if it waits for every session of the database.
@@ -80,6 +84,7 @@ impl Wait {
         Self {
             database: row.get(0),
             pid: row.get(1),
+            application_name: row.get::<_, Option<String>>(6).unwrap_or_default(),
             table: row.get(2),
             holder,
             waited: Duration::try_from_secs_f64(row.get(5)).unwrap_or_default(),
@@ -94,11 +99,15 @@ pub(crate) enum WorkSessions<'a> {
     One(i32),
     /// Those that the server shows with this application name, and their pg_dump.
     Named(&'a str),
+    /// Those with this name that restore tables into the application's databases. Only their snapshots count,
+    /// because a restore takes its locks on purpose.
+    Restoring(&'a str),
 }
 
 /// Work that may be in the application's way.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct YieldingWork<'a> {
+    /// A restore may work in any database, and names none.
     pub(crate) database: &'a str,
     pub(crate) sessions: WorkSessions<'a>,
     /// Whether it is given up at once, because the next attempt costs little.
@@ -108,7 +117,7 @@ pub(crate) struct YieldingWork<'a> {
 impl YieldingWork<'_> {
     fn is_dump(&self, holder: &LockHolder) -> bool {
         match self.sessions {
-            WorkSessions::One(_) => false,
+            WorkSessions::One(_) | WorkSessions::Restoring(_) => false,
             WorkSessions::Named(name) => holder.application_name.starts_with(&dump_prefix(name)),
         }
     }
@@ -118,16 +127,24 @@ impl YieldingWork<'_> {
         let Some(holder) = &wait.holder else {
             return wait.database == self.database;
         };
+        let is_here = wait.database == self.database;
         let is_own = match self.sessions {
-            WorkSessions::One(pid) => holder.pid == pid,
-            WorkSessions::Named(name) => holder.application_name == name || self.is_dump(holder),
+            WorkSessions::One(pid) => is_here && holder.pid == pid,
+            WorkSessions::Named(name) => {
+                is_here && (holder.application_name == name || self.is_dump(holder))
+            }
+            WorkSessions::Restoring(name) => {
+                let is_foreign =
+                    !wait.database.starts_with(HIDDEN) && wait.application_name != name;
+                is_foreign && wait.table.is_none() && holder.application_name == name
+            }
         };
         let grace = if self.is_cheap {
             Duration::ZERO
         } else {
             (FIRST_GRACE * 2_u32.pow(yields.min(8))).min(LONGEST_GRACE)
         };
-        is_own && wait.database == self.database && wait.waited >= grace
+        is_own && wait.waited >= grace
     }
 }
 
@@ -190,7 +207,7 @@ impl<'a> Lookout<'a> {
         }
         yields.lock().insert(work.database.to_owned(), earlier + 1);
         let table = Box::pin(self.name_table(&wait)).await;
-        Err(explain(&wait, table, earlier + 1))
+        Err(explain(work, &wait, table, earlier + 1))
     }
 
     async fn name_table(&self, wait: &Wait) -> Option<String> {
@@ -259,8 +276,12 @@ impl<'a> Lookout<'a> {
     }
 }
 
-/// Says who keeps a backup from ending, after it has yielded `yields` times in a row.
-fn explain(wait: &Wait, table: Option<String>, yields: u32) -> Fault {
+/// Says who keeps work from ending, after it has yielded `yields` times in a row.
+fn explain(work: YieldingWork<'_>, wait: &Wait, table: Option<String>, yields: u32) -> Fault {
+    let job = match work.sessions {
+        WorkSessions::One(_) | WorkSessions::Named(_) => "backup",
+        WorkSessions::Restoring(_) => "restore",
+    };
     let (wanted, hint) = match (wait.table, &wait.holder) {
         (Some(_), _) => (
             format!(
@@ -270,8 +291,8 @@ fn explain(wait: &Wait, table: Option<String>, yields: u32) -> Fault {
             "it is tried again; if that table is truncated or altered all the time, exclude it",
         ),
         (None, Some(_)) => (
-            "the backup's snapshot, as CREATE INDEX CONCURRENTLY does".to_owned(),
-            "it is tried again; if this goes on, back up while no index is built",
+            format!("the {job}'s snapshot, as CREATE INDEX CONCURRENTLY does"),
+            "it is tried again; if this goes on, choose a time at which no index is built",
         ),
         (None, None) => ("the database itself".to_owned(), "it is tried again"),
     };
@@ -280,7 +301,7 @@ fn explain(wait: &Wait, table: Option<String>, yields: u32) -> Fault {
         _ => format!(", {yields} times in a row"),
     };
     let message = format!(
-        "the backup gave way to the application{again}: process {} waited for {wanted}",
+        "the {job} gave way to the application{again}: process {} waited for {wanted}",
         wait.pid
     );
     Fault::unavailable(message).hint(hint)

@@ -47,7 +47,38 @@ pub struct HeldSnapshot {
     lsn: WalPosition,
     /// The server of an exact snapshot.
     system_id: Option<u64>,
+    standby_clock: Option<StandbyClock>,
     holders: Holders,
+}
+
+/// A standby's times just before its snapshot.
+#[derive(Debug, Clone, Copy)]
+pub struct StandbyClock {
+    /// The time of its own clock.
+    pub now: Timestamp,
+    /// The time of the last commit that it has replayed since its start, if it tells.
+    pub last_commit: Option<Timestamp>,
+}
+
+impl StandbyClock {
+    /// Returns `None` on a primary. The session must be outside a transaction.
+    async fn read(session: &Session) -> Result<Option<Self>, Fault> {
+        const LAST_COMMIT: &str = "SELECT (extract(epoch FROM pg_catalog.pg_last_xact_replay_timestamp()) * 1000000)::pg_catalog.int8";
+        if !session.info().in_recovery {
+            return Ok(None);
+        }
+        let now = clock(session).await?;
+        let micros: Option<i64> = match session.query_one(LAST_COMMIT, &[]).await {
+            Ok(row) => row.get(0),
+            Err(fault) if fault.is_retryable() => return Err(fault),
+            Err(_) => None,
+        };
+        let micros = micros.and_then(|micros| u64::try_from(micros).ok());
+        Ok(Some(Self {
+            now,
+            last_commit: micros.map(Timestamp::from_micros),
+        }))
+    }
 }
 
 #[derive(Debug)]
@@ -157,6 +188,7 @@ impl HeldSnapshot {
         Ok(Self {
             lsn: slot.consistent_point,
             system_id: Some(system_id),
+            standby_clock: None,
             holders: Holders::Exporting(holders),
         })
     }
@@ -169,7 +201,20 @@ impl HeldSnapshot {
     pub async fn plain(env: &Env, dsn: &Dsn) -> Result<Self, Fault> {
         let first = Session::connect(env, dsn, Purpose::Control).await?;
         let second = Session::connect(env, dsn, Purpose::Control).await?;
-        let may_export = begin_exportable(&first).await?;
+        let mut tries = 1;
+        let (standby_clock, may_export) = loop {
+            let standby_clock = StandbyClock::read(&first).await?;
+            first.execute(BEGIN).await?;
+            let is_quiet: bool = first.query_one(HAS_NO_OPEN_TRANSACTION, &[]).await?.get(0);
+            // The state at login counts, because a standby may be promoted just after the snapshot.
+            let may_export = is_quiet || !first.info().in_recovery;
+            if may_export || tries == STANDBY_TRIES {
+                break (standby_clock, may_export);
+            }
+            first.execute("COMMIT").await?;
+            tokio::time::sleep(STANDBY_PAUSE).await;
+            tries += 1;
+        };
         let lsn = match log_end(&second).await {
             Err(fault) if !fault.is_retryable() => WalPosition::ZERO,
             other => other?,
@@ -184,6 +229,7 @@ impl HeldSnapshot {
         Ok(Self {
             lsn,
             system_id: None,
+            standby_clock,
             holders,
         })
     }
@@ -204,6 +250,12 @@ impl HeldSnapshot {
     #[must_use]
     pub fn system_id(&self) -> Option<u64> {
         self.system_id
+    }
+
+    /// Returns the times of the snapshot, if it is a standby's.
+    #[must_use]
+    pub fn standby_clock(&self) -> Option<StandbyClock> {
+        self.standby_clock
     }
 
     /// Returns whether several sessions can be in the snapshot at once, pg_dump among them.
@@ -267,29 +319,6 @@ impl HeldSnapshot {
             Holders::Exporting(holders) => Ok(holders.last().ok_or_else(lost)?.session.share()),
             Holders::Lending(lender) => lender.lend(Purpose::Control).await,
         }
-    }
-}
-
-/// Begins a transaction, and returns whether its snapshot is safe to export.
-async fn begin_exportable(session: &Session) -> Result<bool, Fault> {
-    session.execute(BEGIN).await?;
-    // The state at login counts, because a standby may be promoted just after the snapshot.
-    if !session.info().in_recovery {
-        return session.execute("SELECT").await.map(|()| true);
-    }
-    let mut tries = 1;
-    loop {
-        let is_safe: bool = session
-            .query_one(HAS_NO_OPEN_TRANSACTION, &[])
-            .await?
-            .get(0);
-        if is_safe || tries == STANDBY_TRIES {
-            return Ok(is_safe);
-        }
-        session.execute("COMMIT").await?;
-        tokio::time::sleep(STANDBY_PAUSE).await;
-        session.execute(BEGIN).await?;
-        tries += 1;
     }
 }
 

@@ -112,7 +112,8 @@ impl Session {
                 Err(_) => Err(Fault::unavailable(format!(
                     "{dsn} did not respond within {:?}",
                     dsn.connect_timeout
-                ))),
+                ))
+                .hint("check the server and the network; behind a pooler, the pool may have no free connection")),
             }
         };
         connecting.boxed()

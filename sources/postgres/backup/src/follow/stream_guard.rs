@@ -2,12 +2,18 @@
 //!
 //! A WAL sender keeps its slot in use, and cannot hold a lock. So another session does. It ends the
 //! stream as soon as a statement wants the database, whatever the follower is doing.
+//!
+//! `CREATE INDEX CONCURRENTLY` waits for the end of every transaction that it has once seen with a snapshot.
+//! That can be the guard's own, during one of its queries, or the WAL sender's, while that sends a large
+//! transaction. The guard ends those too.
 
 use holdfast_postgres_log::changes::wait_until_free;
-use holdfast_postgres_server::database_lock::{CHECK_INTERVAL, yield_database};
+use holdfast_postgres_server::database_lock::yield_database;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
@@ -16,6 +22,18 @@ use tokio::task::JoinHandle;
 const END_STREAM: &str = "SELECT pg_catalog.pg_terminate_backend(r.pid)
 FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid
 WHERE s.slot_name::pg_catalog.text = $1";
+
+/// The interval between two looks for waiting statements.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Selects whether a statement waits for this session's transaction, and whether one has waited for that of
+/// the slot's WAL sender for a while.
+const AWAITED: &str = "
+WITH lock AS MATERIALIZED (SELECT * FROM pg_catalog.pg_locks WHERE locktype = 'virtualxid')
+SELECT coalesce(pg_catalog.bool_or(holder.pid = pg_catalog.pg_backend_pid()), false),
+       coalesce(pg_catalog.bool_or(holder.pid = s.active_pid AND waiter.waitstart < pg_catalog.clock_timestamp() - '400 ms'::interval), false)
+FROM lock waiter JOIN lock holder ON holder.virtualxid = waiter.virtualxid AND holder.granted AND NOT waiter.granted
+LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name::pg_catalog.text = $1";
 
 /// Tells the slot's WAL sender to end, if it has one.
 pub(super) async fn end_stream(session: &Session, slot: &str) -> Result<(), Fault> {
@@ -26,7 +44,7 @@ pub(super) async fn end_stream(session: &Session, slot: &str) -> Result<(), Faul
 pub(super) struct StreamGuard {
     session: Arc<Mutex<Session>>,
     slot: String,
-    watcher: JoinHandle<Result<(), Fault>>,
+    watcher: JoinHandle<Result<Infallible, Fault>>,
 }
 
 impl StreamGuard {
@@ -49,7 +67,6 @@ impl StreamGuard {
             return Ok(());
         }
         match (&mut self.watcher).await {
-            Ok(Ok(())) => Err(yield_database()),
             Ok(Err(fault)) => Err(fault),
             Err(error) => Err(Fault::internal(format!("watching the database: {error}"))),
         }
@@ -76,16 +93,38 @@ impl Drop for StreamGuard {
     }
 }
 
-/// Waits until a statement wants the database, and then lets it pass.
-async fn watch(session: Arc<Mutex<Session>>, slot: String) -> Result<(), Fault> {
+/// Lets waiting statements pass. Returns the reason once the stream had to end for one.
+async fn watch(session: Arc<Mutex<Session>>, slot: String) -> Result<Infallible, Fault> {
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        tokio::time::sleep(WATCH_INTERVAL).await;
         let session = session.lock().await;
-        if session.is_database_wanted().await? {
+        if let Some(reason) = find_reason_to_yield(&session, &slot).await? {
             free_slot(&session, &slot).await?;
-            return session.execute("ROLLBACK").await;
+            session.execute("ROLLBACK").await?;
+            return Err(reason);
         }
     }
+}
+
+/// Also moves the lock to a new transaction, if a statement waits for the old one.
+async fn find_reason_to_yield(session: &Session, slot: &str) -> Result<Option<Fault>, Fault> {
+    if session.is_database_wanted().await? {
+        return Ok(Some(yield_database()));
+    }
+    let awaited = session.query_one(AWAITED, &[&slot]).await?;
+    let is_guard_awaited: bool = awaited.get(0);
+    let is_sender_awaited: bool = awaited.get(1);
+    if is_sender_awaited {
+        let message = "a statement waited for the WAL sender's snapshot, and Holdfast yields";
+        return Ok(Some(Fault::unavailable(message)));
+    }
+    if is_guard_awaited {
+        session.execute("ROLLBACK").await?;
+        if !session.try_lock_database().await? {
+            return Ok(Some(yield_database()));
+        }
+    }
+    Ok(None)
 }
 
 async fn free_slot(session: &Session, slot: &str) -> Result<(), Fault> {

@@ -62,6 +62,23 @@ pub(super) struct WindowWriter<'a> {
     pub(super) last_changes: Option<&'a mut LastChanges>,
 }
 
+/// Lets other work run during a large transaction, whose messages are always ready. A complete point on the
+/// same thread could otherwise neither end its snapshot nor give way.
+#[derive(Default)]
+struct MessageTurns(u32);
+
+impl MessageTurns {
+    /// The number of messages between two turns of other work.
+    const MESSAGES: u32 = 256;
+
+    async fn count(&mut self) {
+        self.0 = (self.0 + 1) % Self::MESSAGES;
+        if self.0 == 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
 impl WindowWriter<'_> {
     /// Reads the window from a WAL sender. Returns the first message after it, if that has arrived.
     pub(super) async fn take_stream(
@@ -71,7 +88,9 @@ impl WindowWriter<'_> {
         mut decoding: Option<(&mut TextDecoder, &Session)>,
     ) -> Result<Option<Bytes>, Fault> {
         let mut reached = WalPosition::ZERO;
+        let mut turns = MessageTurns::default();
         loop {
+            turns.count().await;
             if let Some((decoder, _)) = decoding.as_mut().filter(|_| ahead.is_none()) {
                 ahead = decoder.pop().await?;
             }
@@ -123,7 +142,9 @@ impl WindowWriter<'_> {
     pub(super) async fn take_sql(&mut self, mut messages: SlotMessages<'_>) -> Result<(), Fault> {
         // Read to the end, so that the session can be used again.
         let mut is_inside = true;
+        let mut turns = MessageTurns::default();
         while let Some(message) = messages.next().await? {
+            turns.count().await;
             // A decoder describes each relation only once.
             if is_inside || message.first() == Some(&b'R') {
                 is_inside &= self.add(&message)?;

@@ -16,8 +16,7 @@ use super::doubts::NameVersions;
 use super::final_snapshot::DatabaseSnapshot;
 use super::schema::SnapshotSchema;
 use super::small_tables::SmallCopies;
-use super::standby_source::read_state_time;
-use super::{SettleContext, objects, whole_tables};
+use super::{SettleContext, objects, standby_source, whole_tables};
 use crate::omissions::{OmittedObjects, report_unknown_sequences};
 use crate::{late_ddl, notes, stamps};
 
@@ -112,8 +111,14 @@ impl<'a> Attempt<'a> {
             let (publication, slot) = settling.hold_names();
             before = NameVersions::of(&stamps::read(&settling.session, publication, slot).await?);
         }
-        let asked_at = read_state_time(&settling.session, &settling.backup.notes).await?;
+        let mut asked_at = clock(&settling.session).await?;
+        let is_current = standby_source::is_current(&settling.session).await?;
         let held = take_snapshot(settling).await?;
+        if let Some(clock) = held.standby_clock() {
+            let database = &settling.plan.name;
+            let notes = &settling.backup.notes;
+            asked_at = standby_source::date_snapshot(clock, is_current, asked_at, database, notes);
+        }
         let taken_at = clock(&settling.session).await?;
         // Relations that changed after an earlier snapshot may keep doing so. Read them immediately
         // after taking this one.

@@ -4,7 +4,7 @@
 //! * Its snapshot often [cannot be exported](holdfast_postgres_log::snapshot). pg_dump then takes a later
 //!   snapshot of its own, and the dump counts only if it shows the same definitions.
 
-use holdfast_postgres_log::snapshot::clock;
+use holdfast_postgres_log::snapshot::StandbyClock;
 use holdfast_postgres_schema::{Archive, definition_marks};
 use holdfast_postgres_server::identifier::qualified;
 use holdfast_postgres_server::session::Session;
@@ -23,38 +23,50 @@ const RECEIVED: &str = "SELECT (SELECT pg_catalog.pg_last_wal_receive_lsn()::tex
 const HAS_REPLAYED: &str =
     "SELECT pg_catalog.pg_last_wal_replay_lsn() >= $1::text::pg_catalog.pg_lsn";
 
-const LAST_COMMIT: &str = "SELECT (extract(epoch FROM pg_catalog.pg_last_xact_replay_timestamp()) * 1000000)::pg_catalog.int8";
-
 /// Lists the catalogs among `$1` whose OIDs the role may read.
 const READABLE_CATALOGS: &str = "
 SELECT c.oid, c.relname::text FROM pg_catalog.pg_class c JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid
 WHERE c.oid = ANY ($1) AND a.attname = 'oid' AND pg_catalog.has_column_privilege(c.oid, a.attnum, 'SELECT')";
 
-/// Returns a time up to which the next snapshot has the source's commits. On a standby that lags, this is the
-/// time of the last commit that it has replayed.
-pub(super) async fn read_state_time(session: &Session, notes: &Notes) -> Result<Timestamp, Fault> {
-    let now = clock(session).await?;
+/// Returns whether the server has its primary's recent commits, or is a primary itself.
+pub(super) async fn is_current(session: &Session) -> Result<bool, Fault> {
     if !session.info().in_recovery {
-        return Ok(now);
+        return Ok(true);
     }
     match wait_for_replay(session).await {
-        Ok(true) => return Ok(now),
-        Ok(false) => {}
-        Err(fault) if fault.is_retryable() => return Err(fault),
         // Aurora's readers share the writer's storage, and refuse the functions for WAL positions.
-        Err(_) => return Ok(now),
+        Err(fault) if !fault.is_retryable() => Ok(true),
+        other => other,
     }
-    let micros: Option<i64> = session.query_one(LAST_COMMIT, &[]).await?.get(0);
-    let Some(micros) = micros.and_then(|micros| u64::try_from(micros).ok()) else {
-        notes.warn("the standby is not current, and has replayed no commit since its start: the backup may be older than its time says");
-        return Ok(now);
-    };
-    let replayed = Timestamp::from_micros(micros).min(now);
-    notes.add(format!(
-        "database {}: the standby is not current, so the backup has the state of its last replayed commit, at {replayed}",
-        session.info().database.escape_debug()
-    ));
-    Ok(replayed)
+}
+
+/// Returns the time of a standby's snapshot. The standby was asked whether it [`is_current`] at `asked_at`.
+pub(super) fn date_snapshot(
+    clock: StandbyClock,
+    is_current: bool,
+    asked_at: Timestamp,
+    database: &str,
+    notes: &Notes,
+) -> Timestamp {
+    let last_commit = clock.last_commit.map(|time| time.min(clock.now));
+    let database = database.escape_debug();
+    match last_commit {
+        // While commits arrive, the newest ones are still on their way.
+        Some(time) if is_current => time.max(asked_at),
+        None if is_current => clock.now,
+        Some(time) => {
+            notes.add(format!(
+                "database {database}: the standby is not current, so the backup has the state of its last replayed commit, at {time}"
+            ));
+            time
+        }
+        None => {
+            notes.warn(format!(
+                "database {database}: the standby is not current, and has replayed no commit since its start, so the backup may be older than its time says"
+            ));
+            clock.now
+        }
+    }
 }
 
 /// Returns whether a standby streams, and soon replays all that it has received by now.

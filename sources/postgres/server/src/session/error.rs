@@ -112,6 +112,10 @@ fn find_lasting(error: &ServerError, message: &str) -> Option<(ErrorCode, Option
         "08P01" if message.starts_with("no such database") => {
             (ErrorCode::NotFound, "add the database to the pooler's list")
         }
+        // PgBouncer passes the server's message on without its SQLSTATE.
+        "08P01" if message.starts_with("database ") && message.contains("does not exist") => {
+            return Some((ErrorCode::NotFound, None));
+        }
         "42501" if Plugin::named_in(message).is_some() => (
             ErrorCode::FailedPrecondition,
             "add it to output_plugin_libraries",
