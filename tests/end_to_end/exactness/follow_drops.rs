@@ -27,7 +27,7 @@ async fn a_dropped_table_is_restorable_up_to_its_drop_even_after_the_next_layer(
     assert_eq!(shop.server.psql(&copy, ORDERS), expected);
 }
 
-/// Returns a scene whose WAL sender has described `orders`, and has no reason to do so again.
+/// Returns a database whose WAL sender has described `orders`, and has no reason to do so again.
 async fn with_described_orders() -> FollowedDatabase {
     // An automatic ANALYZE would be a reason.
     let more = "ALTER TABLE orders SET (autovacuum_enabled = off)";

@@ -59,13 +59,13 @@ async fn a_backup_beside_an_open_import_is_exact_and_leaves_the_replica_intact()
     let restore = format!("restore ./c --to {} {tools}", spare.dsn("shop"));
     let restored = terminal.run(&restore);
     restored.assert_ok();
-    // One commit may be replayed between reading the time and taking the snapshot, or a few on a busy machine.
+    // The search for a quiet snapshot takes a second, and the time must be read after it.
     let stated = restored
         .stdout
         .lines()
         .find_map(|line| line.strip_prefix("as of:"));
     let stated = stated.expect("a time").trim();
-    let later = format!("SELECT count(*) < 10 FROM shop.orders WHERE placed_at > '{stated}'");
+    let later = format!("SELECT max(placed_at) < '{stated}'::timestamptz + '1 s' FROM shop.orders");
     assert_eq!(spare.psql("shop", &later), "t");
     assert_eq!(spare.psql("shop", COUNT), "200");
     application.assert_works(&spare, "shop", &acknowledged);

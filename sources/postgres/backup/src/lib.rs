@@ -36,6 +36,7 @@ mod plan;
 mod point;
 pub mod preflight;
 mod read;
+mod restore_watch;
 mod schedule_needs;
 pub mod settle;
 mod spans;
@@ -43,7 +44,6 @@ mod stamps;
 mod taken_names;
 mod unreadable_objects;
 mod wal_budget;
-mod wal_watch;
 mod yielding;
 mod yielding_dump;
 

@@ -13,7 +13,7 @@ use holdfast_types::{
     Timestamp,
 };
 
-use crate::wal_watch::watched;
+use crate::restore_watch::watched;
 use crate::{
     PostgresMember, any_database, begin, check, compaction, follow, hold_status, holds,
     missing_names, read, settle, taken_names,

@@ -1,9 +1,8 @@
-//! Keeps a restore test from ending the chains of the server that it restores into.
+//! Stops a step of a restore that would harm the server's application.
 //!
-//! A slot retains all WAL of its server, including that of scratch databases. A test therefore
-//! fails as soon as a hold there has used half of its budget. The other half is the application's.
-//!
-//! A restore into a live database is watched too. It gives way to a concurrent index build.
+//! * A restore into a live database gives way to a concurrent index build.
+//! * A slot retains all WAL of its server, including that of scratch databases. A restore test therefore
+//!   fails as soon as a hold there has used half of its budget. The other half is the application's.
 
 use futures::future::{Either, select};
 use holdfast_postgres_log::hold::PREFIX;
@@ -19,26 +18,34 @@ use crate::{PostgresMember, any_database, wal_budget};
 /// The interval between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs one step of a restore. For a restore test, stops it once a hold retains too much WAL.
+/// Runs one step of a restore.
 ///
 /// # Errors
-/// `FailedPrecondition` if the step was stopped, or the step's own error.
+/// `FailedPrecondition` if a test was stopped, `Unavailable` if the step gave way, or the step's own error.
 pub(crate) async fn watched<T>(
     member: &PostgresMember,
     restore: &LoggedRestore,
     step: impl Future<Output = Result<T, Fault>> + Unpin,
 ) -> Result<T, Fault> {
-    if restore.into_existing && !restore.job_options.purpose().is_test() {
-        let work = YieldingWork {
-            database: "",
-            sessions: WorkSessions::Restoring(&member.dsn.application_name),
-            is_cheap: false,
-        };
-        return Lookout::new(member).watch(work, step).await;
+    if restore.job_options.purpose().is_test() {
+        return watch_wal(member, step).await;
     }
-    if !restore.job_options.purpose().is_test() {
+    if !restore.into_existing {
         return step.await;
     }
+    let work = YieldingWork {
+        database: "",
+        sessions: WorkSessions::Restoring(&member.dsn.application_name),
+        is_cheap: false,
+    };
+    Lookout::new(member).watch(work, step).await
+}
+
+/// Stops a restore test's step once a hold retains too much WAL.
+async fn watch_wal<T>(
+    member: &PostgresMember,
+    step: impl Future<Output = Result<T, Fault>> + Unpin,
+) -> Result<T, Fault> {
     let session = any_database(member).await?;
     throttle::check_spare_connections(&session).await?;
     let budget = wal_budget::budget(member, &session).await?;
