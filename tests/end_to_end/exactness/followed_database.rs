@@ -153,7 +153,7 @@ pub(crate) struct FrozenBackend(String);
 
 impl FrozenBackend {
     /// Waits until a query returns a process id, and suspends that process.
-    async fn find(server: &Server, sql: &str) -> Self {
+    pub(crate) async fn find(server: &Server, sql: &str) -> Self {
         let found = || async { Some(server.psql("postgres", sql)).filter(|pid| !pid.is_empty()) };
         let frozen = Self(eventually(sql, found).await);
         assert!(frozen.signal("-STOP"));

@@ -6,7 +6,7 @@ use holdfast_env::Env;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres_testing::{Pooler, Server, connect};
 use holdfast_test_application::Application;
-use holdfast_tests::{Cluster, SMALL, STEP_TIMEOUT, Shape, assert_ends, eventually};
+use holdfast_tests::{Cluster, Process, SMALL, STEP_TIMEOUT, Shape, assert_ends, eventually};
 
 use super::{Terminal, start_server, wait_for};
 
@@ -148,6 +148,41 @@ async fn a_restore_into_the_live_database_gives_way_to_an_index_build() {
         .expect("the lock is released");
     assert_eq!(restore.wait(STEP_TIMEOUT), 0, "{}", restore.log());
     assert_eq!(application.migrate("TABLE invoices"), "1");
+    application.assert_unharmed();
+}
+
+#[tokio::test]
+async fn an_undo_gives_way_to_a_deploy() {
+    let server = start_server();
+    let mut application = Application::start(&server);
+    // The trigger holds the undo's writes up, until the test lets them pass.
+    application.migrate(
+        "CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
+             AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NEW; END';
+         CREATE TRIGGER pass BEFORE INSERT ON products FOR EACH ROW EXECUTE FUNCTION pass()",
+    );
+    let terminal = Terminal::open();
+    let follower = terminal.follow(&server).await;
+    let accident =
+        application.migrate("BEGIN; DELETE FROM products; SELECT pg_current_xact_id(); COMMIT");
+    terminal.run("point add accident ./c").assert_ok();
+    drop(follower);
+    let gate = connect(&server, "shop").await;
+    let lock = "SET application_name = gate; SELECT pg_advisory_lock(1)";
+    gate.batch_execute(lock).await.expect("a lock");
+    let address = server.dsn("shop");
+    let line = format!("undo ./c --transaction {accident} --to {address} --fire-triggers --yes");
+    let words = line.replace("./c", &terminal.0.path("c"));
+    let words = words.split(' ').map(str::to_owned).collect();
+    let mut undo = Process::start("undo", terminal.0.root(), words);
+    let is_writing = "count(*) > 0 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
+    wait_for(&server, "shop", is_writing).await;
+    application.deploy();
+    gate.batch_execute("SELECT pg_advisory_unlock(1)")
+        .await
+        .expect("the lock is released");
+    assert_eq!(undo.wait(STEP_TIMEOUT), 0, "{}", undo.log());
+    assert_eq!(application.migrate("SELECT count(*) FROM products"), "200");
     application.assert_unharmed();
 }
 

@@ -7,6 +7,7 @@ use tokio_postgres::Client;
 
 use super::harms::{LARGE_TABLE, start_slow_backup, wait_for_yield};
 use super::{Terminal, start_server, wait_for};
+use crate::exactness::followed_database::FrozenBackend;
 
 /// An import job: one transaction, with a savepoint for each row.
 const IMPORT: &str = "BEGIN; DO $$ BEGIN FOR n IN 1..100 LOOP
@@ -94,13 +95,14 @@ async fn a_backup_of_a_replica_that_lags_states_the_time_of_its_rows() {
     let replica = Server::standby_of(&primary);
     let acknowledged = application.acknowledged();
     wait_for_replay(&primary, &replica).await;
-    replica.psql("postgres", "SELECT pg_wal_replay_pause()");
-    wait_for(
-        &replica,
-        "postgres",
-        "pg_get_wal_replay_pause_state() = 'paused'",
+    // The stream stalls: the replica stays connected, and has replayed all that it has received.
+    let _stalled = FrozenBackend::find(
+        &primary,
+        "SELECT pid FROM pg_stat_replication WHERE application_name = 'walreceiver'",
     )
     .await;
+    let is_behind = "pg_last_xact_replay_timestamp() < now() - interval '2 s'";
+    wait_for(&replica, "postgres", is_behind).await;
     let replayed = replica.psql(
         "postgres",
         r#"SELECT to_char(pg_last_xact_replay_timestamp(), 'YYYY-MM-DD"T"HH24:MI:SS')"#,
@@ -108,7 +110,7 @@ async fn a_backup_of_a_replica_that_lags_states_the_time_of_its_rows() {
     application.assert_undisturbed();
     let terminal = Terminal::open();
     let backup = terminal.run(&format!("backup {} INTO ./c", replica.dsn("shop")));
-    assert_ends(&backup, 0, "the standby is not current");
+    assert_ends(&backup, 0, "the standby lags");
 
     let spare = start_server();
     let restore = terminal.run(&format!("restore ./c --to {}", spare.dsn("shop")));

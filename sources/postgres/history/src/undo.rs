@@ -34,9 +34,11 @@ mod table_names;
 mod transaction_set;
 mod undone_changes;
 mod writes;
+mod yielding;
 
 use holdfast_env::Env;
 use holdfast_postgres_restore::{set_path, without_values};
+use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::session::{LockBackoff, Session, name_holders, sql_state};
 use holdfast_postgres_server::text_row::run;
 use holdfast_source::{Notes, Steps};
@@ -93,6 +95,8 @@ impl UndoWork {
 /// An undo whose rows the live server has in temporary tables.
 pub(crate) struct PreparedUndo {
     env: Env,
+    /// The address of the live database.
+    dsn: Dsn,
     session: Session,
     work: UndoWork,
     /// It has only the database, the blockers, the problems and the notes so far.
@@ -131,12 +135,10 @@ impl PreparedUndo {
         loop {
             self.begin("REPEATABLE READ").await?;
             let began = self.env.clock.monotonic();
-            match run(
-                &self.session,
-                CONTEXT,
-                &checks::compare_rows(&self.work, false),
-            )
-            .await
+            let compare = checks::compare_rows(&self.work, false);
+            match self
+                .yield_to_migrations(run(&self.session, CONTEXT, &compare))
+                .await
             {
                 Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
                 Ok(()) => {
@@ -166,7 +168,7 @@ impl PreparedUndo {
         steps.begin("setting the rows back", 0, 0);
         let mut backoff = LockBackoff::default();
         let outcome = loop {
-            match Box::pin(self.write()).await {
+            match self.yield_to_migrations(Box::pin(self.write())).await {
                 Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
                 Ok(outcome) => break outcome,
             }
@@ -201,7 +203,10 @@ impl PreparedUndo {
 
     /// Rolls back. Returns after a pause if the application was in the way, and that may pass.
     async fn yield_or_fail(&self, fault: Fault, backoff: &mut LockBackoff) -> Result<(), Fault> {
-        let is_contention = matches!(sql_state(&fault), Some("55P03" | "40001" | "40P01"));
+        let is_contention = matches!(
+            sql_state(&fault),
+            Some("55P03" | "40001" | "40P01" | "57014")
+        );
         if self.session.execute("ROLLBACK").await.is_err() || !is_contention {
             return Err(fault);
         }

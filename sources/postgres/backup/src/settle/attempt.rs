@@ -112,12 +112,11 @@ impl<'a> Attempt<'a> {
             before = NameVersions::of(&stamps::read(&settling.session, publication, slot).await?);
         }
         let mut asked_at = clock(&settling.session).await?;
-        let is_current = standby_source::is_current(&settling.session).await?;
         let held = take_snapshot(settling).await?;
         if let Some(clock) = held.standby_clock() {
             let database = &settling.plan.name;
             let notes = &settling.backup.notes;
-            asked_at = standby_source::date_snapshot(clock, is_current, asked_at, database, notes);
+            asked_at = standby_source::date_snapshot(clock, database, notes);
         }
         let taken_at = clock(&settling.session).await?;
         // Relations that changed after an earlier snapshot may keep doing so. Read them immediately

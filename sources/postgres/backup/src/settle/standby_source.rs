@@ -9,79 +9,33 @@ use holdfast_postgres_schema::{Archive, definition_marks};
 use holdfast_postgres_server::identifier::qualified;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::Notes;
-use holdfast_types::{ErrorCode, Fault, Timestamp};
+use holdfast_types::{ErrorCode, Fault, Millis, Timestamp};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-/// How often a backup checks whether the standby has replayed what it had received, and the pause in between.
-const REPLAY_CHECKS: u32 = 40;
-const REPLAY_PAUSE: Duration = Duration::from_millis(50);
-
-/// Selects the end of the received WAL. It is NULL while the standby does not stream.
-const RECEIVED: &str = "SELECT (SELECT pg_catalog.pg_last_wal_receive_lsn()::text FROM pg_catalog.pg_stat_wal_receiver)";
-
-const HAS_REPLAYED: &str =
-    "SELECT pg_catalog.pg_last_wal_replay_lsn() >= $1::text::pg_catalog.pg_lsn";
+/// The age from which a note gives the time of a standby's last commit.
+const NOTED_LAG: Millis = Millis(2000);
 
 /// Lists the catalogs among `$1` whose OIDs the role may read.
 const READABLE_CATALOGS: &str = "
 SELECT c.oid, c.relname::text FROM pg_catalog.pg_class c JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid
 WHERE c.oid = ANY ($1) AND a.attname = 'oid' AND pg_catalog.has_column_privilege(c.oid, a.attnum, 'SELECT')";
 
-/// Returns whether the server has its primary's recent commits, or is a primary itself.
-pub(super) async fn is_current(session: &Session) -> Result<bool, Fault> {
-    if !session.info().in_recovery {
-        return Ok(true);
-    }
-    match wait_for_replay(session).await {
-        // Aurora's readers share the writer's storage, and refuse the functions for WAL positions.
-        Err(fault) if !fault.is_retryable() => Ok(true),
-        other => other,
-    }
-}
-
-/// Returns the time of a standby's snapshot. The standby was asked whether it [`is_current`] at `asked_at`.
-pub(super) fn date_snapshot(
-    clock: StandbyClock,
-    is_current: bool,
-    asked_at: Timestamp,
-    database: &str,
-    notes: &Notes,
-) -> Timestamp {
-    let last_commit = clock.last_commit.map(|time| time.min(clock.now));
+/// Returns the time of a standby's snapshot, which is that of its last replayed commit. The standby cannot tell
+/// a quiet primary from a stream that has stalled, so its own clock proves nothing.
+pub(super) fn date_snapshot(clock: StandbyClock, database: &str, notes: &Notes) -> Timestamp {
     let database = database.escape_debug();
-    match last_commit {
-        // While commits arrive, the newest ones are still on their way.
-        Some(time) if is_current => time.max(asked_at),
-        None if is_current => clock.now,
-        Some(time) => {
-            notes.add(format!(
-                "database {database}: the standby is not current, so the backup has the state of its last replayed commit, at {time}"
-            ));
-            time
-        }
-        None => {
-            notes.warn(format!(
-                "database {database}: the standby is not current, and has replayed no commit since its start, so the backup may be older than its time says"
-            ));
-            clock.now
-        }
-    }
-}
-
-/// Returns whether a standby streams, and soon replays all that it has received by now.
-async fn wait_for_replay(session: &Session) -> Result<bool, Fault> {
-    let received: Option<String> = session.query_one(RECEIVED, &[]).await?.get(0);
-    let Some(received) = received else {
-        return Ok(false);
+    let Some(time) = clock.last_commit else {
+        notes.add(format!(
+            "database {database}: the standby names no replayed commit, so if it lags, the backup is older than its time says"
+        ));
+        return clock.now;
     };
-    for _ in 0..REPLAY_CHECKS {
-        if session.query_one(HAS_REPLAYED, &[&received]).await?.get(0) {
-            return Ok(true);
-        }
-        tokio::time::sleep(REPLAY_PAUSE).await;
+    if clock.now.since(time) > NOTED_LAG {
+        notes.add(format!(
+            "database {database}: the backup has the state of the standby's last replayed commit, at {time}; the standby lags, or its primary is quiet"
+        ));
     }
-    Ok(false)
+    time.min(clock.now)
 }
 
 /// Checks that an archive, which was dumped after the snapshot of `then`, has that snapshot's definitions.

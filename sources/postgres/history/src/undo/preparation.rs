@@ -131,6 +131,7 @@ impl PreparedUndo {
         left_out::describe_unread_heirs(&session, &changes, &undo.part, &mut plan).await?;
         Ok(Self {
             env: env.clone(),
+            dsn: server.with_database(name),
             missing_rights: rights::list_missing(&session, &work).await?,
             session,
             work,
