@@ -7,6 +7,8 @@ use holdfast_tests::{
 };
 use std::path::Path;
 
+use crate::notifications::receivers::Webhook;
+
 /// A command line, its exit code, and a part of its output.
 type Case = (&'static str, i32, &'static str);
 
@@ -35,6 +37,8 @@ const BACKUPS: &[Case] = &[
         3,
         "no full backup",
     ),
+    ("backups residency ./c", 0, "file:"),
+    ("backups residency ./none", 3, "does not exist"),
     ("point list ./none", 3, "does not exist"),
     ("keys show ./none", 3, "does not exist"),
     ("hold list", 0, "shop"),
@@ -64,6 +68,7 @@ const SOURCES_AND_SCHEDULES: &[Case] = &[
     ),
     ("schedule list", 0, "yearly"),
     ("schedule show yearly", 0, "@yearly"),
+    ("schedule update yearly --keep 400d", 0, "yearly"),
     ("schedule pause yearly", 0, "is paused"),
     ("schedule resume yearly", 0, "is resumed"),
     ("schedule remove yearly", 0, "its backups stay"),
@@ -96,6 +101,11 @@ const SETTINGS_AND_ACCESS: &[Case] = &[
     ),
     ("connection remove vault", 3, "no connection vault"),
     ("notify add chat webhook gopher://x", 2, "https://"),
+    ("notify add chat slack $RECEIVER", 0, "chat"),
+    ("notify list", 0, "chat"),
+    ("notify test chat", 0, "chat"),
+    ("notify remove chat", 0, "chat"),
+    ("notify test chat", 3, "chat"),
     ("notify remove chat", 3, "no notification channel chat"),
     ("setting list", 0, "lease_ttl_ms"),
     ("setting show lease_ttl_ms", 0, "10000"),
@@ -247,7 +257,8 @@ async fn backups_and_their_holds_are_managed() {
 async fn sources_schedules_settings_and_users_are_managed() {
     let cluster = Cluster::start(SMALL).await;
     Accounts::create(cluster.member_addresses(), "bank", 200, 100).await;
-    let variables = name_cluster(&cluster);
+    let receiver = Webhook::start(200);
+    let variables = format!("{} RECEIVER={}", name_cluster(&cluster), receiver.url());
     run_cases(cluster.directory(), &variables, SOURCES_AND_SCHEDULES);
     run_cases(cluster.directory(), &variables, SETTINGS_AND_ACCESS);
 }
